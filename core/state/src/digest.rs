@@ -53,7 +53,7 @@ impl State {
 }
 
 /// SHA-256 of the encoding.
-pub(crate) fn hash(value: &impl Serialize) -> [u8; 32] {
+fn hash(value: &impl Serialize) -> [u8; 32] {
     Sha256::digest(encode(value, Vec::with_capacity(USUAL))).into()
 }
 

@@ -1,15 +1,14 @@
 //! Hashes a set of objects, so that a change costs one hash of the changed object, whatever the size of the set.
 //!
-//! This is `LtHash` (Bellare and Micciancio 1997, with the parameters of Lewi et al. 2019): each object is hashed to 1,024
-//! numbers of 16 bits, and the numbers of all objects are added up. Two sets with the same sum are hard to find, even
+//! This is `LtHash` (Bellare and Micciancio 1997, with the parameters of Lewi et al. 2019): BLAKE3 hashes each object to
+//! 1,024 numbers of 16 bits, and the numbers of all objects are added up. Two sets with the same sum are hard to find, even
 //! for somebody who chooses their objects. With a sum of ordinary hashes that would be easy.
 
 use std::fmt;
 
 use serde::Serialize;
-use sha2::block_api::compress256;
 
-use crate::digest::hash;
+use crate::encoding::{USUAL, encode};
 
 /// Each word has four numbers, which are added without a carry between them.
 const WORDS: usize = 256;
@@ -44,33 +43,13 @@ impl SetHash {
 
     /// Adds an object to the set, or removes it.
     pub(crate) fn set(&mut self, object: &impl Serialize, is_there: bool) {
-        for (numbers, words) in expand(&hash(object)).zip(self.0.chunks_exact_mut(4)) {
-            for (word, number) in words.iter_mut().zip(numbers) {
-                *word = if is_there { plus(*word, number) } else { minus(*word, number) };
-            }
+        let mut numbers = [[0; 8]; WORDS];
+        let encoded = encode(object, Vec::with_capacity(USUAL));
+        blake3::Hasher::new().update(&encoded).finalize_xof().fill(numbers.as_flattened_mut());
+        for (word, number) in self.0.iter_mut().zip(numbers.map(u64::from_le_bytes)) {
+            *word = if is_there { plus(*word, number) } else { minus(*word, number) };
         }
     }
-}
-
-/// The SHA-256 of the object's hash and a counter, for each counter. Such a message is a single block, and only its counter
-/// changes, so this calls the compression function directly: every change of an object needs it 128 times.
-fn expand(object: &[u8; 32]) -> impl Iterator<Item = [u64; 4]> {
-    const START: [u32; 8] =
-        [0x6a09_e667, 0xbb67_ae85, 0x3c6e_f372, 0xa54f_f53a, 0x510e_527f, 0x9b05_688c, 0x1f83_d9ab, 0x5be0_cd19];
-    let mut block = [0; 64];
-    block[..32].copy_from_slice(object);
-    // The padding: a bit, zeros, and the length of the message in bits.
-    block[33] = 0x80;
-    block[62..].copy_from_slice(&(33 * 8_u16).to_be_bytes());
-    (0..64).map(move |counter| {
-        block[32] = counter;
-        let mut state = START;
-        compress256(&mut state, &[block]);
-        std::array::from_fn(|at| {
-            let [low, high] = [state[2 * at], state[2 * at + 1]].map(|word| u64::from(word.swap_bytes()));
-            high << 32 | low
-        })
-    })
 }
 
 fn plus(one: u64, other: u64) -> u64 {
@@ -83,18 +62,17 @@ fn minus(one: u64, other: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use sha2::{Digest, Sha256};
-
     use super::*;
 
+    /// Managers compare their digests, and backups contain one, so the hash must never change.
     #[test]
-    fn an_object_is_expanded_with_sha_256() {
-        let object = [7; 32];
-        for (counter, numbers) in (0_u8..).zip(expand(&object)) {
-            let hashed = Sha256::new().chain_update(object).chain_update([counter]).finalize();
-            assert_eq!(numbers.map(u64::to_le_bytes).concat(), hashed.as_slice(), "{counter}");
-        }
-        assert_eq!(4 * expand(&object).count(), WORDS);
+    fn an_object_is_expanded_with_blake3() {
+        let mut hash = SetHash::default();
+        hash.set(&(), true);
+        // The encoding is empty. These are the first bytes of BLAKE3's test vector for an empty input.
+        let expected = [0xaf13_49b9_f5f9_a1a6_u64, 0xa040_4dea_36dc_c949];
+        assert_eq!(hash.words()[..2], expected.map(u64::swap_bytes));
+        assert!(hash.words().iter().all(|word| *word != 0));
     }
 
     #[test]

@@ -8,7 +8,7 @@
 //! | bytes | what |
 //! |---|---|
 //! | 8 | `WARDBKUP` |
-//! | 1 | format, 1 |
+//! | 1 | format: 1 with a state before format 5, so that earlier releases can restore it; else 2 |
 //! | 32 | the sealing root, which decrypts every value in the state, so the decrypted file reveals all secrets |
 //! | 8 | Raft index of the state |
 //! | 8 | when the backup was made, Unix milliseconds |
@@ -97,8 +97,11 @@ pub fn write(content: &Content<'_>, lock: BackupEncryption, out: impl std::io::W
 mod tests;
 
 const MAGIC: &[u8; 8] = b"WARDBKUP";
-const FORMAT: u8 = 1;
 pub(super) const SEALING_ROOT_BYTES: usize = 32;
+
+fn format_for(state: &State) -> u8 {
+    if state.format() < 5 { 1 } else { 2 }
+}
 
 pub(super) fn encode(content: &Content<'_>) -> SecretBytes {
     let state = content.state.encode();
@@ -106,7 +109,7 @@ pub(super) fn encode(content: &Content<'_>) -> SecretBytes {
     let frame = MAGIC.len() + 1 + SEALING_ROOT_BYTES + 8 + 8 + 2 + content.cluster_id.len() + 8 + 32;
     let mut bytes = Vec::with_capacity(frame + state.len());
     bytes.extend_from_slice(MAGIC);
-    bytes.push(FORMAT);
+    bytes.push(format_for(content.state));
     bytes.extend_from_slice(content.sealing_root.expose());
     bytes.extend_from_slice(&content.state.index().to_le_bytes());
     bytes.extend_from_slice(&content.created_at_ms.to_le_bytes());
@@ -125,7 +128,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
         return Err(BackupError::Format(0));
     }
     let [format] = rest.array()?;
-    if format != FORMAT {
+    if !matches!(format, 1 | 2) {
         return Err(BackupError::Format(format));
     }
     let sealing_root = SecretBytes::new(rest.take(SEALING_ROOT_BYTES)?.to_vec());
@@ -136,7 +139,9 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Opened, BackupError> {
     let cluster_id = std::str::from_utf8(cluster_id).map_err(|_| BackupError::Damaged)?.to_owned();
     let length = u64::from_le_bytes(rest.array()?);
     let state = State::decode(rest.take(usize::try_from(length).map_err(|_| BackupError::Damaged)?)?)?;
-    if rest.array::<32>()? != state.digest() || !rest.0.is_empty() || state.index() != index {
+    // A backup of format 1 with a later state has a digest of another kind. Its encryption shows that it is whole.
+    let is_same = rest.array::<32>()? == state.digest() || format < format_for(&state);
+    if !is_same || !rest.0.is_empty() || state.index() != index {
         return Err(BackupError::Damaged);
     }
     Ok(Opened { cluster_id, index, created_at_ms, state, sealing_root })

@@ -272,6 +272,23 @@ fn any_content_is_read_or_refused() {
 }
 
 #[test]
+fn the_digest_is_checked_unless_it_is_of_another_kind() {
+    let root = SealingRoot::generate(&random());
+    let mut state = state(&root);
+    let opens_with_another_digest = |state: &State, format: u8| {
+        let content = Content { cluster_id: CLUSTER, created_at_ms: 5, state, sealing_root: &root.danger_expose() };
+        let mut bytes = encode(&content).expose().to_vec();
+        assert_eq!((bytes[MAGIC.len()], &decode(&bytes).unwrap().state), (format_for(state), state));
+        bytes[MAGIC.len()] = format;
+        *bytes.last_mut().unwrap() ^= 1;
+        decode(&bytes).is_ok()
+    };
+    assert_eq!([1, 2].map(|format| opens_with_another_digest(&state, format)), [false, false]);
+    apply(&mut state, Command::RaiseFormat { format: 5 });
+    assert_eq!([1, 2].map(|format| opens_with_another_digest(&state, format)), [true, false]);
+}
+
+#[test]
 fn any_damage_is_detected() {
     let root = SealingRoot::generate(&random());
     let (holder, recipients) = identity();
