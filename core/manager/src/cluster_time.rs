@@ -1,8 +1,8 @@
 //! Gives the cluster one time, by which it decides and which it records.
 //!
 //! It is the leader's time. It begins with the managers' clocks, and then runs on steadily, so that a clock that jumps
-//! ends no wait and begins none anew. The other managers take it from the leader before they propose a change. Only if
-//! the clocks keep telling another time does the leader correct it (`clock_check.rs`).
+//! ends no wait and begins none anew. The other managers take it from the leader shortly before they propose a change.
+//! Only if the clocks keep telling another time does the leader correct it (`clock_check.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -32,6 +32,7 @@ mod machine_limits;
 mod membership;
 mod new_cluster_marker;
 mod peer;
+mod proposal_batches;
 mod proposal_forwarding;
 mod propose;
 mod propose_error;

@@ -7,20 +7,24 @@
 //! The manager that received a call builds its answer. If the leader fails, that manager sends the same proposal to the
 //! next leader, unless the log already has it. See `raft/pending.rs`.
 
+use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Request, Status};
 use wardroom_api::v1;
 use wardroom_state::command::{Actor, Command, Proposal};
 use wardroom_state::ids::NodeId;
-use wardroom_state::{State, decode_proposal, encode_proposal};
+use wardroom_state::{DecodeError, State, decode_proposal, encode_proposal};
 
 use crate::auth::caller::{Caller, Identity};
 use crate::channel_pool::{ChannelPool, Lane};
+use crate::cluster_time::TOLERANCE_MS;
+use crate::proposal_batches::ProposalBatches;
 use crate::propose::{Committed, LeaderReply, LocalProposer, fitting, system};
 use crate::propose_error::{DEADLINE, ProposeError};
 use crate::raft::{CommitResult, Leadership, Outcome, Peer};
@@ -29,6 +33,8 @@ use crate::wire::error::Failure;
 
 /// Pause before a change or a call that a leader did not accept is sent again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+/// How long after the leader has told its time this manager proposes without asking again.
+const CONTACT: Duration = Duration::from_secs(1);
 
 /// Proposes changes, on this manager or through the leader. Cheap to clone.
 #[derive(Clone)]
@@ -38,23 +44,31 @@ pub struct Proposer {
     leadership: watch::Receiver<Leadership>,
     /// How far the leader is, for all calls that wait for it here.
     leader_index: Arc<SharedAnswer<Option<v1::ProposeResponse>>>,
+    contact: Arc<Mutex<Option<Contact>>>,
     route: Route,
 }
 
+/// When this manager has last caught up with another one that leads, unless that one runs an earlier release.
+struct Contact {
+    term: u64,
+    at: Instant,
+    batches: ProposalBatches,
+}
+
 /// Where changes are sent.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 enum Route {
     /// Only to this manager's own log. It has to lead.
     Here,
     /// To the leader, and again to its successor if they are lost.
     AnyLeader,
-    /// Only to the leader of this term.
-    LeaderOf(u64),
+    /// Once to the leader of this term, without catching up first. `caller` is the operator's id, if there is one.
+    Unread { term: u64, caller: String },
 }
 
 impl Proposer {
     pub(crate) fn new(local: LocalProposer, links: ChannelPool, leadership: watch::Receiver<Leadership>) -> Self {
-        Self { local, links, leadership, leader_index: Arc::default(), route: Route::Here }
+        Self { local, links, leadership, leader_index: Arc::default(), contact: Arc::default(), route: Route::Here }
     }
 
     /// Returns a proposer that sends the changes of one call to the current leader.
@@ -62,12 +76,19 @@ impl Proposer {
         Self { route: Route::AnyLeader, ..self.clone() }
     }
 
-    /// Like [`Self::routed`], but a change that is not made in this term fails with [`ProposeError::NotLeader`].
-    pub(crate) fn in_term(&self, term: u64) -> Self {
-        Self { route: Route::LeaderOf(term), ..self.clone() }
+    /// Like [`Self::routed`], for a manager that has not caught up. A change fails with [`ProposeError::NotLeader`] if the
+    /// leader of this term does not make it, for example because it knows that the caller was removed.
+    pub(crate) fn unread(&self, term: u64, caller: &Caller) -> Self {
+        let caller = caller.subject.as_deref().unwrap_or_default().to_owned();
+        Self { route: Route::Unread { term, caller }, ..self.clone() }
     }
 
-    /// Whether changes are forwarded. This manager is not the leader then, but has caught up with it.
+    /// Whether this manager has just caught up with a leader of this term that takes proposals of [`Self::unread`].
+    pub(crate) fn is_in_contact(&self, term: u64) -> bool {
+        self.contact.lock().as_ref().is_some_and(|known| known.term == term && known.at.elapsed() < CONTACT)
+    }
+
+    /// Whether changes are forwarded. This manager need not be the leader then.
     pub(crate) fn is_routed(&self) -> bool {
         self.route != Route::Here
     }
@@ -114,7 +135,7 @@ impl Proposer {
                 Ok(Ok(known)) => (known.term, known.leader.clone().expect("`wait_for` returned a known leader")),
                 Ok(Err(_)) | Err(_) => return Err(ProposeError::NotLeader { leader: None }),
             };
-            if matches!(self.route, Route::LeaderOf(only) if only != term) {
+            if matches!(self.route, Route::Unread { term: only, .. } if only != term) {
                 return Err(ProposeError::NotLeader { leader: None });
             }
             let mut fate = self.local.consensus.pending.follow(&bytes, term);
@@ -132,7 +153,7 @@ impl Proposer {
                     fate => (fate, None),
                 },
                 said = &mut said => match said {
-                    Ok(LeaderReply::No) if Instant::now() + PAUSE < deadline => {
+                    Ok(LeaderReply::No) if self.route == Route::AnyLeader && Instant::now() + PAUSE < deadline => {
                         drop(fate); // the next entry with these bytes belongs to another call
                         sleep(PAUSE).await;
                         continue;
@@ -168,28 +189,36 @@ impl Proposer {
                 (Some(CommitResult::Unknown), Some(Ok(LeaderReply::Perhaps)) | None) => {
                     return Err(ProposeError::Unseen);
                 }
+                // This manager has fallen behind. The change is made, and the caller needs nothing from the state.
+                (None, Some(Ok(LeaderReply::Applied(index)))) if self.route != Route::AnyLeader => {
+                    return Committed::of(index, Outcome::default());
+                }
                 (None, _) => return Err(ProposeError::NoQuorum),
             }
         }
     }
 
     /// Sends a proposal to the leader and returns its reply. The error is the leader's name if its disk is almost full.
-    /// Runs in its own task, because the reply may arrive after the change was seen here, and must still count as an
-    /// answer on this connection.
     async fn send(&self, leader: Peer, term: u64, proposal: Vec<u8>, deadline: Instant) -> Result<LeaderReply, String> {
-        let (links, left) = (self.links.clone(), deadline.saturating_duration_since(Instant::now()));
-        let request = v1::ProposeRequest { term, proposal };
-        let asking = tokio::spawn(async move { links.call(&leader, Lane::Urgent, request, left).await });
-        match asking.await {
-            Ok(Ok(answer)) if !answer.full_disk.is_empty() => Err(answer.full_disk),
-            Ok(Ok(answer)) if answer.refused => Ok(LeaderReply::Refused),
-            Ok(Ok(answer)) if answer.index > 0 => Ok(LeaderReply::Applied(answer.index)),
+        let unchecked_caller = match &self.route {
+            Route::Unread { caller, .. } => Some(caller.clone()),
+            Route::Here | Route::AnyLeader => None,
+        };
+        // Other changes get a call of their own, so that a revoke never waits behind many new secrets.
+        let may_share = |known: &&Contact| known.term == term && unchecked_caller.is_some();
+        let shared = self.contact.lock().as_ref().filter(may_share).map(|known| known.batches.clone());
+        let batches = shared.unwrap_or_else(|| ProposalBatches::new(self.links.clone(), leader));
+        let request = v1::ProposeRequest { term, proposal, unchecked_caller, more: Vec::new() };
+        match batches.send(request, deadline).await {
+            Ok(answer) if !answer.full_disk.is_empty() => Err(answer.full_disk),
+            Ok(answer) if answer.refused => Ok(LeaderReply::Refused),
+            Ok(answer) if answer.index > 0 => Ok(LeaderReply::Applied(answer.index)),
             // Earlier releases report only that the proposal was accepted.
-            Ok(Ok(answer)) if answer.taken => Ok(LeaderReply::Perhaps),
-            Ok(Ok(answer)) if answer.at_ms > 0 => Ok(LeaderReply::TooFarAhead(answer.at_ms)),
-            Ok(Ok(_)) => Ok(LeaderReply::No),
-            Ok(Err(status)) if was_never_sent(&status) || was_refused(&status) => Ok(LeaderReply::No),
-            Ok(Err(_)) | Err(_) => Ok(LeaderReply::Perhaps),
+            Ok(answer) if answer.taken => Ok(LeaderReply::Perhaps),
+            Ok(answer) if answer.at_ms > 0 => Ok(LeaderReply::TooFarAhead(answer.at_ms)),
+            Ok(_) => Ok(LeaderReply::No),
+            Err(status) if was_never_sent(&status) || was_refused(&status) => Ok(LeaderReply::No),
+            Err(_) => Ok(LeaderReply::Perhaps),
         }
     }
 
@@ -224,6 +253,7 @@ impl Proposer {
                     self.local.time.follow(answer.at_ms);
                 }
                 let seen = timeout_at(deadline, self.local.replica.wait_index(answer.index)).await;
+                self.note_contact(known.term, (seen.is_ok() && answer.takes_more && !leads_here).then_some(leader));
                 return seen.map_err(|_elapsed| ProposeError::NoQuorum);
             }
             if Instant::now() + PAUSE >= deadline {
@@ -231,6 +261,15 @@ impl Proposer {
             }
             sleep(PAUSE).await;
         }
+    }
+
+    fn note_contact(&self, term: u64, leader: Option<Peer>) {
+        let mut contact = self.contact.lock();
+        let same = contact.take().filter(|known| known.term == term && leader.as_ref() == Some(&known.batches.leader));
+        *contact = leader.map(|leader| {
+            let batches = same.map_or_else(|| ProposalBatches::new(self.links.clone(), leader), |known| known.batches);
+            Contact { term, at: Instant::now(), batches }
+        });
     }
 
     /// Asks another manager that leads how far it is.
@@ -249,18 +288,45 @@ impl Proposer {
     async fn read_index(&self) -> v1::ProposeResponse {
         let (confirmed, at_ms) = (self.confirm().await, self.local.now_ms());
         let index = confirmed.as_ref().copied().unwrap_or_default();
-        v1::ProposeResponse { taken: confirmed.is_ok(), index, at_ms, ..v1::ProposeResponse::default() }
+        v1::ProposeResponse {
+            taken: confirmed.is_ok(),
+            index,
+            at_ms,
+            takes_more: true,
+            ..v1::ProposeResponse::default()
+        }
     }
 
-    /// On the leader: accepts a proposal of another manager. Without a proposal, returns [`Self::read_index`].
+    /// On the leader: accepts the proposals of another manager. Without a proposal, returns [`Self::read_index`].
     pub(crate) async fn answer(&self, request: Request<v1::ProposeRequest>) -> Result<v1::ProposeResponse, Status> {
         self.check_manager(&request)?;
-        let request = request.into_inner();
-        if request.proposal.is_empty() {
+        let mut first = request.into_inner();
+        if first.proposal.is_empty() {
             return Ok(self.read_index().await);
         }
-        let proposal =
-            decode_proposal(&request.proposal).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let more = std::mem::take(&mut first.more);
+        // All are decoded first, because the sender takes this error to mean that none was accepted.
+        let decoded = iter::once(first).chain(more).map(|request| Ok((decode_proposal(&request.proposal)?, request)));
+        let decoded: Result<Vec<_>, DecodeError> = decoded.collect();
+        let decoded = decoded.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if decoded.iter().any(|(_, request)| request.unchecked_caller.is_some())
+            && !matches!(timeout(DEADLINE, self.local.consensus.apply_committed()).await, Ok(Ok(())))
+        {
+            return Ok(v1::ProposeResponse::default());
+        }
+        let mut more = join_all(decoded.into_iter().map(|(proposal, request)| self.accept(proposal, request))).await;
+        let first = more.remove(0);
+        Ok(v1::ProposeResponse { more, ..first })
+    }
+
+    async fn accept(&self, proposal: Proposal, request: v1::ProposeRequest) -> v1::ProposeResponse {
+        let is_outdated = |caller: &String| {
+            self.local.replica.read(|state| state.subject_removed(caller))
+                || proposal.at_ms < self.local.now_ms().saturating_sub(TOLERANCE_MS)
+        };
+        if request.unchecked_caller.as_ref().is_some_and(is_outdated) {
+            return v1::ProposeResponse::default();
+        }
         let taken = self.local.take(request.term, &proposal, request.proposal).await;
         let (taken, full_disk) =
             taken.map_or_else(|manager| (LeaderReply::No, manager), |taken| (taken, String::new()));
@@ -270,13 +336,14 @@ impl Proposer {
                 "a manager whose clock is wrong proposes a change; it has to correct it"
             );
         }
-        Ok(v1::ProposeResponse {
+        v1::ProposeResponse {
             taken: !matches!(taken, LeaderReply::No | LeaderReply::TooFarAhead(_)),
             index: if let LeaderReply::Applied(index) = taken { index } else { 0 },
             full_disk,
             refused: matches!(taken, LeaderReply::Refused),
             at_ms: if let LeaderReply::TooFarAhead(now_ms) = taken { now_ms } else { 0 },
-        })
+            ..v1::ProposeResponse::default()
+        }
     }
 
     /// Accepts proposals only from current managers, because a proposal names its own actor.

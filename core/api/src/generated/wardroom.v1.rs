@@ -2871,7 +2871,7 @@ pub struct NoteResponse {
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeRequest {
     /// refused unless this is still the leader's term
     #[prost(uint64, tag = "1")]
@@ -2879,8 +2879,15 @@ pub struct ProposeRequest {
     /// the log encoding of core/state; empty: only return the leader's index
     #[prost(bytes = "vec", tag = "2")]
     pub proposal: ::prost::alloc::vec::Vec<u8>,
+    /// Set if the sender has not caught up with the leader: the id of the operator who asks for the change, or empty on the
+    /// local socket. The change is not accepted if that operator was removed, or if the proposal's time is far behind.
+    #[prost(string, optional, tag = "3")]
+    pub unchecked_caller: ::core::option::Option<::prost::alloc::string::String>,
+    /// further proposals, each accepted or not on its own
+    #[prost(message, repeated, tag = "4")]
+    pub more: ::prost::alloc::vec::Vec<ProposeRequest>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProposeResponse {
     /// the change may be in the log, which decides. With an empty proposal: this manager leads
     #[prost(bool, tag = "1")]
@@ -2897,6 +2904,12 @@ pub struct ProposeResponse {
     /// the leader's time, if the proposal is empty, or not accepted because its time is too far ahead
     #[prost(int64, tag = "5")]
     pub at_ms: i64,
+    /// the answers to the further proposals
+    #[prost(message, repeated, tag = "6")]
+    pub more: ::prost::alloc::vec::Vec<ProposeResponse>,
+    /// with an empty proposal: this leader knows `unchecked_caller` and `more`
+    #[prost(bool, tag = "7")]
+    pub takes_more: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeysRequest {}

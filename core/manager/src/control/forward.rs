@@ -4,7 +4,7 @@
 //! ([`crate::proposal_forwarding`]). If the leader fails, the next leader gets the change, and applies it once. Some calls are
 //! forwarded whole, on behalf of the caller: those that only the leader can handle, and all calls while a manager does
 //! not support format 4 or this one cannot follow the leader. In both cases this manager has applied the change before
-//! it answers, so that the caller can read it here.
+//! it answers, so that the caller can read it here. New secrets need no catching up ([`write_unread`]).
 
 use std::future::Future;
 use std::time::Duration;
@@ -74,7 +74,8 @@ where
 }
 
 /// Like [`write()`], for a change that needs nothing from the state but the checks that the state machine repeats. The leader
-/// need not ask the others first whether it still leads, because only the current leader can commit the change.
+/// need not ask the others first whether it still leads, because only the current leader can commit the change. Another
+/// manager need not catch up, because the leader checks whether the caller was removed.
 pub(crate) async fn write_unread<M, H>(
     context: &Context,
     mut request: Request<M>,
@@ -86,21 +87,27 @@ where
 {
     let caller = caller(&request);
     let known = context.leadership.borrow().clone();
-    let leads = known.mine && !caller.forwarded && can_work_here(context).await;
-    // A leader whose disk hangs applies nothing, and another manager takes over.
-    if leads && let Ok(Ok(())) = tokio::time::timeout(CATCHING_UP, context.consensus.apply_committed()).await {
+    if !caller.forwarded && can_work_here(context).await && may_propose_unread(context, &known).await {
         check_not_removed(context, &caller)?;
-        let in_term = Context { proposer: context.proposer.in_term(known.term), ..context.clone() };
+        let unread = Context { proposer: context.proposer.unread(known.term, &caller), ..context.clone() };
         let message = request.get_ref().clone();
         // This copy may wait for a quorum, and plain values must not.
         encrypt_plaintext(context, request.get_mut());
-        match here(Call::new::<M>(in_term, caller), message).await {
-            // This manager may have been replaced before the call, so its state may be outdated.
+        match here(Call::new::<M>(unread, caller), message).await {
+            // The state of this manager may be outdated.
             Err(Failure::NotLeader { .. } | Failure::Refused { .. }) => decrypt_plaintext(context, request.get_mut())?,
             written => return Ok(Response::new(written?)),
         }
     }
     write(context, request, here).await
+}
+
+async fn may_propose_unread(context: &Context, known: &Leadership) -> bool {
+    if !known.mine {
+        return context.proposer.other_leader().is_some() && context.proposer.is_in_contact(known.term);
+    }
+    // A leader whose disk hangs applies nothing, and another manager takes over.
+    matches!(tokio::time::timeout(CATCHING_UP, context.consensus.apply_committed()).await, Ok(Ok(())))
 }
 
 /// Whether this manager can handle a write: every manager must accept forwarded proposals, and this one must have disk

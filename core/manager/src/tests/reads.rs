@@ -6,10 +6,16 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tonic::{Code, Request};
+use tonic::{Code, Request, Status};
 use wardroom_api::v1;
+use wardroom_state::command::Command;
+use wardroom_state::ids::OperatorId;
+use wardroom_state::node::Certificate;
+use wardroom_state::operator::{Operator, OperatorRole};
 
-use super::fleet::Fleet;
+use super::fleet::{Fleet, actor, secret};
+use crate::ProposeError;
+use crate::auth::caller::{Caller, Identity};
 use crate::control::forward::{check_current, write_unread};
 use crate::control::secrets;
 use crate::wire::error::Failure;
@@ -63,11 +69,7 @@ async fn a_leader_creates_a_secret_without_asking_the_others_first() {
     let fleet = Fleet::begun(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let context = &fleet.manager(fleet.wait_leader().await).0.context;
-    let create = |name: &str| {
-        let value = Some(v1::Value::from_bytes(b"value".to_vec()));
-        let request = v1::CreateSecretRequest { name: name.to_owned(), value, ..Default::default() };
-        write_unread(context, Request::new(request), secrets::create)
-    };
+    let create = |name: &str| write_unread(context, creation(name), secrets::create);
     let before = context.consensus.confirmations();
     for number in 0..10 {
         create(&format!("secret-{number}")).await.unwrap();
@@ -77,6 +79,54 @@ async fn a_leader_creates_a_secret_without_asking_the_others_first() {
     let refused = create("secret-1").await.unwrap_err();
     assert_eq!((refused.code(), refused.message()), (Code::AlreadyExists, "secret secret-1 already exists"));
     assert!(context.consensus.confirmations() > before);
+}
+
+#[tokio::test]
+async fn a_follower_creates_secrets_without_catching_up_each_time() {
+    let fleet = Fleet::begun(3, 5_000).await;
+    fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
+    let leader = fleet.wait_leader().await;
+    let (leader, follower) = (&fleet.manager(leader).0.context, &fleet.manager((leader + 1) % 3).0.context);
+    let create = |number: usize| write_unread(follower, creation(&format!("secret-{number}")), secrets::create);
+    let before = leader.consensus.confirmations();
+    for number in 0..50 {
+        create(number).await.unwrap();
+    }
+    let asked = leader.consensus.confirmations() - before;
+    assert!(asked < 25, "50 calls have asked a quorum {asked} times");
+    // These share calls to the leader, and each gets its own result.
+    let results = join_all((40..200).map(create)).await;
+    let codes: Vec<_> = results.iter().map(|result| result.as_ref().err().map(Status::code)).collect();
+    assert_eq!(codes, [[Some(Code::AlreadyExists); 10].as_slice(), &[None; 150]].concat());
+    assert_eq!(follower.replica.read(|state| state.secrets().len()), 200);
+}
+
+#[tokio::test]
+async fn the_leader_refuses_a_removed_caller_whom_a_follower_still_accepts() {
+    let fleet = Fleet::begun(3, 5_000).await;
+    fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
+    let leader = fleet.wait_leader().await;
+    let follower = &fleet.manager((leader + 1) % 3).0.context;
+    let id = OperatorId::new("removed");
+    let certificate = Certificate { key_fingerprint: "other".into(), ..fleet.berths[0].node().certificate };
+    let (name, role, created_by) = ("ci".into(), OperatorRole::Operator, String::new());
+    let operator = Operator { id: id.clone(), name, role, certificate, created_at_ms: 1, created_by, version_index: 0 };
+    fleet.propose(Command::AddOperator { operator }).await;
+    fleet.propose(Command::RemoveOperator { id }).await;
+    check_current(follower).await.unwrap();
+    let term = follower.leadership.borrow().term;
+    let propose = async |id: &str, number| {
+        let caller = Caller::certified(Identity::Operator(role, "ci".into()), id, "10.0.0.7:1");
+        follower.proposer.unread(term, &caller).propose(actor(), secret(number)).await
+    };
+    assert!(matches!(propose("removed", 1).await, Err(ProposeError::NotLeader { .. })));
+    propose("other", 2).await.unwrap();
+    assert_eq!(follower.replica.read(|state| state.secrets().len()), 1);
+}
+
+fn creation(name: &str) -> Request<v1::CreateSecretRequest> {
+    let value = Some(v1::Value::from_bytes(b"value".to_vec()));
+    Request::new(v1::CreateSecretRequest { name: name.to_owned(), value, ..Default::default() })
 }
 
 #[tokio::test]
