@@ -20,7 +20,8 @@ from pathlib import Path
 
 from Crypto.Cipher import ChaCha20_Poly1305
 
-HEADER, HEAD, TAG, CHUNK = 512, 41, 16, 64 << 10
+HEADER, HEAD, TAG = 512, 41, 16
+CHUNKS = {1: 64 << 10, 2: 64 << 10, 3: 4 << 10}  # by the format of the snapshot
 KINDS = {1: "vote", 2: "entry", 3: "truncate", 4: "purge", 5: "committed", 6: "keep"}
 
 
@@ -163,11 +164,12 @@ def print_snapshot(path, deks):
     data, number = path.read_bytes(), int(path.stem)
     form, epoch, found, ident = struct.unpack_from("<HIQ16s", data, 8)
     who, end = ids(data, 38)
-    if data[:8] != b"WRDRSNAP" or form not in (1, 2) or found != number or epoch not in deks:
+    if data[:8] != b"WRDRSNAP" or form not in CHUNKS or found != number or epoch not in deks:
         raise Damaged(f"snapshot {number} has an unknown header")
     key = hkdf(deks[epoch], ident, bind("wardroom/snapshot/v1", *who, struct.pack("<I", epoch)))
     header, body, plain = data[:end], data[end:], b""
-    chunks = [body[at : at + CHUNK + TAG] for at in range(0, len(body), CHUNK + TAG)]
+    sealed = CHUNKS[form] + TAG
+    chunks = [body[at : at + sealed] for at in range(0, len(body), sealed)]
     for counter, chunk in enumerate(chunks):
         nonce = ident + bytes(3) + struct.pack(">IB", counter, counter + 1 == len(chunks))
         try:
@@ -177,7 +179,7 @@ def print_snapshot(path, deks):
     (meta,) = struct.unpack_from("<I", plain)
     print(f"snapshot {number} format {form} epoch {epoch} bytes {len(data)}")
     start, end = 4 + meta, len(plain)
-    if form == 2:
+    if form >= 2:
         (size,) = struct.unpack_from("<Q", plain, end - 8)
         end = start + size
     print(f"  meta {shown(plain[4:start])}")

@@ -32,7 +32,7 @@ fn the_script_reads_the_test_vectors() {
     if !skip::python_or_skip("the_script_reads_the_test_vectors") {
         return;
     }
-    for folder in ["two-epochs", "indexed-snapshot"].map(vectors) {
+    for folder in ["two-epochs", "indexed-snapshot", "small-chunks"].map(vectors) {
         let expected = fs::read_to_string(folder.join("records.txt")).unwrap();
         assert_eq!(printed(&read(&[&folder])), expected);
         let by_keyring = read(&[&folder, Path::new("--keyring"), &folder.join("keyring")]);
@@ -83,7 +83,8 @@ fn the_script_reads_a_new_log_with_a_dek_rotation() {
             log.start_segment_under_new_key().unwrap();
             let encode = |take: &mut dyn FnMut(&[u8])| {
                 take(&vec![2; 200_000]);
-                b"index".to_vec()
+                take(b"index");
+                200_000
             };
             snapshots.save(&[1], encode).unwrap();
         }

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use wardroom_keys::{Random, SharedKeyring, SnapshotCipher, TAG_LEN};
 
@@ -15,14 +15,17 @@ use crate::error::{SnapshotError, is_no_space};
 use crate::segment::{fits, read_id};
 
 /// The newest snapshot format that this build reads, and the one that it writes. Format 1 has no index.
-pub const SNAPSHOT_FORMAT: u16 = 2;
+pub const SNAPSHOT_FORMAT: u16 = 3;
 const FILES: NumberedFiles = NumberedFiles { dir: "snapshots", suffix: ".snap" };
 const MAGIC: &[u8; 8] = b"WRDRSNAP";
 const FILE_BYTES_MAX: u64 = 16 << 30;
-/// Plaintext bytes of a chunk; the last chunk may be shorter.
-const CHUNK: usize = 64 << 10;
-/// Bytes of an encrypted chunk.
-const SEALED: u64 = (CHUNK + TAG_LEN) as u64;
+/// Plaintext bytes of a chunk; the last chunk may be shorter. It is small, because a start decrypts one for each secret
+/// that it needs.
+const CHUNK: usize = 4 << 10;
+/// The same before format 3.
+const EARLIER_CHUNK: usize = 64 << 10;
+/// Bytes that are written at once, and that a reader returns at once.
+const PIECE: usize = 64 << 10;
 /// More than the header, the description and the first chunk's overhead take.
 const ROOM_FOR_HEADERS: u64 = 64 << 10;
 /// The fixed fields and two ids of the greatest length.
@@ -69,14 +72,10 @@ impl Snapshots {
         self.disk.sync_dir(FILES.dir)
     }
 
-    /// Saves a snapshot, and returns the size of its data in bytes. `encode` passes the data on in pieces, so that it need
-    /// not be in memory as a whole, and returns an index of it. On return the snapshot is durable and the only one. On an
-    /// error the previous one is unchanged.
-    pub fn save(
-        &self,
-        meta: &[u8],
-        encode: impl FnOnce(&mut dyn FnMut(&[u8])) -> Vec<u8>,
-    ) -> Result<u64, SnapshotError> {
+    /// Saves a snapshot, and returns the size of its data in bytes. `encode` passes on the data and then an index of it,
+    /// in pieces, so that neither need be in memory as a whole. It returns the size of the data. On return the snapshot is
+    /// durable and the only one. On an error the previous one is unchanged.
+    pub fn save(&self, meta: &[u8], encode: impl FnOnce(&mut dyn FnMut(&[u8])) -> u64) -> Result<u64, SnapshotError> {
         let older = self.numbers()?;
         let number = older.last().map_or(1, |last| last + 1);
         let mut bytes = 0;
@@ -136,7 +135,7 @@ impl Snapshots {
         &self,
         number: u64,
         meta: &[u8],
-        encode: impl FnOnce(&mut dyn FnMut(&[u8])) -> Vec<u8>,
+        encode: impl FnOnce(&mut dyn FnMut(&[u8])) -> u64,
         file: &dyn DiskFile,
     ) -> io::Result<u64> {
         let mut id = [0; 16];
@@ -149,15 +148,13 @@ impl Snapshots {
         let meta_len = u32::try_from(meta.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
         writer.write(&meta_len.to_le_bytes())?;
         writer.write(meta)?;
-        let (mut bytes, mut written) = (0_u64, Ok(()));
-        let index = encode(&mut |piece| {
-            bytes += piece.len() as u64;
+        let mut written = Ok(());
+        let bytes = encode(&mut |piece| {
             if written.is_ok() {
                 written = writer.write(piece);
             }
         });
         written?;
-        writer.write(&index)?;
         writer.write(&bytes.to_le_bytes())?;
         writer.put(true)?;
         Ok(bytes)
@@ -187,10 +184,13 @@ impl Snapshots {
             return Err(damaged());
         }
         let cipher = dek.snapshot_cipher(&self.identity.cluster, &self.identity.node, id);
-        let chunks = (size - header.len() as u64).div_ceil(SEALED).max(1);
+        let chunk = if format >= 3 { CHUNK } else { EARLIER_CHUNK } as u64;
+        let chunks = (size - header.len() as u64).div_ceil(chunk + TAG_LEN as u64).max(1);
         let length = (size - header.len() as u64).saturating_sub(chunks * TAG_LEN as u64);
-        let (meta, bytes, read, start, last) = (Vec::new(), 0, 0, 0, Mutex::default());
-        let mut found = SnapshotReader { meta, bytes, read, start, length, number, file, size, cipher, header, last };
+        let (meta, bytes, read, start) = (Vec::new(), 0, 0, 0);
+        let (last, index) = Default::default();
+        let mut found =
+            SnapshotReader { meta, bytes, read, start, length, number, file, size, chunk, cipher, header, last, index };
         let meta_length = found.part(0..4)?.try_into().map(u32::from_le_bytes).map_err(|_| damaged())?;
         let start = 4 + u64::from(meta_length);
         found.meta = found.part(4..start)?;
@@ -256,14 +256,17 @@ impl SnapshotWriter<'_> {
 
     fn put(&mut self, is_last: bool) -> io::Result<()> {
         self.out.extend_from_slice(&self.cipher.seal_chunk(self.counter, is_last, &self.header, &self.chunk));
+        self.counter += 1;
+        self.chunk.clear();
+        if self.out.len() < PIECE && !is_last {
+            return Ok(());
+        }
         self.file.write_at(self.at, &self.out)?;
         self.at += self.out.len() as u64;
         if self.at > FILE_BYTES_MAX {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        self.counter += 1;
         self.out.clear();
-        self.chunk.clear();
         Ok(())
     }
 }
@@ -283,9 +286,13 @@ pub struct SnapshotReader {
     number: u64,
     file: Arc<dyn DiskFile>,
     size: u64,
+    /// Plaintext bytes of a chunk.
+    chunk: u64,
     cipher: SnapshotCipher,
     header: Vec<u8>,
     last: Mutex<Option<(u64, Arc<Vec<u8>>)>>,
+    /// See [`Self::cache_index`].
+    index: OnceLock<Vec<u8>>,
 }
 
 impl SnapshotReader {
@@ -299,14 +306,29 @@ impl SnapshotReader {
         self.bytes..self.length
     }
 
+    /// Keeps the whole index in memory, so that its parts need not be decrypted. If it is damaged, reading that part fails.
+    pub fn cache_index(&self) {
+        if let Ok(index) = self.part(self.index()) {
+            self.index.get_or_init(|| index);
+        }
+    }
+
+    fn cached(&self, part: &Range<u64>) -> Option<&[u8]> {
+        let place = |at: u64| usize::try_from(at.checked_sub(self.bytes)?).ok();
+        self.index.get()?.get(place(part.start)?..place(part.end)?)
+    }
+
     /// Reads a part of the data and the index.
     pub fn part(&self, part: Range<u64>) -> Result<Vec<u8>, SnapshotError> {
+        if let Some(cached) = self.cached(&part) {
+            return Ok(cached.to_vec());
+        }
         let (mut at, end) = (self.start + part.start, self.start + part.end);
-        let mut read = Vec::new();
+        let mut read = Vec::with_capacity(usize::try_from(end.saturating_sub(at).min(self.size)).unwrap_or_default());
         while at < end {
-            let counter = at / CHUNK as u64;
+            let counter = at / self.chunk;
             let chunk = self.chunk(counter)?;
-            let place = |at: u64| usize::try_from(at - counter * CHUNK as u64).unwrap_or(usize::MAX).min(chunk.len());
+            let place = |at: u64| usize::try_from(at - counter * self.chunk).unwrap_or(usize::MAX).min(chunk.len());
             let found = &chunk[place(at)..place(end)];
             if found.is_empty() {
                 return Err(self.damaged(counter));
@@ -319,25 +341,27 @@ impl SnapshotReader {
 
     /// Checks that nothing is damaged.
     pub fn check(&self) -> Result<(), SnapshotError> {
-        (0..(self.start + self.length).div_ceil(CHUNK as u64)).try_for_each(|counter| self.chunk(counter).map(drop))
+        (0..(self.start + self.length).div_ceil(self.chunk)).try_for_each(|counter| self.read_chunk(counter).map(drop))
     }
 
-    /// A chunk's plaintext. The last one is kept, because the next part often begins in it.
+    /// A chunk's plaintext. The last one is kept, because the next part often begins in it. Threads do not wait for each
+    /// other while they decrypt.
     fn chunk(&self, counter: u64) -> Result<Arc<Vec<u8>>, SnapshotError> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((number, chunk)) = &*last
+        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((number, chunk)) = &*last()
             && *number == counter
         {
             return Ok(Arc::clone(chunk));
         }
         let chunk = Arc::new(self.read_chunk(counter)?);
-        *last = Some((counter, Arc::clone(&chunk)));
+        *last() = Some((counter, Arc::clone(&chunk)));
         Ok(chunk)
     }
 
     fn read_chunk(&self, counter: u64) -> Result<Vec<u8>, SnapshotError> {
-        let at = self.header.len() as u64 + counter * SEALED;
-        let end = (at + SEALED).min(self.size);
+        let sealed = self.chunk + TAG_LEN as u64;
+        let at = self.header.len() as u64 + counter * sealed;
+        let end = (at + sealed).min(self.size);
         let mut chunk = vec![0; usize::try_from(end.saturating_sub(at)).unwrap_or_default()];
         read_exact_at(&*self.file, at, &mut chunk).map_err(io_error("reading", self.number))?;
         let number = u32::try_from(counter).map_err(|_| self.damaged(counter))?;
@@ -355,8 +379,7 @@ impl Iterator for SnapshotReader {
 
     fn next(&mut self) -> Option<Self::Item> {
         (self.read < self.bytes).then(|| {
-            let next = (self.start + self.read) / CHUNK as u64 + 1;
-            let piece = self.part(self.read..self.bytes.min(next * CHUNK as u64 - self.start))?;
+            let piece = self.part(self.read..self.bytes.min(self.read + PIECE as u64))?;
             self.read += piece.len() as u64;
             Ok(piece)
         })

@@ -3,17 +3,17 @@
 //! `State::check` compares them with the state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use compact_str::CompactString;
 use serde::{Deserialize, Serialize};
 
 use crate::event::ObjectKey;
 use crate::holding::{Holding, HoldingKey};
-use crate::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, ShortText, TaskId};
+use crate::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
+use crate::names::Names;
 use crate::node::Node;
 use crate::objects::Objects;
 use crate::operator::Operator;
-use crate::paged_map::PagedMap;
 use crate::refusal::Noun;
 use crate::rotation::Rotation;
 use crate::secret::Secret;
@@ -28,13 +28,13 @@ pub(crate) type Groups<K, V> = BTreeMap<K, BTreeSet<V>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Indexes {
     /// By the fingerprint of the public key, if it is known.
-    pub(crate) nodes_by_key: Names,
+    pub(crate) nodes_by_key: Names<Node>,
     /// See [`State::managers`].
     pub(crate) managers: BTreeSet<NodeId>,
-    pub(crate) operator_names: Names,
+    pub(crate) operator_names: Names<Operator>,
     /// [`State::secret_named`] also finds them by the names of their versions.
-    pub(crate) secret_names: Names,
-    pub(crate) service_names: Names,
+    pub(crate) secret_names: Names<Secret>,
+    pub(crate) service_names: Names<Service>,
     /// Services whose spec or previous spec grants the secret.
     pub(crate) services_by_secret: Groups<SecretId, ServiceId>,
     pub(crate) tasks_by_service: Groups<ServiceId, TaskId>,
@@ -66,9 +66,6 @@ pub(crate) struct SecretIndexes {
     pub(crate) troubled: BTreeSet<SecretId>,
 }
 
-/// Ids by the lower-case names of their objects.
-pub(crate) type Names = PagedMap<CompactString, ShortText>;
-
 impl Indexes {
     /// All indexes but the hash.
     pub(crate) fn of(facts: &Facts) -> Self {
@@ -84,16 +81,16 @@ impl Indexes {
     }
 
     fn add_all<I: Id>(&mut self, facts: &Facts) {
-        for (id, object) in I::all(facts) {
+        for (id, object) in I::all(facts).iter_shared() {
             id.index(object, self, true);
         }
     }
 
     /// Adds an object, or removes it.
-    pub(crate) fn set<I: Id>(&mut self, id: &I, object: &I::Object, is_there: bool) {
+    pub(crate) fn set<I: Id>(&mut self, id: &I, object: &Arc<I::Object>, is_there: bool) {
         #[cfg(test)]
         INDEXED.set(INDEXED.get() + 1);
-        self.hash_entry(I::MAP, id, object, is_there);
+        self.hash_entry(I::MAP, id, &**object, is_there);
         id.index(object, self, is_there);
     }
 
@@ -164,15 +161,6 @@ fn entry<V: Ord>(entries: &mut BTreeSet<V>, entry: V, is_there: bool) {
     }
 }
 
-/// Adds a name, which only one object has, or removes it.
-fn name(names: &mut Names, name: &str, id: &str, is_there: bool) {
-    if is_there {
-        names.insert(name.into(), id.into());
-    } else {
-        names.remove(name);
-    }
-}
-
 /// The id of an object that has its own events.
 pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     type Object: Clone + Serialize + 'static;
@@ -187,7 +175,7 @@ pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     /// Records in the object that it was changed.
     fn mark_changed(_object: &mut Self::Object, _index: u64, _now_ms: i64) {}
     /// Adds the object to the indexes, or removes it from them. Called by [`Indexes::set`].
-    fn index(&self, object: &Self::Object, indexes: &mut Indexes, is_there: bool);
+    fn index(&self, object: &Arc<Self::Object>, indexes: &mut Indexes, is_there: bool);
 }
 
 macro_rules! stored_in {
@@ -217,10 +205,10 @@ impl Id for NodeId {
         node.version_index = index;
     }
 
-    fn index(&self, node: &Node, indexes: &mut Indexes, is_there: bool) {
+    fn index(&self, node: &Arc<Node>, indexes: &mut Indexes, is_there: bool) {
         let key = &node.certificate.key_fingerprint;
         if !key.is_empty() {
-            name(&mut indexes.nodes_by_key, key, self.as_str(), is_there);
+            indexes.nodes_by_key.set(key, self.as_str(), node, is_there);
         }
         if node.is_in_raft() {
             entry(&mut indexes.managers, self.clone(), is_there);
@@ -236,8 +224,8 @@ impl Id for OperatorId {
         operator.version_index = index;
     }
 
-    fn index(&self, operator: &Operator, indexes: &mut Indexes, is_there: bool) {
-        name(&mut indexes.operator_names, &operator.name.to_lowercase(), self.as_str(), is_there);
+    fn index(&self, operator: &Arc<Operator>, indexes: &mut Indexes, is_there: bool) {
+        indexes.operator_names.set(&operator.name.to_lowercase(), self.as_str(), operator, is_there);
     }
 }
 
@@ -249,8 +237,8 @@ impl Id for SecretId {
         (secret.version_index, secret.updated_at_ms) = (index, now_ms);
     }
 
-    fn index(&self, secret: &Secret, indexes: &mut Indexes, is_there: bool) {
-        name(&mut indexes.secret_names, &secret.name.to_lowercase(), self.as_str(), is_there);
+    fn index(&self, secret: &Arc<Secret>, indexes: &mut Indexes, is_there: bool) {
+        indexes.secret_names.set(&secret.name.to_lowercase(), self.as_str(), secret, is_there);
         if secret.schedule.is_some() {
             entry(&mut indexes.secrets.scheduled, self.clone(), is_there);
         }
@@ -287,8 +275,8 @@ impl Id for ServiceId {
         (service.version_index, service.updated_at_ms) = (index, now_ms);
     }
 
-    fn index(&self, service: &Service, indexes: &mut Indexes, is_there: bool) {
-        name(&mut indexes.service_names, &service.spec.name.to_lowercase(), self.as_str(), is_there);
+    fn index(&self, service: &Arc<Service>, indexes: &mut Indexes, is_there: bool) {
+        indexes.service_names.set(&service.spec.name.to_lowercase(), self.as_str(), service, is_there);
         let previous = service.previous.iter().flat_map(|spec| &spec.grants);
         for grant in service.spec.grants.iter().chain(previous) {
             group(&mut indexes.services_by_secret, &grant.secret, self, is_there);
@@ -304,7 +292,7 @@ impl Id for TaskId {
         task.version_index = index;
     }
 
-    fn index(&self, task: &Task, indexes: &mut Indexes, is_there: bool) {
+    fn index(&self, task: &Arc<Task>, indexes: &mut Indexes, is_there: bool) {
         group(&mut indexes.tasks_by_service, &task.service, self, is_there);
         match &task.node {
             Some(node) => group(&mut indexes.tasks_by_node, node, self, is_there),
@@ -325,7 +313,7 @@ impl Id for RotationId {
         rotation.version_index = index;
     }
 
-    fn index(&self, rotation: &Rotation, indexes: &mut Indexes, is_there: bool) {
+    fn index(&self, rotation: &Arc<Rotation>, indexes: &mut Indexes, is_there: bool) {
         group(&mut indexes.rotations_by_secret, &rotation.secret, self, is_there);
         if !rotation.phase.is_final() {
             entry(&mut indexes.running_rotations, self.clone(), is_there);
@@ -337,14 +325,14 @@ impl Id for HoldingKey {
     type Object = Holding;
     stored_in!(holdings, Holding);
 
-    fn index(&self, _holding: &Holding, indexes: &mut Indexes, is_there: bool) {
+    fn index(&self, _holding: &Arc<Holding>, indexes: &mut Indexes, is_there: bool) {
         group(&mut indexes.holdings_by_task, &self.task, self, is_there);
     }
 }
 
 impl State {
     /// Stores an object, or removes it with `None`. Returns the previous one.
-    pub(crate) fn replace<I: Id>(&mut self, id: &I, new: Option<I::Object>) -> Option<I::Object> {
+    pub(crate) fn replace<I: Id>(&mut self, id: &I, new: Option<Arc<I::Object>>) -> Option<Arc<I::Object>> {
         let objects = I::all_mut(&mut self.facts);
         let old = objects.remove(id);
         if let Some(old) = &old {
@@ -355,5 +343,17 @@ impl State {
             objects.insert(id.clone(), new);
         }
         old
+    }
+
+    /// Changes an object. Returns whether it exists.
+    pub(crate) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) -> bool {
+        let Some(object) = I::all_mut(&mut self.facts).shared_mut(id) else {
+            return false;
+        };
+        // Its name no longer shares it then, so it need not be copied.
+        self.indexes.set(id, object, false);
+        edit(Arc::make_mut(object));
+        self.indexes.set(id, object, true);
+        true
     }
 }

@@ -19,7 +19,9 @@ pub mod ids;
 mod indexes;
 mod invariants;
 pub mod keys;
+mod lazy;
 mod lookup;
+mod names;
 pub mod network;
 pub mod node;
 mod objects;
@@ -35,6 +37,8 @@ mod secret_summary;
 pub mod service;
 mod set_hash;
 mod snapshot;
+#[cfg(test)]
+mod snapshot_tests;
 mod state;
 pub mod task;
 #[cfg(test)]

@@ -1,13 +1,11 @@
 //! Finds an object by id, name or unique id prefix, in Docker's order. Names are compared in any case. A prefix of a
 //! name never matches.
 
-use std::borrow::Borrow;
 use std::ops::Bound;
 
 use crate::ids::{NodeId, OperatorId, SecretId, ServiceId, TaskId};
-use crate::indexes::{Id, Names};
+use crate::indexes::Id;
 use crate::node::Node;
-use crate::objects::Objects;
 use crate::operator::Operator;
 use crate::refusal::Refusal;
 use crate::secret::{Secret, Version};
@@ -23,7 +21,7 @@ impl State {
 
     pub fn find_service(&self, reference: &str) -> Result<&Service, Refusal> {
         self.find(reference, ServiceId::new, |name| {
-            named(&self.facts.services, &self.indexes.service_names, name).into_iter().collect()
+            self.indexes.service_names.get(&self.facts.services, name).into_iter().collect()
         })
     }
 
@@ -41,7 +39,7 @@ impl State {
 
     pub fn find_operator(&self, reference: &str) -> Result<&Operator, Refusal> {
         self.find(reference, OperatorId::new, |name| {
-            named(&self.facts.operators, &self.indexes.operator_names, name).into_iter().collect()
+            self.indexes.operator_names.get(&self.facts.operators, name).into_iter().collect()
         })
     }
 
@@ -56,7 +54,7 @@ impl State {
 
     /// The secret with this lower-case name, or with a version of this name. Versions are named `NAME_vN`.
     pub(crate) fn secret_named(&self, name: &str) -> Option<&Secret> {
-        let secret = |name: &str| named(&self.facts.secrets, &self.indexes.secret_names, name);
+        let secret = |name: &str| self.indexes.secret_names.get(&self.facts.secrets, name);
         secret(name).or_else(|| {
             let (start, number) = name.rsplit_once("_v")?;
             let secret = secret(start)?;
@@ -77,12 +75,12 @@ impl State {
 
     /// The secrets whose lower-case names begin with `prefix` and come after `after`, sorted by these names.
     pub fn secrets_by_name<'a>(&'a self, prefix: &'a str, after: &str) -> impl Iterator<Item = &'a Secret> + use<'a> {
-        by_name(&self.facts.secrets, &self.indexes.secret_names, prefix, after)
+        self.indexes.secret_names.list(&self.facts.secrets, prefix, after)
     }
 
     /// Like [`Self::secrets_by_name`].
     pub fn services_by_name<'a>(&'a self, prefix: &'a str, after: &str) -> impl Iterator<Item = &'a Service> + use<'a> {
-        by_name(&self.facts.services, &self.indexes.service_names, prefix, after)
+        self.indexes.service_names.list(&self.facts.services, prefix, after)
     }
 
     /// Like [`Self::secrets_by_name`].
@@ -91,7 +89,7 @@ impl State {
         prefix: &'a str,
         after: &str,
     ) -> impl Iterator<Item = &'a Operator> + use<'a> {
-        by_name(&self.facts.operators, &self.indexes.operator_names, prefix, after)
+        self.indexes.operator_names.list(&self.facts.operators, prefix, after)
     }
 
     fn find<'a, I: Id + AsRef<str>>(
@@ -120,26 +118,6 @@ impl State {
             several => Err(Refusal::Ambiguous { noun, reference: reference.to_owned(), matches: several.len() }),
         }
     }
-}
-
-/// The object with that lower-case name.
-pub(crate) fn named<'a, I: Ord + Borrow<str>, V>(
-    objects: &'a Objects<I, V>,
-    names: &Names,
-    name: &str,
-) -> Option<&'a V> {
-    objects.with_id(&names.get(name)?.1)
-}
-
-fn by_name<'a, I: Ord + Borrow<str>, V>(
-    objects: &'a Objects<I, V>,
-    names: &'a Names,
-    prefix: &'a str,
-    after: &str,
-) -> impl Iterator<Item = &'a V> + use<'a, I, V> {
-    let from = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
-    let names = names.starting_at::<str>(from).take_while(move |(name, _)| name.starts_with(prefix));
-    names.filter_map(|(_, id)| objects.with_id(id))
 }
 
 #[cfg(test)]

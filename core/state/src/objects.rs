@@ -11,11 +11,15 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::encoding::DecodeError;
+use crate::lazy::Lazy;
 use crate::paged_map::{self, PagedMap};
 
 /// Is encoded like a `BTreeMap`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Objects<K: Ord, V>(pub(crate) PagedMap<K, Arc<V>>);
+pub struct Objects<K: Ord, V>(pub(crate) PagedMap<K, Object<V>>);
+
+type Object<V> = Lazy<Arc<V>>;
 
 impl<K: Ord, V> Default for Objects<K, V> {
     fn default() -> Self {
@@ -23,10 +27,10 @@ impl<K: Ord, V> Default for Objects<K, V> {
     }
 }
 
-pub(crate) type Entries<'a, K, V> = Map<paged_map::Entries<'a, K, Arc<V>>, fn(&'a (K, Arc<V>)) -> (&'a K, &'a V)>;
+pub(crate) type Entries<'a, K, V> = Map<paged_map::Entries<'a, K, Object<V>>, fn(&'a (K, Object<V>)) -> (&'a K, &'a V)>;
 
-fn entry<K, V>((id, object): &(K, Arc<V>)) -> (&K, &V) {
-    (id, object)
+fn entry<K, V>((id, object): &(K, Object<V>)) -> (&K, &V) {
+    (id, object.get())
 }
 
 impl<K: Ord, V> Objects<K, V> {
@@ -46,11 +50,11 @@ impl<K: Ord, V> Objects<K, V> {
         self.get_key_value(id).map(|(_, object)| object)
     }
 
-    pub(crate) fn with_id(&self, id: &str) -> Option<&V>
+    pub(crate) fn shared<Q: Ord + ?Sized>(&self, id: &Q) -> Option<&Arc<V>>
     where
-        K: Borrow<str>,
+        K: Borrow<Q>,
     {
-        self.0.get(id).map(|(_, object)| &**object)
+        self.0.get(id).map(|(_, object)| object.get())
     }
 
     pub(crate) fn get_key_value(&self, id: &K) -> Option<(&K, &V)> {
@@ -62,7 +66,11 @@ impl<K: Ord, V> Objects<K, V> {
     }
 
     pub fn values(&self) -> impl DoubleEndedIterator<Item = &V> + Clone {
-        self.0.iter().map(|(_, object)| &**object)
+        self.iter_shared().map(|(_, object)| &**object)
+    }
+
+    pub(crate) fn iter_shared(&self) -> impl DoubleEndedIterator<Item = (&K, &Arc<V>)> + Clone {
+        self.0.iter().map(|(id, object)| (id, object.get()))
     }
 
     pub fn iter(&self) -> <&Self as IntoIterator>::IntoIter {
@@ -73,15 +81,26 @@ impl<K: Ord, V> Objects<K, V> {
     pub fn starting_at(&self, id: Bound<&K>) -> Entries<'_, K, V> {
         self.0.starting_at(id).map(entry as fn(_) -> _)
     }
+
+    /// Reads all objects that were not needed since a start.
+    pub(crate) fn read(&self) -> Result<(), DecodeError> {
+        self.0.read()?;
+        self.0.iter().try_for_each(|(_, object)| object.read().map(drop))
+    }
 }
 
 impl<K: Ord + Clone, V: Clone> Objects<K, V> {
-    pub(crate) fn insert(&mut self, id: K, object: V) {
-        self.0.insert(id, Arc::new(object));
+    pub(crate) fn insert(&mut self, id: K, object: impl Into<Arc<V>>) {
+        self.0.insert(id, Lazy::new(object.into()));
     }
 
+    pub(crate) fn shared_mut(&mut self, id: &K) -> Option<&mut Arc<V>> {
+        self.0.get_mut(id).map(Lazy::get_mut)
+    }
+
+    #[cfg(test)]
     pub(crate) fn get_mut(&mut self, id: &K) -> Option<&mut V> {
-        self.0.get_mut(id).map(Arc::make_mut)
+        self.shared_mut(id).map(Arc::make_mut)
     }
 
     #[cfg(test)]
@@ -92,8 +111,8 @@ impl<K: Ord + Clone, V: Clone> Objects<K, V> {
         }
     }
 
-    pub(crate) fn remove(&mut self, id: &K) -> Option<V> {
-        self.0.remove(id).map(Arc::unwrap_or_clone)
+    pub(crate) fn remove(&mut self, id: &K) -> Option<Arc<V>> {
+        self.0.remove(id).map(Lazy::into_inner)
     }
 }
 
@@ -136,7 +155,7 @@ impl<'de, K: Ord + Clone + Deserialize<'de>, V: Deserialize<'de>> Deserialize<'d
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let mut entries = Vec::new();
                 while let Some((id, object)) = map.next_entry::<K, V>()? {
-                    entries.push((id, Arc::new(object)));
+                    entries.push((id, Lazy::new(Arc::new(object))));
                 }
                 if !entries.is_sorted_by(|(one, _), (next, _)| one < next) {
                     return Err(A::Error::custom("the objects are not sorted"));

@@ -5,12 +5,11 @@ use std::borrow::Borrow;
 use std::collections::{BTreeMap, btree_map};
 use std::iter::{Chain, FlatMap};
 use std::ops::Bound;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::{fmt, slice};
 
-use parking_lot::Mutex;
-
 use crate::encoding::DecodeError;
+use crate::lazy::Lazy;
 
 /// A page with more entries is split.
 const FULL: usize = 128;
@@ -20,44 +19,7 @@ const USUAL: usize = 64;
 const SPARE: usize = 8;
 
 type Page<K, V> = Vec<(K, V)>;
-/// Reads a page. It is called again only after an error.
-pub(crate) type ReadPage<K, V> = Box<dyn Fn() -> Result<Page<K, V>, DecodeError> + Send>;
-
-pub struct Slot<K, V> {
-    page: OnceLock<Page<K, V>>,
-    /// `None` once the page is read.
-    unread: Mutex<Option<ReadPage<K, V>>>,
-}
-
-impl<K, V> Slot<K, V> {
-    fn new(page: Page<K, V>) -> Arc<Self> {
-        Arc::new(Self { page: OnceLock::from(page), unread: Mutex::new(None) })
-    }
-
-    fn read(&self) -> Result<&Page<K, V>, DecodeError> {
-        if let Some(page) = self.page.get() {
-            return Ok(page);
-        }
-        let mut unread = self.unread.lock();
-        if let Some(read) = &*unread {
-            let page = read()?;
-            *unread = None;
-            return Ok(self.page.get_or_init(|| page));
-        }
-        Ok(self.page.get().expect("another thread has read the page"))
-    }
-
-    /// Panics if the snapshot is damaged. The manager reads all pages after its start, and stops with the same error.
-    fn page(&self) -> &Page<K, V> {
-        self.read().unwrap_or_else(|error| panic!("{error}"))
-    }
-}
-
-impl<K: Clone, V: Clone> Clone for Slot<K, V> {
-    fn clone(&self) -> Self {
-        Self { page: OnceLock::from(self.page().clone()), unread: Mutex::new(None) }
-    }
-}
+type Slot<K, V> = Lazy<Page<K, V>>;
 
 pub(crate) struct PagedMap<K, V> {
     /// By a key that is not above any in the page, but above all in the page before it.
@@ -71,7 +33,7 @@ pub(crate) type Entries<'a, K, V> =
     Chain<slice::Iter<'a, (K, V)>, FlatMap<Later<'a, K, V>, &'a Page<K, V>, PageOf<'a, K, V>>>;
 
 fn entries<'a, K, V>(first: &'a [(K, V)], later: Later<'a, K, V>) -> Entries<'a, K, V> {
-    first.iter().chain(later.flat_map((|(_, slot)| slot.page()) as PageOf<'a, K, V>))
+    first.iter().chain(later.flat_map((|(_, slot)| slot.get()) as PageOf<'a, K, V>))
 }
 
 impl<K: Ord, V> PagedMap<K, V> {
@@ -83,7 +45,7 @@ impl<K: Ord, V> PagedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let page = self.slot(key)?.1.page();
+        let page = self.slot(key)?.1.get();
         page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok().map(|place| &page[place])
     }
 
@@ -99,7 +61,7 @@ impl<K: Ord, V> PagedMap<K, V> {
         let (Bound::Included(start) | Bound::Excluded(start)) = key else { return self.iter() };
         let Some((first, slot)) = self.slot(start) else { return self.iter() };
         let is_before = |other: &Q| if matches!(key, Bound::Included(_)) { other < start } else { other <= start };
-        let page = slot.page();
+        let page = slot.get();
         let skipped = page.partition_point(|(other, _)| is_before(other.borrow()));
         entries(&page[skipped..], self.slots.range::<K, _>((Bound::Excluded(first), Bound::Unbounded)))
     }
@@ -120,11 +82,11 @@ impl<K: Ord, V> PagedMap<K, V> {
 
 impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
     /// A map whose pages are read later. Each has its first key and its number of entries.
-    pub(crate) fn unread(pages: impl IntoIterator<Item = (K, usize, ReadPage<K, V>)>) -> Self {
+    pub(crate) fn unread(pages: impl IntoIterator<Item = (K, usize, Lazy<Page<K, V>>)>) -> Self {
         let mut length = 0;
-        let slots = pages.into_iter().map(|(first, entries, read)| {
+        let slots = pages.into_iter().map(|(first, entries, page)| {
             length += entries;
-            (first, Arc::new(Slot { page: OnceLock::new(), unread: Mutex::new(Some(read)) }))
+            (first, Arc::new(page))
         });
         Self { slots: slots.collect(), length }
     }
@@ -147,7 +109,7 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
         }
         let Some((_, page)) = self.page_mut::<K>(&key) else {
             self.length = 1;
-            self.slots.insert(key.clone(), Slot::new(vec![(key, value)]));
+            self.slots.insert(key.clone(), Arc::new(Lazy::new(vec![(key, value)])));
             return;
         };
         match page.binary_search_by(|(other, _)| other.cmp(&key)) {
@@ -160,7 +122,7 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
                 let upper = (page.len() > FULL).then(|| page.split_off(FULL / 2));
                 if let Some(upper) = upper {
                     page.shrink_to_fit();
-                    self.slots.insert(upper[0].0.clone(), Slot::new(upper));
+                    self.slots.insert(upper[0].0.clone(), Arc::new(Lazy::new(upper)));
                 }
                 self.length += 1;
             }
@@ -188,8 +150,7 @@ impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
     {
         let first = self.slot(key)?.0.clone();
         let slot = Arc::make_mut(self.slots.get_mut::<K>(&first)?);
-        slot.page();
-        Some((first, slot.page.get_mut().expect("read in the line before")))
+        Some((first, slot.get_mut()))
     }
 }
 
@@ -202,7 +163,7 @@ impl<K: Ord + Clone, V> FromIterator<(K, V)> for PagedMap<K, V> {
             page.extend(entries.by_ref().take(USUAL));
             let Some((first, _)) = page.first() else { return map };
             map.length += page.len();
-            map.slots.insert(first.clone(), Slot::new(page));
+            map.slots.insert(first.clone(), Arc::new(Lazy::new(page)));
         }
     }
 }
@@ -271,10 +232,10 @@ mod tests {
 
     #[test]
     fn a_page_is_read_when_it_is_needed() {
-        let page = |numbers: std::ops::Range<u32>| -> ReadPage<u32, u32> {
-            Box::new(move || Ok(numbers.clone().map(|number| (number, number)).collect()))
+        let page = |numbers: std::ops::Range<u32>| {
+            Lazy::unread(move || Ok(numbers.clone().map(|number| (number, number)).collect()))
         };
-        let damaged: ReadPage<u32, u32> = Box::new(|| Err(DecodeError::Empty { what: "page" }));
+        let damaged = Lazy::unread(|| Err(DecodeError::Empty { what: "page" }));
         let mut map = PagedMap::unread([(10, 5, page(10..15)), (20, 5, damaged), (30, 2, page(30..32))]);
         assert_eq!((map.len(), map.get(&12), map.get(&9), map.get(&31)), (12, Some(&(12, 12)), None, Some(&(31, 31))));
         map.insert(11, 7);

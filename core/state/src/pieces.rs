@@ -27,8 +27,14 @@ impl<'a> Writer<'a> {
 impl ser_flavors::Flavor for Writer<'_> {
     type Output = ();
 
+    /// Hashes and audit records arrive byte by byte.
+    #[inline]
     fn try_push(&mut self, byte: u8) -> Result<()> {
-        self.try_extend(&[byte])
+        if self.piece.len() >= PIECE {
+            return self.try_extend(&[byte]);
+        }
+        self.piece.push(byte);
+        Ok(())
     }
 
     fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {

@@ -1,8 +1,12 @@
 //! Encodes states, and decodes them as a whole or as far as a start needs.
 //!
 //! The encoding is canonical: a format byte, the index of the last entry, and the content. A snapshot on a disk also has
-//! an index of the secrets. With it, a start reads everything but the secrets, and each page of these is read when it is
-//! first needed. The index is only for this program, so other managers and backups get the encoding without it.
+//! an index of the secrets. With it, a start reads everything but the secrets, and each of these when it is first needed.
+//! The index is only for this program, so other managers and backups get the encoding without it.
+//!
+//! ```text
+//! state | pages of ids, each with the place of its secret | pages of names, each with an id | Index | its length | MADE_BY
+//! ```
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,12 +17,15 @@ use postcard::{Deserializer, Serializer};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{DecodeError, OLDEST_FORMAT, check_end, check_format, damaged, encode};
+use crate::encoding::{DecodeError, OLDEST_FORMAT, check_end, check_format, damaged};
 use crate::ids::SecretId;
 use crate::indexes::{Indexes, SecretIndexes, hash_of};
+use crate::lazy::Lazy;
+use crate::names::{Named, Names};
 use crate::objects::Objects;
-use crate::paged_map::{PagedMap, ReadPage};
+use crate::paged_map::PagedMap;
 use crate::pieces::{PIECE, Reader, Writer};
+use crate::secret::Secret;
 use crate::set_hash::SetHash;
 use crate::state::{Facts, Format4, Format5, State};
 
@@ -32,29 +39,46 @@ pub type ReadPart = Arc<dyn Fn(Range<u64>) -> Result<Vec<u8>, String> + Send + S
 
 type Encoder<'a> = Serializer<Writer<'a>>;
 
-/// Where some entries begin that are read together.
+/// Entries of the index that are read together.
 #[derive(Serialize, Deserialize)]
-struct PageStart<K> {
+struct Page<K> {
     first: K,
     entries: usize,
-    at: u64,
+    place: Range<u64>,
 }
 
-/// The secrets in an encoded state: where their map begins, its pages, and where it ends.
-type SecretPages = (u64, Vec<PageStart<SecretId>>, u64);
-/// The secrets, the pages of their names, their other indexes, and the hash of all objects.
-type Index = (SecretPages, Vec<PageStart<CompactString>>, SecretIndexes, Vec<u64>);
+#[derive(Serialize, Deserialize)]
+struct Index {
+    /// Where the map of the secrets is in the state.
+    secrets: Range<u64>,
+    ids: Vec<Page<SecretId>>,
+    names: Vec<Page<CompactString>>,
+    indexes: SecretIndexes,
+    /// Of all objects.
+    hash: Vec<u64>,
+}
 
-/// The most secrets in a page. Each change after the snapshot needs a page, so a start decodes less with small ones.
-const SECRETS: usize = 16;
-/// The most names in a page.
-const NAMES: usize = 64;
-/// Ends each index: its length without the names, and what has made it.
+/// The places of the secrets in an encoded state.
+struct SecretPlaces {
+    /// Where their map begins.
+    start: u64,
+    /// Where the first one begins, and then where each ends.
+    bounds: Vec<u64>,
+}
+
+/// The most entries in a page. A start reads the list of all pages, and a page for each change after the snapshot.
+const PAGE: usize = 64;
+/// Ends each index: the length of [`Index`], and what has made it.
 const END: u64 = 4 + 8;
 /// Changes with the code that makes an index, so that no program reads one that it would have made differently.
-const MADE_BY: &[u8] =
-    &fingerprint(&[include_bytes!("indexes.rs"), include_bytes!("secret.rs"), include_bytes!("snapshot.rs")])
-        .to_le_bytes();
+const MADE_BY: &[u8] = &fingerprint(&[
+    include_bytes!("indexes.rs"),
+    include_bytes!("names.rs"),
+    include_bytes!("secret.rs"),
+    include_bytes!("set_hash.rs"),
+    include_bytes!("snapshot.rs"),
+])
+.to_le_bytes();
 
 /// FNV-1a.
 const fn fingerprint(files: &[&[u8]]) -> u64 {
@@ -77,19 +101,19 @@ fn encode_pieces<R>(take: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encode
     encoded.expect("our types have no unsized sequences and the writer takes every byte")
 }
 
-fn encode_pages<'a, K: Clone + Serialize + 'a, V: Serialize + 'a>(
-    entries: impl Iterator<Item = (&'a K, &'a V)>,
-    in_page: usize,
+fn encode_pages<'a, K: Clone + Serialize + 'a>(
+    entries: impl Iterator<Item = (&'a K, impl Serialize)>,
     out: &mut Encoder<'_>,
-) -> postcard::Result<Vec<PageStart<K>>> {
-    let mut pages: Vec<PageStart<K>> = Vec::new();
+) -> postcard::Result<Vec<Page<K>>> {
+    let mut pages: Vec<Page<K>> = Vec::new();
     for entry in entries {
-        let at = out.output.written();
-        match pages.last_mut().filter(|page| page.entries < in_page && at - page.at < PIECE as u64) {
-            Some(page) => page.entries += 1,
-            None => pages.push(PageStart { first: entry.0.clone(), entries: 1, at }),
-        }
+        let start = out.output.written();
         entry.serialize(&mut *out)?;
+        let end = out.output.written();
+        match pages.last_mut().filter(|page| page.entries < PAGE) {
+            Some(page) => (page.entries, page.place.end) = (page.entries + 1, end),
+            None => pages.push(Page { first: entry.0.clone(), entries: 1, place: start..end }),
+        }
     }
     Ok(pages)
 }
@@ -98,18 +122,16 @@ impl State {
     /// Returns the canonical encoding: equal states give equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut size = 0;
-        self.encode_whole(&mut |piece| size += piece.len());
+        encode_pieces(&mut |piece| size += piece.len(), |out| self.encode_whole(out));
         // A vector that grows takes up to three times the memory.
         let mut bytes = Vec::with_capacity(size);
-        self.encode_whole(&mut |piece| bytes.extend_from_slice(piece));
+        encode_pieces(&mut |piece| bytes.extend_from_slice(piece), |out| self.encode_whole(out));
         bytes
     }
 
-    fn encode_whole(&self, take: &mut dyn FnMut(&[u8])) -> SecretPages {
-        encode_pieces(take, |out| {
-            (self.format(), self.index).serialize(&mut *out)?;
-            self.encode_content(out)
-        })
+    fn encode_whole(&self, out: &mut Encoder<'_>) -> postcard::Result<SecretPlaces> {
+        (self.format(), self.index).serialize(&mut *out)?;
+        self.encode_content(out)
     }
 
     /// Passes the format and the content to `take`, without the index of the last entry.
@@ -120,7 +142,7 @@ impl State {
         });
     }
 
-    fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<SecretPages> {
+    fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<SecretPlaces> {
         // All fields are listed, so that a new one cannot be forgotten here.
         let Facts {
             at_ms,
@@ -142,8 +164,12 @@ impl State {
         (at_ms, cluster, nodes, operators, removed, retired_raft_ids).serialize(&mut *out)?;
         let start = out.output.written();
         secrets.len().serialize(&mut *out)?;
-        let pages = encode_pages(secrets.iter(), SECRETS, out)?;
-        let end = out.output.written();
+        let mut bounds = Vec::with_capacity(secrets.len() + 1);
+        bounds.push(out.output.written());
+        for entry in secrets {
+            entry.serialize(&mut *out)?;
+            bounds.push(out.output.written());
+        }
         (services, tasks, rotations, holdings, audit, audit_length, audit_head, keys).serialize(&mut *out)?;
         if self.format() >= 4 {
             self.format4.serialize(&mut *out)?;
@@ -151,7 +177,7 @@ impl State {
         if self.format() >= 5 {
             self.format5.serialize(&mut *out)?;
         }
-        Ok((start, pages, end))
+        Ok(SecretPlaces { start, bounds })
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -192,16 +218,15 @@ impl State {
             return Self::decode_parts(read, index.start);
         };
         let start = end.saturating_sub(u32::from_le_bytes(length).into());
-        let decoded = postcard::from_bytes::<Index>(&part(start..end)?).map_err(|error| damaged(WHAT, &error))?;
-        let ((secrets_start, secrets, secrets_end), names, secret_indexes, hash) = decoded;
+        let Index { secrets, ids, names, indexes, hash } = decode_part(read, start..end)?;
 
         // The rest is decoded like a state without secrets.
         let no_secrets = vec![0];
-        let rest = [part(0..secrets_start)?, no_secrets, part(secrets_end..index.start)?];
+        let rest = [part(0..secrets.start)?, no_secrets, part(secrets.end..index.start)?];
         let mut state = Self::decode_without_hash(&mut rest.into_iter())?;
-        state.facts.secrets = Objects(unread(secrets, 0, secrets_end, read, |id, secret| (id, Arc::new(secret))));
-        state.indexes.secret_names = unread(names, index.start, start - index.start, read, |name, id| (name, id));
-        state.indexes.secrets = secret_indexes;
+        state.facts.secrets = Objects(unread_pages(ids, read, unread_secret));
+        state.indexes.secret_names = Names(unread_pages(names, read, |_, id| Named::unread(id)));
+        state.indexes.secrets = indexes;
         state.indexes.hash = SetHash::from_words(&hash).ok_or_else(|| damaged(WHAT, &"its hash has another length"))?;
         Ok(state)
     }
@@ -234,58 +259,75 @@ impl State {
     }
 }
 
-/// A map whose pages are read when they are needed. They lie behind `offset`, and the last one ends at `end`.
-fn unread<K, V, T>(
-    pages: Vec<PageStart<K>>,
-    offset: u64,
-    end: u64,
-    read: &ReadPart,
-    entry: fn(K, V) -> (K, T),
-) -> PagedMap<K, T>
+fn decode_part<T: DeserializeOwned>(read: &ReadPart, place: Range<u64>) -> Result<T, DecodeError> {
+    let bytes = read(place).map_err(DecodeError::Unreadable)?;
+    let (value, rest) = postcard::take_from_bytes(&bytes).map_err(|error| damaged(WHAT, &error))?;
+    check_end(WHAT, rest.len())?;
+    Ok(value)
+}
+
+fn unread_secret(read: &ReadPart, place: Range<u64>) -> Lazy<Arc<Secret>> {
+    let read = Arc::clone(read);
+    Lazy::unread(move || decode_part::<(SecretId, Secret)>(&read, place.clone()).map(|(_, secret)| Arc::new(secret)))
+}
+
+/// A map whose pages are read when they are needed.
+fn unread_pages<K, Stored, V>(pages: Vec<Page<K>>, read: &ReadPart, value: fn(&ReadPart, Stored) -> V) -> PagedMap<K, V>
 where
     K: Ord + Clone + DeserializeOwned + 'static,
-    V: DeserializeOwned + 'static,
-    T: Clone + 'static,
+    Stored: DeserializeOwned + 'static,
+    V: Clone + 'static,
 {
-    let ends: Vec<u64> = pages.iter().skip(1).map(|page| page.at).chain([end]).collect();
-    PagedMap::unread(pages.into_iter().zip(ends).map(|(PageStart { first, entries, at }, end)| {
-        let (read, part) = (Arc::clone(read), offset + at..offset + end);
-        let read_page: ReadPage<K, T> = Box::new(move || {
-            let bytes = read(part.clone()).map_err(DecodeError::Unreadable)?;
-            let (mut page, mut rest) = (Vec::with_capacity(entries), bytes.as_slice());
+    PagedMap::unread(pages.into_iter().map(|Page { first, entries, place }| {
+        let read = Arc::clone(read);
+        let page = Lazy::unread(move || {
+            let bytes = read(place.clone()).map_err(DecodeError::Unreadable)?;
+            // The change that needs the page often adds an entry.
+            let (mut page, mut rest) = (Vec::with_capacity(entries + 1), bytes.as_slice());
             for _ in 0..entries {
-                let ((key, value), later) =
-                    postcard::take_from_bytes::<(K, V)>(rest).map_err(|error| damaged(WHAT, &error))?;
-                page.push(entry(key, value));
+                let ((key, stored), later) = postcard::take_from_bytes(rest).map_err(|error| damaged(WHAT, &error))?;
+                page.push((key, value(&read, stored)));
                 rest = later;
             }
             check_end(WHAT, rest.len())?;
             Ok(page)
         });
-        (first, entries, read_page)
+        (first, entries, page)
     }))
 }
 
 impl StateSnapshot {
-    /// Passes the state's encoding to `take` in pieces, and returns an index for [`State::open`].
-    pub fn encode(&self, take: &mut dyn FnMut(&[u8])) -> Vec<u8> {
-        let secrets = self.0.encode_whole(take);
-        let Indexes { secret_names, secrets: secret_indexes, hash, .. } = &self.0.indexes;
-        let mut index = Vec::new();
-        let names = secret_names.iter().map(|(name, id)| (name, id));
-        let names = encode_pieces(&mut |piece| index.extend_from_slice(piece), |out| encode_pages(names, NAMES, out));
-        let start = index.len();
-        index = encode(&(secrets, names, secret_indexes, hash.words()), index);
-        let length = u32::try_from(index.len() - start).expect("a state has no space for so many secrets");
-        index.extend_from_slice(&length.to_le_bytes());
-        index.extend_from_slice(MADE_BY);
-        index
+    /// Passes the state's encoding and then an index for [`State::open`] to `take`, in pieces. Returns where the index
+    /// begins.
+    pub fn encode(&self, take: &mut dyn FnMut(&[u8])) -> u64 {
+        let Indexes { secret_names, secrets: indexes, hash, .. } = &self.0.indexes;
+        encode_pieces(take, |out| {
+            let SecretPlaces { start, bounds } = self.0.encode_whole(out)?;
+            let state_end = out.output.written();
+            let places = bounds.windows(2).map(|bounds| bounds[0]..bounds[1]);
+            let index = Index {
+                secrets: start..bounds[bounds.len() - 1],
+                ids: encode_pages(self.0.facts.secrets.keys().zip(places), out)?,
+                names: encode_pages(secret_names.0.iter().map(|(name, named)| (name, &named.id)), out)?,
+                indexes: indexes.clone(),
+                hash: hash.words().to_vec(),
+            };
+            let index_start = out.output.written();
+            index.serialize(&mut *out)?;
+            let length = u32::try_from(out.output.written() - index_start);
+            out.output.try_extend(&length.expect("a state has no space for so many secrets").to_le_bytes())?;
+            out.output.try_extend(MADE_BY)?;
+            Ok(state_end)
+        })
     }
 
     /// Reads the secrets that were not needed since a start.
     pub fn read(&self) -> Result<(), DecodeError> {
-        self.0.facts.secrets.0.read()?;
-        self.0.indexes.secret_names.read()
+        self.0.facts.secrets.read()?;
+        self.0.indexes.secret_names.0.read()?;
+        // Lets each name share its secret, so that no list has to search for it.
+        self.0.secrets_by_name("", "").for_each(drop);
+        Ok(())
     }
 
     /// Reads everything, and checks that the state has the objects that its digest includes.
@@ -295,80 +337,5 @@ impl StateSnapshot {
             return Err(damaged(WHAT, &"its objects do not match its digest"));
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Mutex;
-
-    use super::*;
-    use crate::testing::{Script, create, rotate};
-
-    fn snapshot_of(state: &State) -> (Vec<u8>, Range<u64>) {
-        let mut bytes = Vec::new();
-        let index = state.snapshot().encode(&mut |piece| bytes.extend_from_slice(piece));
-        assert_eq!(bytes, state.encode());
-        let start = bytes.len() as u64;
-        bytes.extend(index);
-        let end = bytes.len() as u64;
-        (bytes, start..end)
-    }
-
-    fn reader(bytes: Vec<u8>, parts: Arc<Mutex<Vec<Range<u64>>>>) -> ReadPart {
-        Arc::new(move |part| {
-            parts.lock().unwrap().push(part.clone());
-            let part = usize::try_from(part.start).unwrap()..usize::try_from(part.end).unwrap();
-            bytes.get(part).map(<[u8]>::to_vec).ok_or_else(|| "there is no such part".to_owned())
-        })
-    }
-
-    #[test]
-    fn a_start_reads_only_the_secrets_that_it_needs() {
-        let mut script = Script::with_web(&["db"]);
-        let few = (0..65).map(|number| format!("few-{number}"));
-        few.for_each(|name| drop(script.play(create(&name))));
-        let of_few = snapshot_of(&script.state);
-        (0..150).for_each(|number| drop(script.play(create(&format!("many-{number}")))));
-        let of_many = snapshot_of(&script.state);
-        assert!(of_many.1.end - of_many.1.start < of_many.1.start / 2, "managers leave no more room for an index");
-        let mut read = Vec::new();
-        for (bytes, index) in [of_few, of_many] {
-            let parts = Arc::new(Mutex::new(Vec::new()));
-            let state = State::open(&reader(bytes.clone(), Arc::clone(&parts)), index).unwrap();
-            state.find_secret("few-7").unwrap();
-            read.push(parts.lock().unwrap().len());
-            state.snapshot().check().unwrap();
-            assert_eq!(state, State::decode(&state.encode()).unwrap());
-        }
-        assert_eq!(read[0], read[1]);
-        let mut opened = script;
-        let (bytes, index) = snapshot_of(&opened.state);
-        opened.state = State::open(&reader(bytes, Arc::default()), index).unwrap();
-        opened.play(rotate("many-7", 2));
-        assert_eq!(opened.state.check(), Vec::<String>::new());
-    }
-
-    #[test]
-    fn without_an_index_of_this_program_the_whole_state_is_decoded() {
-        let state = Script::with_web(&["db"]).state;
-        let (mut bytes, index) = snapshot_of(&state);
-        let last = bytes.len() - 1;
-        bytes[last] ^= 1;
-        let read = reader(bytes, Arc::default());
-        for index in [index.clone(), index.start..index.start] {
-            assert_eq!(State::open(&read, index).as_ref(), Ok(&state));
-        }
-        let error = State::open(&reader(Vec::new(), Arc::default()), 100..100);
-        assert_eq!(error, Err(DecodeError::Unreadable("there is no such part".into())));
-    }
-
-    #[test]
-    fn a_check_compares_the_objects_with_the_digest() {
-        let (mut bytes, index) = snapshot_of(&Script::with_web(&["db", "special"]).state);
-        let name = bytes.windows(7).position(|part| part == b"special").unwrap();
-        bytes[name] = b'S';
-        let opened = State::open(&reader(bytes, Arc::default()), index).unwrap();
-        assert!(matches!(opened.snapshot().check(), Err(DecodeError::Damaged { .. })));
     }
 }

@@ -12,7 +12,6 @@ use crate::holding::{Holding, HoldingKey, Reading};
 use crate::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 use crate::indexes::{Groups, Id, Indexes};
 use crate::keys::KeyFacts;
-use crate::lookup::named;
 use crate::network::Network;
 use crate::node::{Certificate, Node, Role, Tombstone};
 use crate::objects::Objects;
@@ -330,7 +329,7 @@ impl State {
 
     /// The node with that public key (sha256 of its DER form, hex).
     pub fn node_by_key(&self, fingerprint: &str) -> Option<&Node> {
-        named(&self.facts.nodes, &self.indexes.nodes_by_key, fingerprint)
+        self.indexes.nodes_by_key.get(&self.facts.nodes, fingerprint)
     }
 
     /// Names of the nodes and operators with a certificate of that root (key id, hex) that is still valid at that time,

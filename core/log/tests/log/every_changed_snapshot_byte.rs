@@ -8,7 +8,7 @@ use crate::support::{Machine, Snapshot, machine, newest, save};
 use wardroom_log::{SnapshotError, Snapshots};
 use wardroom_log_testing::MemDisk;
 
-const CHUNK: usize = 64 << 10;
+const CHUNK: usize = 4 << 10;
 const SEALED: usize = CHUNK + 16;
 const HEADER: usize = 38 + 9 + 6;
 /// The index, and the size of the data.
@@ -89,11 +89,11 @@ fn a_flipped_bit_is_refused_with_the_number_of_its_chunk() {
     let (machine, [good]) = saved([2 * CHUNK + 9]);
     let chunk_of = |byte: usize| u32::try_from(byte.saturating_sub(HEADER) / SEALED).unwrap();
     let near_a_seam = |byte: usize| byte < HEADER + 40 || (byte - HEADER + 20) % SEALED < 40 || byte + 70 > good.len();
-    let bits = (0..good.len() * 8).filter(|bit| near_a_seam(bit / 8) || bit % 4973 == 0);
+    let bits = (0..good.len() * 8).filter(|bit| near_a_seam(bit / 8) || bit % 311 == 0);
     each(bits, |bit| {
         assert_eq!(refused(&machine, flipped(&good, bit), bit), (1, chunk_of(bit / 8)));
     });
-    for end in (0..good.len()).filter(|end| near_a_seam(*end) || end % 997 == 0) {
+    for end in (0..good.len()).filter(|end| near_a_seam(*end) || end % 61 == 0) {
         // The nonce marks the last chunk, so an earlier chunk is not accepted as the last one.
         let chunk = chunk_of(end.max(1) - usize::from((end.max(HEADER) - HEADER).is_multiple_of(SEALED)));
         assert_eq!(refused(&machine, good[..end].to_vec(), end), (1, chunk));

@@ -6,7 +6,7 @@ use crate::support::{self, Machine, Snapshot, machine, newest};
 use wardroom_log::{SnapshotError, Snapshots};
 use wardroom_log_testing::Fault;
 
-const CHUNK: usize = 64 << 10;
+const CHUNK: usize = 4 << 10;
 
 fn open(machine: &Machine) -> Result<Snapshots, SnapshotError> {
     let disk = Arc::new(machine.disk.clone());
@@ -26,7 +26,9 @@ fn snapshots_of_every_size_around_a_chunk_can_be_read() {
     let machine = machine();
     let snapshots = open(&machine).unwrap();
     assert_eq!(newest(&snapshots).unwrap(), None);
-    for len in [0, 1, CHUNK - 38, CHUNK - 37, CHUNK - 36, CHUNK - 24, CHUNK, 3 * CHUNK - 37, 3 * CHUNK + 5] {
+    for len in
+        [0, 1, CHUNK - 38, CHUNK - 37, CHUNK - 36, CHUNK - 24, CHUNK, 3 * CHUNK - 37, 16 * CHUNK - 37, 33 * CHUNK + 5]
+    {
         save(&snapshots, &snapshot(1, len)).unwrap();
         assert_eq!(newest(&open(&machine).unwrap()).unwrap(), Some(snapshot(1, len)), "{len}");
     }
@@ -39,9 +41,9 @@ fn errors_name_the_owner_and_the_format() {
     save(&open(&machine).unwrap(), &snapshot(1, 10)).unwrap();
     let (path, good) = machine.disk.dump().remove(0);
     let mut newer = good.clone();
-    newer[8] = 3;
+    newer[8] = 4;
     machine.disk.tamper(&path, newer);
-    assert!(matches!(newest(&open(&machine).unwrap()), Err(SnapshotError::Newer { number: 1, format: 3 })));
+    assert!(matches!(newest(&open(&machine).unwrap()), Err(SnapshotError::Newer { number: 1, format: 4 })));
 
     let other = Machine::new("cluster2", "node9");
     save(&open(&other).unwrap(), &snapshot(1, 10)).unwrap();

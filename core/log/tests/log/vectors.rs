@@ -13,8 +13,8 @@ use wardroom_keys::{Keyring, KeyringFile, MemKeyStore, SealingRoot, SeededRandom
 use wardroom_log::{Disk, Identity, Log, LogOptions, RealDisk, Record, Snapshots};
 use wardroom_log_testing::MemDisk;
 
-/// With a snapshot of format 2. The other one has format 1.
-const NEWEST: &str = "indexed-snapshot";
+/// With a snapshot of format 3. The others have the formats 1 and 2.
+const NEWEST: &str = "small-chunks";
 
 fn folder(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors").join(name)
@@ -60,7 +60,7 @@ fn snapshots(disk: &Arc<dyn Disk>, keyring: &Arc<SharedKeyring>, random: &Arc<Se
 
 #[test]
 fn two_epochs_are_read() {
-    for name in ["two-epochs", NEWEST] {
+    for name in ["two-epochs", "indexed-snapshot", NEWEST] {
         read(name);
     }
 }
@@ -80,7 +80,7 @@ fn read(name: &str) {
     assert_eq!((newest.meta.clone(), newest.read_all().unwrap()), (b"up to entry 5".to_vec(), data()));
 }
 
-/// More than one chunk, so that there are two.
+/// More than one chunk in each format.
 fn data() -> Vec<u8> {
     (0..66_000_u32).map(|at| at.to_le_bytes()[usize::from(at % 3 == 0)]).collect()
 }

@@ -24,8 +24,8 @@ pub(crate) struct SnapshotStore {
     reserve: Arc<DiskReserve>,
 }
 
-/// Passes the data on in pieces, and returns the index.
-type Encode<'a> = &'a (dyn Fn(&mut dyn FnMut(&[u8])) -> Vec<u8> + Sync);
+/// Passes on the data and its index in pieces, and returns the size of the data.
+type Encode<'a> = &'a (dyn Fn(&mut dyn FnMut(&[u8])) -> u64 + Sync);
 
 /// The result of saving a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +81,7 @@ impl SnapshotStore {
                         self.reserve.restore();
                     }
                     let mut bytes = 0;
-                    let index = encode(&mut |piece| bytes += piece.len() as u64);
-                    bytes += index.len() as u64;
+                    encode(&mut |piece| bytes += piece.len() as u64);
                     self.newest.send_modify(|newest| {
                         newest.unsaved_bytes = bytes;
                         newest.unsaved += 1;
@@ -202,6 +201,15 @@ impl SnapshotStore {
         self.newest.borrow().abandoned.clone()
     }
 
+    /// Decrypts the index of a snapshot in a thread of its own, while the start reads the rest. The log entries after the
+    /// snapshot need parts from all over the index. A simulation has only one thread.
+    pub(crate) fn read_ahead(&self, found: Arc<SnapshotReader>) {
+        if self.spawn == Spawn::Thread {
+            // Ignore the result: what is not read ahead is read when it is needed.
+            let _ = std::thread::Builder::new().name("wardroom-read".to_owned()).spawn(move || found.cache_index());
+        }
+    }
+
     /// Runs file operations without blocking the runtime's other tasks.
     pub(crate) fn aside<R>(&self, work: impl FnOnce() -> R) -> R {
         run_blocking(self.spawn, work)
@@ -317,9 +325,9 @@ mod tests {
         }
     }
 
-    fn pass(take: &mut dyn FnMut(&[u8]), data: &[u8]) -> Vec<u8> {
+    fn pass(take: &mut dyn FnMut(&[u8]), data: &[u8]) -> u64 {
         take(data);
-        Vec::new()
+        data.len() as u64
     }
 
     fn store(disk: Arc<dyn Disk>) -> SnapshotStore {

@@ -50,7 +50,7 @@ impl StateMachine {
             pending: Pending::default(),
         };
         if let Some((meta, found)) = machine.snapshots.newest()? {
-            let state = machine.snapshots.aside(|| open(&meta, found))?;
+            let state = machine.snapshots.aside(|| open(&meta, found, &machine.snapshots))?;
             machine.adopt(&meta, state);
         }
         Ok(machine)
@@ -66,7 +66,7 @@ impl StateMachine {
     fn install(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), StorageError> {
         self.agrees(meta)?;
         let state = match snapshot {
-            SnapshotData::OnDisk(found) => open(meta, found)?,
+            SnapshotData::OnDisk(found) => open(meta, found, &self.snapshots)?,
             SnapshotData::InMemory(state) => state,
         };
         // Save the snapshot first, so that a restart finds the new state from here on, and the old one before.
@@ -134,8 +134,9 @@ impl Drop for StateMachine {
 }
 
 /// Opens a snapshot on the disk. Its secrets are read when they are needed.
-fn open(meta: &SnapshotMeta, found: SnapshotReader) -> Result<State, StorageError> {
-    let index = found.index();
+fn open(meta: &SnapshotMeta, found: SnapshotReader, snapshots: &SnapshotStore) -> Result<State, StorageError> {
+    let (index, found) = (found.index(), Arc::new(found));
+    snapshots.read_ahead(Arc::clone(&found));
     let read: ReadPart = Arc::new(move |part| found.part(part).map_err(|error| error.to_string()));
     State::open(&read, index).map_err(|error| unreadable(meta, &error))
 }

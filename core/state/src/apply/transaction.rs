@@ -2,6 +2,7 @@
 //! through this file, so that a change can be undone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::Serialize;
 
@@ -75,7 +76,7 @@ impl<'a> Transaction<'a> {
     /// Records an object for undo before it is changed.
     fn remember<I: Id>(&mut self, id: &I) {
         if self.undo.is_some() {
-            let (id, old) = (id.clone(), I::all(&self.state.facts).get(id).cloned());
+            let (id, old) = (id.clone(), I::all(&self.state.facts).shared(id).cloned());
             self.on_undo(move |state| drop(state.replace(&id, old)));
         }
     }
@@ -83,22 +84,21 @@ impl<'a> Transaction<'a> {
     pub(super) fn insert<I: Id>(&mut self, id: I, mut object: I::Object) {
         self.remember(&id);
         I::mark_changed(&mut object, self.index, self.now_ms);
-        self.state.replace(&id, Some(object));
+        self.state.replace(&id, Some(Arc::new(object)));
         self.put(id.key());
     }
 
     /// Changes an object, if it exists.
     pub(super) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) {
         self.remember(id);
-        let State { facts, indexes, .. } = &mut *self.state;
-        let Some(object) = I::all_mut(facts).get_mut(id) else {
-            return;
+        let (index, now_ms) = (self.index, self.now_ms);
+        let edit = |object: &mut I::Object| {
+            edit(object);
+            I::mark_changed(object, index, now_ms);
         };
-        indexes.set(id, object, false);
-        edit(object);
-        I::mark_changed(object, self.index, self.now_ms);
-        indexes.set(id, object, true);
-        self.put(id.clone().key());
+        if self.state.edit(id, edit) {
+            self.put(id.clone().key());
+        }
     }
 
     /// Removes an object, but nothing that belongs to it. Nodes, operators, tasks, holdings and rotations have functions of
@@ -107,7 +107,7 @@ impl<'a> Transaction<'a> {
         self.remember(id);
         let old = self.state.replace(id, None)?;
         self.changed.insert(id.clone().key(), false);
-        Some(old)
+        Some(Arc::unwrap_or_clone(old))
     }
 
     /// Removes a node for good. Its id is refused from now on, and its Raft id is never reused.
@@ -218,12 +218,7 @@ impl<'a> Transaction<'a> {
         }
         self.remember(id);
         let used: BTreeSet<u64> = self.state.tasks_of(id).map(|task| task.generation).collect();
-        let State { facts, indexes, .. } = &mut *self.state;
-        if let Some(service) = facts.services.get_mut(id) {
-            indexes.set(id, service, false);
-            service.earlier.retain(|generation, _| used.contains(generation));
-            indexes.set(id, service, true);
-        }
+        self.state.edit(id, |service| service.earlier.retain(|generation, _| used.contains(generation)));
     }
 
     pub(super) fn edit_holding(&mut self, key: &HoldingKey, edit: impl FnOnce(&mut Holding)) {

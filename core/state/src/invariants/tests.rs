@@ -85,7 +85,7 @@ fn every_broken_invariant_is_reported() {
 #[test]
 fn indexes_are_compared_with_the_facts() {
     let mut state = Script::with_web(&["db"]).state;
-    state.indexes.secret_names = crate::indexes::Names::default();
+    state.indexes.secret_names = crate::names::Names::default();
     assert_eq!(state.check(), ["the indexes differ from the facts"]);
 }
 

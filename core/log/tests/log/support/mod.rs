@@ -118,7 +118,8 @@ pub(crate) struct Snapshot {
 pub(crate) fn save(snapshots: &Snapshots, meta: &[u8], data: &[u8]) -> Result<u64, SnapshotError> {
     snapshots.save(meta, |take| {
         take(data);
-        b"index".to_vec()
+        take(b"index");
+        data.len() as u64
     })
 }
 
@@ -127,6 +128,8 @@ pub(crate) fn newest(snapshots: &Snapshots) -> Result<Option<Snapshot>, Snapshot
         let (meta, bytes) = (found.meta.clone(), found.bytes);
         found.check()?;
         assert!(found.part(found.index())? == b"index");
+        found.cache_index();
+        assert!(found.part(bytes + 1..bytes + 4)? == b"nde");
         let data = found.read_all()?;
         assert_eq!(bytes, data.len() as u64);
         Ok(Snapshot { meta, data })
