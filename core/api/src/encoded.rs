@@ -17,6 +17,10 @@ use tower::ServiceExt;
 /// The largest request and the largest answer in bytes. `None` means tonic's default.
 pub(crate) type Limits = (Option<usize>, Option<usize>);
 
+/// In the extensions of an answer: further fields of its message, which are encoded already.
+#[derive(Clone, Default)]
+pub(crate) struct MoreFields(pub(crate) Vec<u8>);
+
 struct BytesCodec;
 
 impl Codec for BytesCodec {
@@ -146,12 +150,21 @@ where
 {
     let handler = |request: Request<Bytes>| -> BoxFuture<Response<BoxStream<Bytes>>, Status> {
         let answer = decoded(request).map(method);
-        Box::pin(async move {
-            let answer = answer?.await?;
-            Ok(answer.map(|message| -> BoxStream<Bytes> { Box::pin(tokio_stream::once(Ok(encode(&message)))) }))
-        })
+        Box::pin(async move { Ok(whole_answer(answer?.await?.map(|message| message.encode_to_vec()))) })
     };
     serve(request.map(Body::new), limits, Box::new(handler))
+}
+
+/// The fields of a message may be in any order, so those of [`MoreFields`] come first, and are not copied.
+fn whole_answer(mut answer: Response<Vec<u8>>) -> Response<BoxStream<Bytes>> {
+    let more = answer.extensions_mut().remove::<MoreFields>();
+    answer.map(|mut message| -> BoxStream<Bytes> {
+        if let Some(MoreFields(mut first)) = more {
+            first.append(&mut message);
+            message = first;
+        }
+        Box::pin(tokio_stream::once(Ok(message.into())))
+    })
 }
 
 pub(crate) fn server_streaming<B, M, A, S>(

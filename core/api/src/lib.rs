@@ -7,6 +7,7 @@ pub mod channel;
 mod client;
 mod defaults;
 mod encoded;
+mod encoded_list;
 mod grouped;
 mod host;
 mod log_feed;
@@ -29,6 +30,7 @@ mod methods;
 
 pub use call_error::{CallError, CallKind, LOCKED, NO_LEADER, UNKNOWN_CALL};
 pub use client::{CallFuture, Client};
+pub use encoded_list::EncodedList;
 pub use grouped::Grouped;
 pub use host::{EngineHost, Host, HostError, PORT, SOCKET, manager_address};
 pub use log_feed::LogFeed;

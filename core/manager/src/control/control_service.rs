@@ -110,7 +110,7 @@ impl Control for ControlHandler {
         }
         let Context { replica, time, .. } = &self.context;
         let listed = replica.read(|state| list::list(state, request.get_ref(), time.now_ms(state)));
-        Ok(Response::new(listed?))
+        Ok(listed?.into())
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {

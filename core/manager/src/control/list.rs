@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use v1::object::Kind as Body;
-use wardroom_api::v1;
+use wardroom_api::{EncodedList, v1};
 use wardroom_state::holding::HoldingKey;
 use wardroom_state::ids::{NodeId, RotationId, SecretId, TaskId};
 use wardroom_state::refusal::{Noun, Refusal};
@@ -16,46 +16,48 @@ use wardroom_state::{Objects, State};
 use crate::wire;
 use crate::wire::error::Failure;
 
-/// A page has memory for so many objects from the start.
-const PAGE: usize = 1_000;
-
 /// `now_ms` is the cluster's time.
-pub(crate) fn list(state: &State, request: &v1::ListRequest, now_ms: i64) -> Result<v1::ListResponse, Failure> {
+pub(crate) fn list(state: &State, request: &v1::ListRequest, now_ms: i64) -> Result<EncodedList, Failure> {
     let kind = request.kind();
     if kind == v1::Kind::Unspecified {
         return Err(Failure::invalid("name the kind of objects to list"));
     }
+    let mut list = EncodedList::default();
+    list.answer.index = state.index();
     if request.summary && kind == v1::Kind::Secret {
         let (objects, left_out) = secret_summary(state, now_ms);
-        return Ok(v1::ListResponse { index: state.index(), objects, left_out: Some(left_out), next: String::new() });
+        (list.answer.objects, list.answer.left_out) = (objects, Some(left_out));
+        return Ok(list);
     }
     let narrow = ListFilter::of(state, request)?;
     let is_paged = request.limit > 0 || !request.name_prefix.is_empty() || !request.name_parts.is_empty();
     if is_paged && request.references.is_empty() && kind != v1::Kind::Audit {
-        return page(state, kind, request, &narrow);
+        page(state, kind, request, &narrow, &mut list)?;
+        return Ok(list);
     }
-    let mut objects = if request.references.is_empty() {
+    let objects = if request.references.is_empty() {
         wire::objects(state, kind, request.after_sequence)
     } else {
-        referenced(state, kind, &request.references)?
+        Box::new(referenced(state, kind, &request.references)?.into_iter())
     };
     if request.earlier_changes && kind == v1::Kind::Audit {
         let earlier = state.earlier_changes().records.iter();
         let earlier = earlier.filter(|record| record.sequence > request.after_sequence).map(wire::audit);
         // The cluster has the hashes that verify both chains, from the same index.
-        objects = wire::objects(state, v1::Kind::Cluster, 0).into_iter().chain(earlier).chain(objects).collect();
+        wire::objects(state, v1::Kind::Cluster, 0).chain(earlier).for_each(|object| list.push(&object));
     }
-    objects.retain(|object| narrow.takes(object));
-    Ok(v1::ListResponse { index: state.index(), objects, ..Default::default() })
+    objects.filter(|object| narrow.takes(object)).for_each(|object| list.push(&object));
+    Ok(list)
 }
 
-/// The objects after the place that the request names, up to its limit.
+/// Adds the objects after the place that the request names, up to its limit.
 fn page(
     state: &State,
     kind: v1::Kind,
     request: &v1::ListRequest,
     narrow: &ListFilter,
-) -> Result<v1::ListResponse, Failure> {
+    list: &mut EncodedList,
+) -> Result<(), Failure> {
     let limit = if request.limit == 0 { usize::MAX } else { usize::try_from(request.limit).unwrap_or(usize::MAX) };
     let prefix = request.name_prefix.to_lowercase();
     let parts: Vec<String> = request.name_parts.iter().map(|part| part.to_lowercase()).collect();
@@ -96,18 +98,15 @@ fn page(
                 holding_key(after).ok_or_else(|| Failure::invalid("this is not the end of a page of holdings"))?;
             Box::new(later(state.holdings(), &after).map(|(key, found)| wire::holding(state, key, found)))
         }
-        v1::Kind::Cluster | v1::Kind::Audit | v1::Kind::Unspecified => {
-            Box::new(wire::objects(state, kind, 0).into_iter())
-        }
+        v1::Kind::Cluster | v1::Kind::Audit | v1::Kind::Unspecified => wire::objects(state, kind, 0),
     };
-    // A vector that grows between thousands of small allocations makes each of them slower, in a large heap most of all.
-    let mut objects = Vec::with_capacity(limit.min(PAGE) + 1);
-    // One more than wanted, to know whether another page follows.
-    objects.extend(all.filter(|object| narrow.takes(object)).take(limit.saturating_add(1)));
-    let is_more = objects.len() > limit;
-    objects.truncate(limit);
-    let next = objects.last().filter(|_| is_more).map(place).unwrap_or_default();
-    Ok(v1::ListResponse { index: state.index(), objects, next, left_out: None })
+    let (mut objects, mut last) = (all.filter(|object| narrow.takes(object)), None);
+    for object in objects.by_ref().take(limit) {
+        list.push(&object);
+        last = Some(object);
+    }
+    list.answer.next = last.filter(|_| objects.next().is_some()).map(|last| place(&last)).unwrap_or_default();
+    Ok(())
 }
 
 /// The secrets that may need attention, and the numbers of all others.
@@ -215,6 +214,10 @@ mod tests {
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
+
+    fn list(state: &State, request: &v1::ListRequest, now_ms: i64) -> Result<v1::ListResponse, Failure> {
+        super::list(state, request, now_ms).map(EncodedList::decode)
+    }
 
     fn scene() -> TestCluster {
         let mut scene = TestCluster::with_workers(2);

@@ -79,23 +79,23 @@ fn object_key(key: &ObjectKey) -> v1::ObjectKey {
 
 /// All objects of a kind, ordered by id. Audit records are ordered by sequence, and only those after `after_sequence`
 /// are included.
-pub(crate) fn objects(state: &State, kind: v1::Kind, after_sequence: u64) -> Vec<v1::Object> {
+pub(crate) fn objects(state: &State, kind: v1::Kind, after_sequence: u64) -> Box<dyn Iterator<Item = v1::Object> + '_> {
     match kind {
-        v1::Kind::Unspecified => Vec::new(),
-        v1::Kind::Cluster => cluster(state).into_iter().collect(),
-        v1::Kind::Node => state.nodes().values().map(|found| node(state, found)).collect(),
-        v1::Kind::Operator => state.operators().values().map(|found| operator(state, found)).collect(),
-        v1::Kind::Secret => state.secrets().values().map(secret).collect(),
-        v1::Kind::Service => state.services().values().map(|found| service(state, found)).collect(),
-        v1::Kind::Task => state.tasks().values().map(|found| task(state, found)).collect(),
-        v1::Kind::Rotation => state.rotations().values().map(|found| rotation(state, found)).collect(),
-        v1::Kind::Holding => state.holdings().iter().map(|(key, found)| holding(state, key, found)).collect(),
+        v1::Kind::Unspecified => Box::new(std::iter::empty()),
+        v1::Kind::Cluster => Box::new(cluster(state).into_iter()),
+        v1::Kind::Node => Box::new(state.nodes().values().map(|found| node(state, found))),
+        v1::Kind::Operator => Box::new(state.operators().values().map(|found| operator(state, found))),
+        v1::Kind::Secret => Box::new(state.secrets().values().map(secret)),
+        v1::Kind::Service => Box::new(state.services().values().map(|found| service(state, found))),
+        v1::Kind::Task => Box::new(state.tasks().values().map(|found| task(state, found))),
+        v1::Kind::Rotation => Box::new(state.rotations().values().map(|found| rotation(state, found))),
+        v1::Kind::Holding => Box::new(state.holdings().iter().map(|(key, found)| holding(state, key, found))),
         v1::Kind::Audit => {
             // Newest first, because each record has to be decoded.
             let newer = state.audit().rev().take_while(|record| record.sequence > after_sequence);
             let mut records: Vec<v1::Object> = newer.map(audit).collect();
             records.reverse();
-            records
+            Box::new(records.into_iter())
         }
     }
 }
