@@ -89,7 +89,12 @@ pub(crate) fn cpu(pid: u32) -> Duration {
 }
 
 pub(crate) fn rss_mib(pid: u32) -> f64 {
+    memory_mib(pid, "VmRSS")
+}
+
+/// A field of the status of the process.
+pub(crate) fn memory_mib(pid: u32, field: &str) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS")).unwrap();
+    let line = status.lines().find(|line| line.starts_with(field)).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<f64>().unwrap() / 1024.0
 }

@@ -55,6 +55,7 @@ fn client(runtime: &Runtime, socket: &Path) -> Client {
 pub(crate) struct FullManager {
     pub(crate) daemon: Daemon,
     pub(crate) client: Client,
+    pub(crate) secrets: usize,
     key: Vec<u8>,
 }
 
@@ -71,7 +72,7 @@ impl FullManager {
         }
         runtime.block_on(create_all(writers, "secret", BYTES, secrets.div_ceil(WRITERS)));
         let key = runtime.block_on(autolock(&client));
-        Self { daemon, client, key }
+        Self { daemon, client, secrets, key }
     }
 
     /// Starts and unlocks the stopped manager, and returns the time until its first answer.

@@ -8,6 +8,7 @@ mod anchor;
 mod cluster;
 mod console;
 mod etcd;
+mod growth;
 mod keys;
 mod race;
 mod size;
@@ -27,12 +28,13 @@ use std::time::Duration;
 /// The name of a part, its title, and the function that runs it.
 type Part = (&'static str, &'static str, fn());
 
-const PARTS: [Part; 7] = [
+const PARTS: [Part; 8] = [
     ("console", "console", console::report),
     ("cluster", "a cluster of daemons", cluster::report),
     ("writes", "writes", writes::report),
     ("keys", "unlock keys and DEKs", keys::report),
     ("stacks", "deployments", stacks::report),
+    ("growth", "a manager that grows", growth::report),
     ("size", "many secrets", size::report),
     ("thousand", "a thousand workers", thousand::report),
 ];

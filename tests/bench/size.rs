@@ -15,18 +15,23 @@ use crate::{binary, ms, percentile, row};
 const FEW: usize = 1_000;
 /// Sets the other number of secrets.
 const MANY: &str = "WARDROOM_BENCH_SECRETS";
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 11;
 /// The calls of one client in a round.
-const CALLS: usize = 50;
+const CALLS: usize = 25;
 const PAGE: u32 = 1_000;
 
 /// Does the work once on this manager, and returns how long it took.
 type Work = fn(&Runtime, &mut FullManager, usize) -> Duration;
 
-const WORK: [(&str, Work); 9] = [
+const WORK: [(&str, Work); 10] = [
     ("create a secret", create),
     ("rotate a secret", rotate),
-    ("list a page of 1,000 secrets", page),
+    ("list a page of 1,000 secrets", |runtime, manager, _| pages(runtime, manager, |_| "secret-".to_owned())),
+    // The processor's caches hold 1,000 secrets, but not 100,000.
+    ("list another page each time, if there is one", |runtime, manager, _| {
+        let others = manager.secrets / PAGE as usize / WRITERS > 0;
+        pages(runtime, manager, |call| if others { format!("secret-{call}") } else { "secret-".to_owned() })
+    }),
     ("list all secrets, for each 1,000", all),
     ("`wardroom status`", status),
     ("open the console: first full frame", |_, manager, _| console(manager, "", "1 of 1 manager")),
@@ -49,10 +54,11 @@ pub(crate) fn report() {
     let mut managers =
         folders.each_ref().map(|(secrets, folder)| FullManager::new(&runtime, folder.path(), *secrets, many - secrets));
     for (what, work) in WORK {
-        let [few, many] = managers.each_mut().map(|manager| {
-            let mut taken: Vec<Duration> = (0..ROUNDS).map(|round| work(&runtime, manager, round)).collect();
-            percentile(&mut taken, 0.5)
-        });
+        // They take turns, because the speed of a machine changes.
+        let rounds: Vec<_> =
+            (0..ROUNDS).map(|round| managers.each_mut().map(|manager| work(&runtime, manager, round))).collect();
+        let [few, many] =
+            [0, 1].map(|manager| percentile(&mut rounds.iter().map(|round| round[manager]).collect::<Vec<_>>(), 0.5));
         let ratio = many.as_secs_f64() / few.as_secs_f64();
         row(
             what,
@@ -81,18 +87,17 @@ fn rotate(runtime: &Runtime, manager: &mut FullManager, round: usize) -> Duratio
     percentile(&mut (0..CALLS).map(rotate).collect::<Vec<_>>(), 0.5)
 }
 
-/// Reads a page from the middle, as the command line does.
-fn page(runtime: &Runtime, manager: &mut FullManager, _: usize) -> Duration {
-    let request = v1::ListRequest {
-        kind: v1::Kind::Secret.into(),
-        limit: PAGE,
-        after: "secret-".to_owned(),
-        ..Default::default()
+/// Reads pages as the command line does. `after` tells where the page of each call begins.
+fn pages(runtime: &Runtime, manager: &FullManager, after: impl Fn(usize) -> String) -> Duration {
+    let page = |call: usize| {
+        let request =
+            v1::ListRequest { kind: v1::Kind::Secret.into(), limit: PAGE, after: after(call), ..Default::default() };
+        let started = Instant::now();
+        let listed = runtime.block_on(manager.client.call(request)).unwrap();
+        assert_eq!(listed.objects.len(), PAGE as usize);
+        started.elapsed()
     };
-    let started = Instant::now();
-    let listed = runtime.block_on(manager.client.call(request)).unwrap();
-    assert_eq!(listed.objects.len(), PAGE as usize);
-    started.elapsed()
+    percentile(&mut (0..CALLS).map(page).collect::<Vec<_>>(), 0.5)
 }
 
 fn all(runtime: &Runtime, manager: &mut FullManager, _: usize) -> Duration {
