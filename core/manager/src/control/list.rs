@@ -100,12 +100,13 @@ fn page(
         }
         v1::Kind::Cluster | v1::Kind::Audit | v1::Kind::Unspecified => wire::objects(state, kind, 0),
     };
-    let (mut objects, mut last) = (all.filter(|object| narrow.takes(object)), None);
+    let (mut objects, mut previous) = (all.filter(|object| narrow.takes(object)), None);
     for object in objects.by_ref().take(limit) {
         list.push(&object);
-        last = Some(object);
+        previous = Some(object);
     }
-    list.answer.next = last.filter(|_| objects.next().is_some()).map(|last| place(&last)).unwrap_or_default();
+    list.answer.next =
+        previous.filter(|_| objects.next().is_some()).map(|previous| place(&previous)).unwrap_or_default();
     Ok(())
 }
 
