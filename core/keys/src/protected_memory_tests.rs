@@ -99,7 +99,9 @@ fn the_kernel_reports_the_protection_of_key_memory() {
         let has = |flag: &str| flags.iter().any(|set| set == flag);
         assert!(has("dd"), "{kind:?} would be in core files: {flags:?}");
         assert!(has("dc"), "{kind:?} would be in forked processes: {flags:?}");
-        assert_eq!(has("lo"), kind != KeyMemory::Plain, "{kind:?}: {flags:?}");
+        // The kernel cannot swap what it cannot read, and new kernels no longer call such memory locked.
+        let stays_in_memory = has("lo") || through_the_kernel(place).is_err();
+        assert_eq!(stays_in_memory, kind != KeyMemory::Plain, "{kind:?}: {flags:?}");
     }
 }
 
