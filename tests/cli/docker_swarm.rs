@@ -260,7 +260,9 @@ fn containers_with_a_revoked_secret_are_listed_until_they_stop() {
     let options = ["service", "create", "-d", "-q", "--no-resolve-image", "--stop-signal", "SIGKILL"];
     let shape = ["--name", "needy", "--replicas", "2", "--secret", "leak", "--restart-delay", "1s"];
     let health = ["--health-cmd", "test -s /run/secrets/leak", "--health-interval", "1s", "--health-retries", "1"];
-    docker(&[&options[..], &shape, &health, &[image, "sleep", "100000"]].concat()).ok();
+    // Without a delay, Docker may replace the second task before it notices that the first one has failed.
+    let rest = ["--update-delay", "5m", image, "sleep", "100000"];
+    docker(&[&options[..], &shape, &health, &rest].concat()).ok();
     let running = || docker(&["service", "ls", "--format", "{{.Replicas}}"]).ok();
     until("both tasks are healthy", || running().starts_with("2/2").then_some(()));
 
