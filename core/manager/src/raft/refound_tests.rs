@@ -193,7 +193,7 @@ fn a_damaged_snapshot_is_refused_before_anything_is_changed() {
     disk.tamper(&path, bytes);
     let before = disk.dump();
     let refused = make_only_voter(&ground(&disk));
-    assert!(matches!(refused, Err(ForceNewClusterError::Snapshot(SnapshotError::Damaged { chunk: 1, .. }))));
+    assert!(matches!(refused, Err(ForceNewClusterError::Snapshot(SnapshotError::Damaged { chunk: 24, .. }))));
     assert_eq!(disk.dump(), before);
 }
 

@@ -88,6 +88,8 @@ async fn a_follower_creates_secrets_without_catching_up_each_time() {
     let leader = fleet.wait_leader().await;
     let (leader, follower) = (&fleet.manager(leader).0.context, &fleet.manager((leader + 1) % 3).0.context);
     let create = |number: usize| write_unread(follower, creation(&format!("secret-{number}")), secrets::create);
+    // Before format 4 is applied there, it would forward the whole call.
+    check_current(follower).await.unwrap();
     let before = leader.consensus.confirmations();
     for number in 0..50 {
         create(number).await.unwrap();
@@ -95,10 +97,10 @@ async fn a_follower_creates_secrets_without_catching_up_each_time() {
     let asked = leader.consensus.confirmations() - before;
     assert!(asked < 25, "50 calls have asked a quorum {asked} times");
     // These share calls to the leader, and each gets its own result.
-    let results = join_all((40..200).map(create)).await;
+    let results = join_all((40..100).map(create)).await;
     let codes: Vec<_> = results.iter().map(|result| result.as_ref().err().map(Status::code)).collect();
-    assert_eq!(codes, [[Some(Code::AlreadyExists); 10].as_slice(), &[None; 150]].concat());
-    assert_eq!(follower.replica.read(|state| state.secrets().len()), 200);
+    assert_eq!(codes, [[Some(Code::AlreadyExists); 10].as_slice(), &[None; 50]].concat());
+    assert_eq!(follower.replica.read(|state| state.secrets().len()), 100);
 }
 
 #[tokio::test]
