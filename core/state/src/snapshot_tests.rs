@@ -106,7 +106,8 @@ fn without_an_index_of_this_program_the_whole_state_is_decoded() {
 #[test]
 fn a_check_compares_the_objects_with_the_digest() {
     let (mut bytes, index) = snapshot_of(&Script::with_web(&["db", "special"]).state);
-    let name = bytes.windows(7).position(|part| part == b"special").unwrap();
+    // The first is in the key of the map, which a start takes from the index.
+    let (name, _) = bytes.windows(7).enumerate().filter(|(_, part)| part == b"special").nth(1).unwrap();
     bytes[name] = b'S';
     let opened = State::open(&reader(bytes, Arc::default()), index).unwrap();
     assert!(matches!(opened.snapshot().check(), Err(DecodeError::Damaged { .. })));
