@@ -268,7 +268,13 @@ fn decode_part<T: DeserializeOwned>(read: &ReadPart, place: Range<u64>) -> Resul
 
 fn unread_secret(read: &ReadPart, place: Range<u64>) -> Lazy<Arc<Secret>> {
     let read = Arc::clone(read);
-    Lazy::unread(move || decode_part::<(SecretId, Secret)>(&read, place.clone()).map(|(_, secret)| Arc::new(secret)))
+    Lazy::unread(move || {
+        let (id, secret): (SecretId, Secret) = decode_part(&read, place.clone())?;
+        if id != secret.id {
+            return Err(damaged(WHAT, &"a secret is stored under another id"));
+        }
+        Ok(Arc::new(secret))
+    })
 }
 
 /// A map whose pages are read when they are needed.

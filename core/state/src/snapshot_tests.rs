@@ -105,10 +105,12 @@ fn without_an_index_of_this_program_the_whole_state_is_decoded() {
 
 #[test]
 fn a_check_compares_the_objects_with_the_digest() {
-    let (mut bytes, index) = snapshot_of(&Script::with_web(&["db", "special"]).state);
-    // The first is in the key of the map, which a start takes from the index.
-    let (name, _) = bytes.windows(7).enumerate().filter(|(_, part)| part == b"special").nth(1).unwrap();
-    bytes[name] = b'S';
-    let opened = State::open(&reader(bytes, Arc::default()), index).unwrap();
-    assert!(matches!(opened.snapshot().check(), Err(DecodeError::Damaged { .. })));
+    let (good, index) = snapshot_of(&Script::with_web(&["db", "special"]).state);
+    // The key of the map, the secret's id, and its name.
+    for (place, _) in good.windows(7).enumerate().filter(|(_, part)| part == b"special").take(3) {
+        let mut bytes = good.clone();
+        bytes[place] = b'S';
+        let opened = State::open(&reader(bytes, Arc::default()), index.clone()).unwrap();
+        assert!(matches!(opened.snapshot().check(), Err(DecodeError::Damaged { .. })), "byte {place}");
+    }
 }
