@@ -1,19 +1,20 @@
 //! Holds a part of the state that is read from a snapshot when it is first needed.
 
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
 use crate::encoding::DecodeError;
 
-/// Is called again only after an error.
-type Read<T> = Box<dyn Fn() -> Result<T, DecodeError> + Send>;
+/// Reads the part with that number. It is called again for a part only after an error. The box halves the pointer that each
+/// part has.
+type Read<T> = Arc<Box<dyn Fn(usize) -> Result<T, DecodeError> + Send + Sync>>;
 
 pub struct Lazy<T> {
     value: OnceLock<T>,
     /// `None` once the value is read, so that the snapshot's file and its key are released with the last one.
-    unread: Mutex<Option<Read<T>>>,
+    unread: Mutex<Option<(Read<T>, usize)>>,
 }
 
 impl<T> Lazy<T> {
@@ -21,8 +22,15 @@ impl<T> Lazy<T> {
         Self { value: OnceLock::from(value), unread: Mutex::new(None) }
     }
 
-    pub(crate) fn unread(read: impl Fn() -> Result<T, DecodeError> + Send + 'static) -> Self {
-        Self { value: OnceLock::new(), unread: Mutex::new(Some(Box::new(read))) }
+    /// Parts that are numbered from 0. They share `read`, because a start would otherwise allocate memory for each of
+    /// thousands.
+    pub(crate) fn unread(
+        parts: usize,
+        read: impl Fn(usize) -> Result<T, DecodeError> + Send + Sync + 'static,
+    ) -> impl Iterator<Item = Self> {
+        let read: Read<T> = Arc::new(Box::new(read));
+        let part = move |number| Mutex::new(Some((Arc::clone(&read), number)));
+        (0..parts).map(move |number| Self { value: OnceLock::new(), unread: part(number) })
     }
 
     pub(crate) fn read(&self) -> Result<&T, DecodeError> {
@@ -30,8 +38,8 @@ impl<T> Lazy<T> {
             return Ok(value);
         }
         let mut unread = self.unread.lock();
-        if let Some(read) = &*unread {
-            let value = read()?;
+        if let Some((read, number)) = &*unread {
+            let value = read(*number)?;
             *unread = None;
             return Ok(self.value.get_or_init(|| value));
         }

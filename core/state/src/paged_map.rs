@@ -81,14 +81,9 @@ impl<K: Ord, V> PagedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> PagedMap<K, V> {
-    /// A map whose pages are read later. Each has its first key and its number of entries.
-    pub(crate) fn unread(pages: impl IntoIterator<Item = (K, usize, Lazy<Page<K, V>>)>) -> Self {
-        let mut length = 0;
-        let slots = pages.into_iter().map(|(first, entries, page)| {
-            length += entries;
-            (first, Arc::new(page))
-        });
-        Self { slots: slots.collect(), length }
+    /// A map with that many entries, whose pages are read later. Each comes with its first key.
+    pub(crate) fn unread(pages: impl Iterator<Item = (K, Lazy<Page<K, V>>)>, length: usize) -> Self {
+        Self { slots: pages.map(|(first, page)| (first, Arc::new(page))).collect(), length }
     }
 
     pub(crate) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
@@ -232,11 +227,12 @@ mod tests {
 
     #[test]
     fn a_page_is_read_when_it_is_needed() {
-        let page = |numbers: std::ops::Range<u32>| {
-            Lazy::unread(move || Ok(numbers.clone().map(|number| (number, number)).collect()))
-        };
-        let damaged = Lazy::unread(|| Err(DecodeError::Empty { what: "page" }));
-        let mut map = PagedMap::unread([(10, 5, page(10..15)), (20, 5, damaged), (30, 2, page(30..32))]);
+        let pages = Lazy::unread(3, |number| match number {
+            0 => Ok((10..15).map(|key| (key, key)).collect()),
+            1 => Err(DecodeError::Empty { what: "page" }),
+            _ => Ok(vec![(30, 30), (31, 31)]),
+        });
+        let mut map = PagedMap::unread([10, 20, 30].into_iter().zip(pages), 12);
         assert_eq!((map.len(), map.get(&12), map.get(&9), map.get(&31)), (12, Some(&(12, 12)), None, Some(&(31, 31))));
         map.insert(11, 7);
         assert_eq!(map.remove(&11), Some(7));

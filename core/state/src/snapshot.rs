@@ -5,7 +5,7 @@
 //! The index is only for this program, so other managers and backups get the encoding without it.
 //!
 //! ```text
-//! state | pages of ids, each with the place of its secret | pages of names, each with an id | Index | its length | MADE_BY
+//! state | pages of ids and their secrets' places | pages of names and their ids | Index | its length | MADE_BY
 //! ```
 
 use std::ops::Range;
@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{DecodeError, OLDEST_FORMAT, check_end, check_format, damaged};
-use crate::ids::SecretId;
+use crate::ids::{SecretId, ShortText};
 use crate::indexes::{Indexes, SecretIndexes, hash_of};
 use crate::lazy::Lazy;
 use crate::names::{Named, Names};
@@ -39,20 +39,21 @@ pub type ReadPart = Arc<dyn Fn(Range<u64>) -> Result<Vec<u8>, String> + Send + S
 
 type Encoder<'a> = Serializer<Writer<'a>>;
 
-/// Entries of the index that are read together.
+/// The pages of a map. Each has [`PAGE`] entries, except the last one.
 #[derive(Serialize, Deserialize)]
-struct Page<K> {
-    first: K,
+struct Pages<K> {
     entries: usize,
-    place: Range<u64>,
+    first_keys: Vec<K>,
+    /// Where the first page begins, and then where each ends.
+    bounds: Vec<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Index {
     /// Where the map of the secrets is in the state.
     secrets: Range<u64>,
-    ids: Vec<Page<SecretId>>,
-    names: Vec<Page<CompactString>>,
+    ids: Pages<SecretId>,
+    names: Pages<CompactString>,
     indexes: SecretIndexes,
     /// Of all objects.
     hash: Vec<u64>,
@@ -66,7 +67,7 @@ struct SecretPlaces {
     bounds: Vec<u64>,
 }
 
-/// The most entries in a page. A start reads the list of all pages, and a page for each change after the snapshot.
+/// The entries of a page. A start reads the list of all pages, and a page for each change after the snapshot.
 const PAGE: usize = 64;
 /// Ends each index: the length of [`Index`], and what has made it.
 const END: u64 = 4 + 8;
@@ -101,19 +102,17 @@ fn encode_pieces<R>(take: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encode
     encoded.expect("our types have no unsized sequences and the writer takes every byte")
 }
 
-fn encode_pages<'a, K: Clone + Serialize + 'a>(
-    entries: impl Iterator<Item = (&'a K, impl Serialize)>,
+/// Encodes the keys of a map in pages, each with what `values` returns for the numbers of its entries.
+fn encode_pages<K: Clone + Serialize, V: Serialize>(
+    keys: &[&K],
+    values: impl Fn(Range<usize>) -> V,
     out: &mut Encoder<'_>,
-) -> postcard::Result<Vec<Page<K>>> {
-    let mut pages: Vec<Page<K>> = Vec::new();
-    for entry in entries {
-        let start = out.output.written();
-        entry.serialize(&mut *out)?;
-        let end = out.output.written();
-        match pages.last_mut().filter(|page| page.entries < PAGE) {
-            Some(page) => (page.entries, page.place.end) = (page.entries + 1, end),
-            None => pages.push(Page { first: entry.0.clone(), entries: 1, place: start..end }),
-        }
+) -> postcard::Result<Pages<K>> {
+    let mut pages = Pages { entries: keys.len(), first_keys: Vec::new(), bounds: vec![out.output.written()] };
+    for (first, keys) in (0..).step_by(PAGE).zip(keys.chunks(PAGE)) {
+        (keys, values(first..first + keys.len())).serialize(&mut *out)?;
+        pages.first_keys.push(keys[0].clone());
+        pages.bounds.push(out.output.written());
     }
     Ok(pages)
 }
@@ -224,8 +223,9 @@ impl State {
         let no_secrets = vec![0];
         let rest = [part(0..secrets.start)?, no_secrets, part(secrets.end..index.start)?];
         let mut state = Self::decode_without_hash(&mut rest.into_iter())?;
-        state.facts.secrets = Objects(unread_pages(ids, read, unread_secret));
-        state.indexes.secret_names = Names(unread_pages(names, read, |_, id| Named::unread(id)));
+        state.facts.secrets = Objects(unread_pages(ids, read, unread_secrets));
+        let named = |_: &ReadPart, ids: Vec<ShortText>| ids.into_iter().map(Named::unread);
+        state.indexes.secret_names = Names(unread_pages(names, read, named));
         state.indexes.secrets = indexes;
         state.indexes.hash = SetHash::from_words(&hash).ok_or_else(|| damaged(WHAT, &"its hash has another length"))?;
         Ok(state)
@@ -266,10 +266,11 @@ fn decode_part<T: DeserializeOwned>(read: &ReadPart, place: Range<u64>) -> Resul
     Ok(value)
 }
 
-fn unread_secret(read: &ReadPart, place: Range<u64>) -> Lazy<Arc<Secret>> {
+/// The secrets between these bounds.
+fn unread_secrets(read: &ReadPart, bounds: Vec<u64>) -> impl Iterator<Item = Lazy<Arc<Secret>>> + use<> {
     let read = Arc::clone(read);
-    Lazy::unread(move || {
-        let (id, secret): (SecretId, Secret) = decode_part(&read, place.clone())?;
+    Lazy::unread(bounds.len().saturating_sub(1), move |number| {
+        let (id, secret): (SecretId, Secret) = decode_part(&read, bounds[number]..bounds[number + 1])?;
         if id != secret.id {
             return Err(damaged(WHAT, &"a secret is stored under another id"));
         }
@@ -278,28 +279,25 @@ fn unread_secret(read: &ReadPart, place: Range<u64>) -> Lazy<Arc<Secret>> {
 }
 
 /// A map whose pages are read when they are needed.
-fn unread_pages<K, Stored, V>(pages: Vec<Page<K>>, read: &ReadPart, value: fn(&ReadPart, Stored) -> V) -> PagedMap<K, V>
+fn unread_pages<K, Stored, Values>(
+    Pages { entries, first_keys, bounds }: Pages<K>,
+    read: &ReadPart,
+    values: fn(&ReadPart, Stored) -> Values,
+) -> PagedMap<K, Values::Item>
 where
     K: Ord + Clone + DeserializeOwned + 'static,
     Stored: DeserializeOwned + 'static,
-    V: Clone + 'static,
+    Values: Iterator<Item: Clone> + 'static,
 {
-    PagedMap::unread(pages.into_iter().map(|Page { first, entries, place }| {
-        let read = Arc::clone(read);
-        let page = Lazy::unread(move || {
-            let bytes = read(place.clone()).map_err(DecodeError::Unreadable)?;
-            // The change that needs the page often adds an entry.
-            let (mut page, mut rest) = (Vec::with_capacity(entries + 1), bytes.as_slice());
-            for _ in 0..entries {
-                let ((key, stored), later) = postcard::take_from_bytes(rest).map_err(|error| damaged(WHAT, &error))?;
-                page.push((key, value(&read, stored)));
-                rest = later;
-            }
-            check_end(WHAT, rest.len())?;
-            Ok(page)
-        });
-        (first, entries, page)
-    }))
+    let read = Arc::clone(read);
+    let pages = Lazy::unread(bounds.len().saturating_sub(1), move |number| {
+        let (keys, stored): (Vec<K>, Stored) = decode_part(&read, bounds[number]..bounds[number + 1])?;
+        // The change that needs the page often adds an entry.
+        let mut page = Vec::with_capacity(keys.len() + 1);
+        page.extend(keys.into_iter().zip(values(&read, stored)));
+        Ok(page)
+    });
+    PagedMap::unread(first_keys.into_iter().zip(pages), entries)
 }
 
 impl StateSnapshot {
@@ -310,11 +308,13 @@ impl StateSnapshot {
         encode_pieces(take, |out| {
             let SecretPlaces { start, bounds } = self.0.encode_whole(out)?;
             let state_end = out.output.written();
-            let places = bounds.windows(2).map(|bounds| bounds[0]..bounds[1]);
+            let ids: Vec<_> = self.0.facts.secrets.keys().collect();
+            let (names, their_ids): (Vec<_>, Vec<_>) =
+                secret_names.0.iter().map(|(name, named)| (name, &named.id)).unzip();
             let index = Index {
                 secrets: start..bounds[bounds.len() - 1],
-                ids: encode_pages(self.0.facts.secrets.keys().zip(places), out)?,
-                names: encode_pages(secret_names.0.iter().map(|(name, named)| (name, &named.id)), out)?,
+                ids: encode_pages(&ids, |page| &bounds[page.start..=page.end], out)?,
+                names: encode_pages(&names, |page| &their_ids[page], out)?,
                 indexes: indexes.clone(),
                 hash: hash.words().to_vec(),
             };
