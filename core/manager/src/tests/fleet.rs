@@ -204,19 +204,24 @@ impl Fleet {
             }
         };
         let created = timeout(PATIENCE, create).await;
-        created.unwrap_or_else(|_elapsed| {
-            let words: Vec<_> = self.alive().map(|manager| manager.status().borrow().clone()).collect();
-            panic!("there is no leader, or no quorum answers: {words:#?}")
-        })
+        created.unwrap_or_else(|_elapsed| panic!("there is no leader, or no quorum answers: {}", self.statuses()))
+    }
+
+    /// What the running managers report about themselves, for the message of a failed test.
+    fn statuses(&self) -> String {
+        let status = |manager: &Manager| (manager.failure().borrow().clone(), manager.status().borrow().clone());
+        format!("{:#?}", self.alive().map(status).collect::<Vec<_>>())
     }
 
     /// Waits until every running manager has applied `index`, and checks that all of them have the same `count`
     /// secrets.
     pub(super) async fn agree(&self, index: u64, count: usize) {
         for manager in self.alive() {
-            timeout(PATIENCE, manager.replica().wait_index(index)).await.expect("catches up");
+            let caught_up = timeout(PATIENCE, manager.replica().wait_index(index)).await;
+            assert!(caught_up.is_ok(), "a manager does not reach entry {index}: {}", self.statuses());
         }
-        let digests = timeout(PATIENCE, self.level()).await.expect("all managers reach the same index");
+        let digests = timeout(PATIENCE, self.level()).await;
+        let digests = digests.unwrap_or_else(|_elapsed| panic!("the managers' indexes differ: {}", self.statuses()));
         assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "digests agree");
         for manager in self.alive() {
             manager.replica().read(|state| {
