@@ -23,6 +23,8 @@ pub(crate) async fn run(context: Context) {
     };
     while managers.wait_for(needs_space).await.is_ok() {
         applied.mark_unchanged();
+        // The log turns its reserve into a segment first, because the snapshot would take a part of that space.
+        context.consensus.log.room(0).await;
         let compacted = timeout(PATIENCE, context.consensus.compact()).await;
         match &compacted {
             Ok(Ok(())) => tracing::info!("replaced the log by a snapshot, because the disk is almost full"),
