@@ -197,6 +197,13 @@ impl LogStore {
         id.transpose().map_err(|error| failed(AnyError::new(&error)).into())
     }
 
+    /// Whether the log has this entry, or had it before a purge.
+    pub(super) fn has(&self, id: LogId) -> bool {
+        let head = self.head();
+        let reaches = |mark: Option<LogId>| mark.is_some_and(|mark| id.index <= mark.index);
+        reaches(head.purged) || (reaches(head.last) && self.id_at(id.index).is_ok_and(|found| found == Some(id)))
+    }
+
     /// Records under this manager's key: those found at the start, and those written since.
     pub(crate) fn records(&self) -> u64 {
         self.0.records_found + self.reader().stats().records

@@ -37,9 +37,12 @@ pub(crate) struct RaftHandler {
 
 impl RaftHandler {
     /// Whether the entries fit on this disk. They are refused otherwise, because openraft stops for good when an append
-    /// fails.
+    /// fails. Those that the log has already need no space: a new leader sends them to find the end of this log.
     async fn has_room(&self, append: &v1::AppendRequest) -> bool {
-        let needed = needed_space(append.entries.iter().map(|entry| entry.payload.len()));
+        let is_here =
+            |entry: &&v1::Entry| entry.position.is_some_and(|at| self.consensus.log.has(wire::position_from(at)));
+        let new = &append.entries[append.entries.iter().take_while(is_here).count()..];
+        let needed = needed_space(new.iter().map(|entry| entry.payload.len()));
         needed == 0 || self.consensus.log.room(needed).await.fits(needed)
     }
 

@@ -27,7 +27,7 @@ fn position(id: LogId) -> v1::LogPosition {
     v1::LogPosition { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-fn position_from(message: v1::LogPosition) -> LogId {
+pub(super) fn position_from(message: v1::LogPosition) -> LogId {
     encode::position(message.term, message.node, message.index)
 }
 
