@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -25,6 +26,8 @@ pub struct StatusTable {
     pub(crate) clocks: BTreeMap<String, (i64, Instant)>,
     /// On the leader: bytes that the full disks of the other managers still take, as they answered last.
     pub(crate) disks_left: BTreeMap<String, u64>,
+    /// On the leader: when each of the other managers last accepted log entries.
+    pub(crate) appended: BTreeMap<String, Instant>,
 }
 
 impl StatusTable {
@@ -106,6 +109,19 @@ impl ManagerStatuses {
         });
     }
 
+    /// Records that a manager has just accepted log entries.
+    pub(crate) fn note_append(&self, node_id: &str) {
+        self.0.send_if_modified(|table| {
+            table.appended.insert(node_id.to_owned(), Instant::now());
+            false
+        });
+    }
+
+    /// Whether a manager has accepted log entries within that time.
+    pub(crate) fn has_appended(&self, node_id: &str, within: Duration) -> bool {
+        self.0.borrow().appended.get(node_id).is_some_and(|at| at.elapsed() < within)
+    }
+
     pub(crate) fn note_clock(&self, node_id: &str, at_ms: i64) {
         self.0.send_if_modified(|table| {
             table.clocks.insert(node_id.to_owned(), (at_ms, Instant::now()));
@@ -123,6 +139,7 @@ impl ManagerStatuses {
         self.0.send_if_modified(|table| {
             table.clocks.retain(|node_id, _| members.contains(node_id.as_str()));
             table.disks_left.retain(|node_id, _| members.contains(node_id.as_str()));
+            table.appended.retain(|node_id, _| members.contains(node_id.as_str()));
             let before = table.words.len();
             table.words.retain(|node_id, _| members.contains(node_id.as_str()));
             table.words.len() != before

@@ -146,6 +146,8 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let answer = answer.map_err(|status| self.failure(RPCTypes::AppendEntries, ttl, &status))?;
         if is_heartbeat {
             self.shared.timing.note_answer(began.elapsed());
+        } else {
+            self.shared.managers.note_append(&self.peer.node_id);
         }
         // openraft counts the leader itself already, so the other's answer must not count before the leader's disk has
         // the entries too.

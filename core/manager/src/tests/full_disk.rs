@@ -63,6 +63,32 @@ async fn create_anywhere(fleet: &Fleet, number: u64) -> u64 {
     timeout(PATIENCE, created).await.expect("a manager has room")
 }
 
+/// Fills the followers' disks, and creates secrets until the leader refuses one. Returns their number.
+async fn fill_followers(fleet: &Fleet, disks: &[MemDisk]) -> u64 {
+    let leader = fleet.wait_leader().await;
+    // The leader itself has room, so it does not notice at its own disk that a quorum has none.
+    for place in [(leader + 1) % 3, (leader + 2) % 3] {
+        fill(&disks[place]).await;
+    }
+    // Small values, because on a busy machine a follower may notice late that its disk is full.
+    let (mut number, bytes) = (0, 20 << 10);
+    let refused = loop {
+        match create_with(fleet.manager(fleet.wait_leader().await), number, bytes).await {
+            Ok(_) => number += 1,
+            Err(ProposeError::NotLeader { .. }) => tokio::time::sleep(Duration::from_millis(50)).await,
+            Err(error) => break error,
+        }
+        assert!(number < 1_000, "the disks must fill up");
+    };
+    assert!(matches!(&refused, ProposeError::DiskFull { .. }), "{refused}");
+    number
+}
+
+/// An entry that a full disk may take, but that is too large for the space of removals.
+fn record(bytes: usize) -> Command {
+    Command::NoteAccess { action: "x".into(), object: String::new(), detail: "x".repeat(bytes) }
+}
+
 #[tokio::test]
 async fn a_leader_whose_disk_is_full_hands_over_to_a_manager_with_room() {
     let (fleet, disks) = Fleet::begun_in_memory(3).await;
@@ -84,28 +110,12 @@ async fn a_leader_whose_disk_is_full_hands_over_to_a_manager_with_room() {
 #[tokio::test]
 async fn with_full_disks_the_managers_keep_a_leader_and_take_removals() {
     let (mut fleet, disks) = Fleet::begun_in_memory(3).await;
-    let leader = fleet.wait_leader().await;
-    // The leader itself has room, so it does not notice at its own disk that a quorum has none.
-    for place in [(leader + 1) % 3, (leader + 2) % 3] {
-        fill(&disks[place]).await;
-    }
-    // Small values, because on a busy machine a follower may notice late that its disk is full.
-    let (mut number, bytes) = (0, 20 << 10);
-    let refused = loop {
-        match create_with(fleet.manager(fleet.wait_leader().await), number, bytes).await {
-            Ok(_) => number += 1,
-            Err(ProposeError::NotLeader { .. }) => tokio::time::sleep(Duration::from_millis(50)).await,
-            Err(error) => break error,
-        }
-        assert!(number < 1_000, "the disks must fill up");
-    };
-    assert!(matches!(&refused, ProposeError::DiskFull { .. }), "{refused}");
+    let number = fill_followers(&fleet, &disks).await;
 
     // A large record that the others cannot write would block the removals behind it.
-    let record = || Command::NoteAccess { action: "x".into(), object: String::new(), detail: "x".repeat(900 << 10) };
     let refused = async {
         loop {
-            match fleet.manager(fleet.wait_leader().await).proposer().propose(actor(), record()).await {
+            match fleet.manager(fleet.wait_leader().await).proposer().propose(actor(), record(900 << 10)).await {
                 Ok(_) => {}
                 Err(ProposeError::NotLeader { .. }) => tokio::time::sleep(Duration::from_millis(50)).await,
                 Err(error) => return error,
@@ -128,6 +138,41 @@ async fn with_full_disks_the_managers_keep_a_leader_and_take_removals() {
     }
     let index = create_anywhere(&fleet, number).await;
     fleet.agree(index, usize::try_from(number).unwrap() - 1).await;
+}
+
+#[tokio::test]
+async fn a_large_entry_does_not_leave_a_slow_follower_with_a_full_disk_behind() {
+    let (fleet, disks) = Fleet::begun_in_memory(3).await;
+    let secrets = fill_followers(&fleet, &disks).await;
+    let leader = fleet.wait_leader().await;
+    let _slow = fleet.silence((leader + 1) % 3);
+    for gone in secrets - 3..secrets {
+        fleet.propose(Command::RemoveSecret { secret: SecretId::new(format!("secret{gone}")) }).await;
+    }
+    // The leader cannot tell yet whether the slow follower has space for it.
+    let refused = fleet.manager(leader).proposer().propose(actor(), record(900 << 10)).await;
+    assert!(matches!(refused, Err(ProposeError::DiskFull { .. })), "{refused:?}");
+}
+
+#[tokio::test]
+async fn a_follower_needs_no_space_for_entries_that_it_has_already() {
+    let (mut fleet, disks) = Fleet::begun_in_memory(3).await;
+    let leader = fleet.wait_leader().await;
+    let full = (leader + 1) % 3;
+    fill(&disks[full]).await;
+    let mut secrets = 0;
+    while fleet.manager(full).0.context.consensus.log.room(2 * VALUE).await.fits(2 * VALUE) {
+        let index = create_anywhere(&fleet, secrets as u64).await;
+        secrets += 1;
+        fleet.agree(index, secrets).await;
+    }
+    fleet.kill(full).await;
+    fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret0") }).await;
+    // The next leader searches for the end of the follower's log, and sends entries from the middle of its own for that.
+    fleet.kill(leader).await;
+    fleet.start(full).await;
+    let index = fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret1") }).await;
+    fleet.agree(index, secrets - 2).await;
 }
 
 #[tokio::test]
