@@ -27,13 +27,15 @@ pub fn search_without_plugins() {
 
 /// Shares two heaps among all threads, and returns large blocks to the system as soon as they are freed. Otherwise each
 /// thread fills a heap of its own, and that keeps what a large answer has used once: 8 MB in a manager with 5,000 secrets.
-/// With a single heap, threads that write at the same time would wait for each other.
+/// With a single heap, threads that write at the same time would wait for each other. The buffers for a page of a
+/// list stay in the heap, because new memory from the system would make each page a third slower.
 /// Call this before the first thread. Another allocator, such as one that the machine preloads into all programs, may not
 /// have these settings.
 pub fn keep_little_freed_memory() {
+    const M_TRIM_THRESHOLD: c_int = -1;
     const M_MMAP_THRESHOLD: c_int = -3;
     const M_ARENA_MAX: c_int = -8;
-    for (setting, value) in [(M_ARENA_MAX, 2), (M_MMAP_THRESHOLD, 128 << 10)] {
+    for (setting, value) in [(M_ARENA_MAX, 2), (M_MMAP_THRESHOLD, 512 << 10), (M_TRIM_THRESHOLD, 1 << 20)] {
         // SAFETY: the function checks both numbers.
         let _accepted = unsafe { mallopt(setting, value) };
     }
