@@ -3,7 +3,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use wardroom_keys::{Random, SharedKeyring, SnapshotCipher, TAG_LEN};
 
@@ -188,9 +188,9 @@ impl Snapshots {
         let chunks = (size - header.len() as u64).div_ceil(chunk + TAG_LEN as u64).max(1);
         let length = (size - header.len() as u64).saturating_sub(chunks * TAG_LEN as u64);
         let (meta, bytes, read, start) = (Vec::new(), 0, 0, 0);
-        let (last, index) = Default::default();
+        let last = Mutex::default();
         let mut found =
-            SnapshotReader { meta, bytes, read, start, length, number, file, size, chunk, cipher, header, last, index };
+            SnapshotReader { meta, bytes, read, start, length, number, file, size, chunk, cipher, header, last };
         let meta_length = found.part(0..4)?.try_into().map(u32::from_le_bytes).map_err(|_| damaged())?;
         let start = 4 + u64::from(meta_length);
         found.meta = found.part(4..start)?;
@@ -291,8 +291,6 @@ pub struct SnapshotReader {
     cipher: SnapshotCipher,
     header: Vec<u8>,
     last: Mutex<Option<(u64, Arc<Vec<u8>>)>>,
-    /// See [`Self::cache_index`].
-    index: OnceLock<Vec<u8>>,
 }
 
 impl SnapshotReader {
@@ -306,23 +304,8 @@ impl SnapshotReader {
         self.bytes..self.length
     }
 
-    /// Keeps the whole index in memory, so that its parts need not be decrypted. If it is damaged, reading that part fails.
-    pub fn cache_index(&self) {
-        if let Ok(index) = self.part(self.index()) {
-            self.index.get_or_init(|| index);
-        }
-    }
-
-    fn cached(&self, part: &Range<u64>) -> Option<&[u8]> {
-        let place = |at: u64| usize::try_from(at.checked_sub(self.bytes)?).ok();
-        self.index.get()?.get(place(part.start)?..place(part.end)?)
-    }
-
     /// Reads a part of the data and the index.
     pub fn part(&self, part: Range<u64>) -> Result<Vec<u8>, SnapshotError> {
-        if let Some(cached) = self.cached(&part) {
-            return Ok(cached.to_vec());
-        }
         let (mut at, end) = (self.start + part.start, self.start + part.end);
         let mut read = Vec::with_capacity(usize::try_from(end.saturating_sub(at).min(self.size)).unwrap_or_default());
         while at < end {

@@ -37,6 +37,7 @@ mod secret_summary;
 pub mod service;
 mod set_hash;
 mod snapshot;
+mod snapshot_index;
 #[cfg(test)]
 mod snapshot_tests;
 mod state;
@@ -52,5 +53,6 @@ pub use invariants::verify_chain;
 pub use objects::Objects;
 pub use refusal::{Noun, Refusal, RefusalKind};
 pub use secret_summary::SecretSummary;
-pub use snapshot::{ReadPart, StateSnapshot};
+pub use snapshot::StateSnapshot;
+pub use snapshot_index::{ReadPart, StoredState};
 pub use state::State;

@@ -45,8 +45,17 @@ impl<K: Ord, V> PagedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let page = self.slot(key)?.1.get();
-        page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok().map(|place| &page[place])
+        self.try_get(key).unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    /// Fails if the key's page of a snapshot is damaged.
+    pub(crate) fn try_get<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Option<&(K, V)>, DecodeError>
+    where
+        K: Borrow<Q>,
+    {
+        let Some((_, slot)) = self.slot(key) else { return Ok(None) };
+        let page = slot.read()?;
+        Ok(page.binary_search_by(|(other, _)| other.borrow().cmp(key)).ok().map(|place| &page[place]))
     }
 
     pub(crate) fn iter(&self) -> Entries<'_, K, V> {

@@ -1,11 +1,12 @@
 //! Tests that a state is opened from a snapshot as far as it is needed, and that damage is found.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::command::{Actor, Command, Proposal};
 use crate::testing::{Script, create, rotate};
-use crate::{DecodeError, ReadPart, State};
+use crate::{DecodeError, ReadPart, State, StoredState};
 
 fn snapshot_of(state: &State) -> (Vec<u8>, Range<u64>) {
     let mut bytes = Vec::new();
@@ -35,6 +36,10 @@ fn reader(bytes: Vec<u8>, parts: Arc<Mutex<Vec<Range<u64>>>>) -> ReadPart {
     })
 }
 
+fn open(read: ReadPart, index: Range<u64>) -> Result<State, DecodeError> {
+    StoredState::open(read, index)?.decode()
+}
+
 #[test]
 fn a_start_reads_only_the_secrets_that_it_needs() {
     let mut script = Script::with_web(&["db"]);
@@ -47,7 +52,7 @@ fn a_start_reads_only_the_secrets_that_it_needs() {
     let mut read = Vec::new();
     for (bytes, index) in [of_few, of_many] {
         let parts = Arc::new(Mutex::new(Vec::new()));
-        let state = State::open(&reader(bytes.clone(), Arc::clone(&parts)), index).unwrap();
+        let state = open(reader(bytes.clone(), Arc::clone(&parts)), index).unwrap();
         state.find_secret("few-7").unwrap();
         read.push(parts.lock().unwrap().len());
         state.snapshot().check().unwrap();
@@ -56,7 +61,7 @@ fn a_start_reads_only_the_secrets_that_it_needs() {
     assert_eq!(read[0], read[1]);
     let mut opened = script;
     let (bytes, index) = snapshot_of(&opened.state);
-    opened.state = State::open(&reader(bytes, Arc::default()), index).unwrap();
+    opened.state = open(reader(bytes, Arc::default()), index).unwrap();
     opened.play(rotate("many-7", 2));
     assert_eq!(opened.state.check(), Vec::<String>::new());
 }
@@ -65,7 +70,7 @@ fn a_start_reads_only_the_secrets_that_it_needs() {
 fn a_change_after_a_start_reads_at_most_its_own_secret() {
     let (bytes, index) = snapshot_of(&with_many_secrets());
     let parts = Arc::new(Mutex::new(Vec::new()));
-    let mut state = State::open(&reader(bytes, Arc::clone(&parts)), index.clone()).unwrap();
+    let mut state = open(reader(bytes, Arc::clone(&parts)), index.clone()).unwrap();
     let mut read_of_state = |command| {
         parts.lock().unwrap().clear();
         apply(&mut state, command);
@@ -77,10 +82,45 @@ fn a_change_after_a_start_reads_at_most_its_own_secret() {
 }
 
 #[test]
+fn a_change_reads_nothing_that_was_read_ahead() {
+    let mut whole = with_many_secrets();
+    let (bytes, index) = snapshot_of(&whole);
+    let parts = Arc::new(Mutex::new(Vec::new()));
+    let stored = StoredState::open(reader(bytes, Arc::clone(&parts)), index).unwrap();
+    let remove = Command::RemoveSecret { secret: whole.find_secret("many-30").unwrap().id.clone() };
+    let commands = [create("Many-7a"), Command::All(vec![rotate("many-150", 2)]), remove];
+    let mut state = stored.decode().unwrap();
+    for command in &commands {
+        stored.read_ahead(command);
+    }
+    drop(stored);
+    parts.lock().unwrap().clear();
+    for command in commands {
+        apply(&mut state, command.clone());
+        apply(&mut whole, command);
+    }
+    assert_eq!(*parts.lock().unwrap(), []);
+    assert_eq!(state, whole);
+}
+
+#[test]
+fn damage_does_not_stop_reading_ahead() {
+    let (bytes, index) = snapshot_of(&with_many_secrets());
+    let (good, is_damaged) = (reader(bytes, Arc::default()), Arc::new(AtomicBool::new(false)));
+    let damage = Arc::clone(&is_damaged);
+    let read = move |part| if is_damaged.load(Ordering::Relaxed) { Err("damaged".to_owned()) } else { good(part) };
+    let stored = StoredState::open(Arc::new(read), index).unwrap();
+    let state = stored.decode().unwrap();
+    damage.store(true, Ordering::Relaxed);
+    stored.read_ahead(&rotate("many-7", 2));
+    assert_eq!(state.snapshot().check(), Err(DecodeError::Unreadable("damaged".into())));
+}
+
+#[test]
 fn the_file_is_released_once_a_copy_of_the_state_is_read() {
     let (bytes, index) = snapshot_of(&with_many_secrets());
     let file = reader(bytes, Arc::default());
-    let mut state = State::open(&file, index).unwrap();
+    let mut state = open(Arc::clone(&file), index).unwrap();
     let copy = state.snapshot();
     apply(&mut state, rotate("many-7", 2));
     copy.check().unwrap();
@@ -97,9 +137,9 @@ fn without_an_index_of_this_program_the_whole_state_is_decoded() {
     bytes[last] ^= 1;
     let read = reader(bytes, Arc::default());
     for index in [index.clone(), index.start..index.start] {
-        assert_eq!(State::open(&read, index).as_ref(), Ok(&state));
+        assert_eq!(open(Arc::clone(&read), index).as_ref(), Ok(&state));
     }
-    let error = State::open(&reader(Vec::new(), Arc::default()), 100..100);
+    let error = open(reader(Vec::new(), Arc::default()), 100..100);
     assert_eq!(error, Err(DecodeError::Unreadable("there is no such part".into())));
 }
 
@@ -110,7 +150,7 @@ fn a_check_compares_the_objects_with_the_digest() {
     for (place, _) in good.windows(7).enumerate().filter(|(_, part)| part == b"special").take(3) {
         let mut bytes = good.clone();
         bytes[place] = b'S';
-        let opened = State::open(&reader(bytes, Arc::default()), index.clone()).unwrap();
+        let opened = open(reader(bytes, Arc::default()), index.clone()).unwrap();
         assert!(matches!(opened.snapshot().check(), Err(DecodeError::Damaged { .. })), "byte {place}");
     }
 }

@@ -346,7 +346,7 @@ impl LogStore {
         }
     }
 
-    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
+    pub(super) fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
         // Stops a leader whose disk has failed.
         self.0.early.borrow().check().map_err(StorageIoError::write_logs)?;
         let found = self.reader().read_limited(range, bytes_max);

@@ -4,6 +4,8 @@
 //! file operation runs at a time, and none blocks the runtime. The figures are readable without waiting for a file.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use openraft::AnyError;
 use parking_lot::Mutex;
@@ -201,13 +203,19 @@ impl SnapshotStore {
         self.newest.borrow().abandoned.clone()
     }
 
-    /// Decrypts the index of a snapshot in a thread of its own, while the start reads the rest. The log entries after the
-    /// snapshot need parts from all over the index. A simulation has only one thread.
-    pub(crate) fn read_ahead(&self, found: Arc<SnapshotReader>) {
-        if self.spawn == Spawn::Thread {
-            // Ignore the result: what is not read ahead is read when it is needed.
-            let _ = std::thread::Builder::new().name("wardroom-read".to_owned()).spawn(move || found.cache_index());
-        }
+    /// Runs `work`, and as many of the `steps` in another thread as fit into that time. A simulation has only one thread.
+    pub(crate) fn beside<R>(&self, mut steps: impl Iterator<Item = ()> + Send, work: impl FnOnce() -> R) -> R {
+        let is_done = AtomicBool::new(false);
+        thread::scope(|scope| {
+            if self.spawn == Spawn::Thread {
+                let steps = || while !is_done.load(Ordering::Relaxed) && steps.next().is_some() {};
+                // Ignore the result: the steps only save time.
+                let _ = thread::Builder::new().name("wardroom-read".to_owned()).spawn_scoped(scope, steps);
+            }
+            let result = work();
+            is_done.store(true, Ordering::Relaxed);
+            result
+        })
     }
 
     /// Runs file operations without blocking the runtime's other tasks.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StoredMembership as Stored};
 use wardroom_log::SnapshotReader;
-use wardroom_state::{ReadPart, State, StateSnapshot, decode_proposal};
+use wardroom_state::{ReadPart, State, StateSnapshot, StoredState, decode_proposal};
 
 use super::log_store::LogStore;
 use super::pending::Pending;
@@ -50,10 +50,28 @@ impl StateMachine {
             pending: Pending::default(),
         };
         if let Some((meta, found)) = machine.snapshots.newest()? {
-            let state = machine.snapshots.aside(|| open(&meta, found, &machine.snapshots))?;
+            let state = machine.snapshots.aside(|| machine.open(&meta, found))?;
             machine.adopt(&meta, state);
         }
         Ok(machine)
+    }
+
+    /// Opens a snapshot on the disk. Its secrets are read when they are needed. The entries after it need parts from all
+    /// over the file, so another thread reads those meanwhile.
+    fn open(&self, meta: &SnapshotMeta, found: SnapshotReader) -> Result<State, StorageError> {
+        let index = found.index();
+        let read: ReadPart = Arc::new(move |part| found.part(part).map_err(|error| error.to_string()));
+        let stored = StoredState::open(read, index).map_err(|error| unreadable(meta, &error))?;
+        let later = meta.last_log_id.map_or(0, |id| id.index + 1)..=self.log.pointers().last;
+        let entries = later.flat_map(|index| self.log.entries(index..=index, usize::MAX).unwrap_or_default());
+        let read_ahead = entries.map(|entry| {
+            if let EntryPayload::Normal(proposed) = entry.payload
+                && let Ok(proposal) = decode_proposal(&proposed.0)
+            {
+                stored.read_ahead(&proposal.command);
+            }
+        });
+        self.snapshots.beside(read_ahead, || stored.decode()).map_err(|error| unreadable(meta, &error))
     }
 
     fn adopt(&mut self, meta: &SnapshotMeta, state: State) {
@@ -66,7 +84,7 @@ impl StateMachine {
     fn install(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), StorageError> {
         self.agrees(meta)?;
         let state = match snapshot {
-            SnapshotData::OnDisk(found) => open(meta, found, &self.snapshots)?,
+            SnapshotData::OnDisk(found) => self.open(meta, found)?,
             SnapshotData::InMemory(state) => state,
         };
         // Save the snapshot first, so that a restart finds the new state from here on, and the old one before.
@@ -131,14 +149,6 @@ impl Drop for StateMachine {
     fn drop(&mut self) {
         self.snapshots.abandon("the state machine has stopped");
     }
-}
-
-/// Opens a snapshot on the disk. Its secrets are read when they are needed.
-fn open(meta: &SnapshotMeta, found: SnapshotReader, snapshots: &SnapshotStore) -> Result<State, StorageError> {
-    let (index, found) = (found.index(), Arc::new(found));
-    snapshots.read_ahead(Arc::clone(&found));
-    let read: ReadPart = Arc::new(move |part| found.part(part).map_err(|error| error.to_string()));
-    State::open(&read, index).map_err(|error| unreadable(meta, &error))
 }
 
 fn unreadable(meta: &SnapshotMeta, error: &(impl std::error::Error + 'static)) -> StorageError {

@@ -128,7 +128,6 @@ pub(crate) fn newest(snapshots: &Snapshots) -> Result<Option<Snapshot>, Snapshot
         let (meta, bytes) = (found.meta.clone(), found.bytes);
         found.check()?;
         assert!(found.part(found.index())? == b"index");
-        found.cache_index();
         assert!(found.part(bytes + 1..bytes + 4)? == b"nde");
         let data = found.read_all()?;
         assert_eq!(bytes, data.len() as u64);
