@@ -197,11 +197,12 @@ impl LogStore {
         id.transpose().map_err(|error| failed(AnyError::new(&error)).into())
     }
 
-    /// Whether the log has this entry, or had it before a purge.
-    pub(super) fn has(&self, id: LogId) -> bool {
+    /// Whether Raft would skip this entry from the leader of `vote`, because the log or a snapshot has it. Until that vote
+    /// is saved, an earlier leader may still remove the entry.
+    pub(super) fn has(&self, vote: Vote, id: LogId) -> bool {
         let head = self.head();
-        let reaches = |mark: Option<LogId>| mark.is_some_and(|mark| id.index <= mark.index);
-        reaches(head.purged) || (reaches(head.last) && self.id_at(id.index).is_ok_and(|found| found == Some(id)))
+        let is_purged = head.purged.is_some_and(|purged| id.index <= purged.index);
+        head.vote == Some(vote) && (is_purged || self.id_at(id.index).is_ok_and(|found| found == Some(id)))
     }
 
     /// Records under this manager's key: those found at the start, and those written since.

@@ -37,13 +37,17 @@ pub(crate) struct RaftHandler {
 
 impl RaftHandler {
     /// Whether the entries fit on this disk. They are refused otherwise, because openraft stops for good when an append
-    /// fails. Those that the log has already need no space: a new leader sends them to find the end of this log.
-    async fn has_room(&self, append: &v1::AppendRequest) -> bool {
-        let is_here =
-            |entry: &&v1::Entry| entry.position.is_some_and(|at| self.consensus.log.has(wire::position_from(at)));
-        let new = &append.entries[append.entries.iter().take_while(is_here).count()..];
-        let needed = needed_space(new.iter().map(|entry| entry.payload.len()));
-        needed == 0 || self.consensus.log.room(needed).await.fits(needed)
+    /// fails.
+    async fn has_room(&self, vote: Vote, entries: &[v1::Entry]) -> bool {
+        let log = &self.consensus.log;
+        let needed = |entries: &[v1::Entry]| needed_space(entries.iter().map(|entry| entry.payload.len()));
+        if entries.is_empty() {
+            return true;
+        }
+        let room = log.room(needed(entries)).await;
+        // A new leader sends entries that this log has already, to find its end. They need no space.
+        let is_here = |entry: &&v1::Entry| entry.position.is_some_and(|at| log.has(vote, wire::position_from(at)));
+        room.fits(needed(entries)) || room.fits(needed(&entries[entries.iter().take_while(is_here).count()..]))
     }
 
     /// Passes the entries, or a heartbeat, to Raft.
@@ -55,7 +59,7 @@ impl RaftHandler {
         let vote = wire::vote_from(append.vote).map_err(malformed)?;
         self.check_sender(sender, &vote)?;
         self.check_may_follow()?;
-        let has_room = self.has_room(&append).await;
+        let has_room = self.has_room(vote, &append.entries).await;
         let append = wire::append_from(append).map_err(malformed)?;
         if !has_room {
             return self.append_without_entries(append).await;
