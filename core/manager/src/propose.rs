@@ -31,7 +31,7 @@ const UNDER_WAY_MAX: usize = 2 * (BYTES_MAX + ENTRY_OVERHEAD);
 /// How long a leader with a full disk may take to hand over. Until then its callers wait for the next leader.
 const HANDOVER: Duration = Duration::from_secs(5);
 
-/// A follower that lacks entries and has accepted none for so long is stuck, and not only slow.
+/// A follower that has lacked entries and accepted none for so long is stuck, and not only slow.
 const STUCK: Duration = Duration::from_secs(5);
 
 /// A change that a quorum has stored and this manager has applied.
@@ -221,13 +221,13 @@ impl LocalProposer {
             }
             _ => true,
         });
-        // A manager that cannot write an entry gets no later one either, not even a removal. So the leader spares
-        // one that is only slow. One that is stuck already must not hold up the others.
+        // A manager that cannot write an entry gets no later one either, not even a removal. So if no quorum has room, a
+        // large entry must fit on a slow follower too. One that is stuck already must not hold up the others.
         let keep_up = members.voters.iter().filter(|(raft_id, peer)| {
             peer.node_id == self.config.node_id
                 || !full.contains_key(&peer.node_id)
                 || members.lag(**raft_id).is_some_and(|lag| lag <= 1)
-                || self.managers.has_appended(&peer.node_id, STUCK)
+                || self.managers.has_progressed(&peer.node_id, STUCK)
         });
         let needed = if is_small(bytes) { quorum } else { quorum.max(keep_up.count()) };
         if may_use_last_space(room, command, bytes) && (has_quorum || accepting.count() >= needed) {

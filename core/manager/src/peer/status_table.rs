@@ -26,8 +26,8 @@ pub struct StatusTable {
     pub(crate) clocks: BTreeMap<String, (i64, Instant)>,
     /// On the leader: bytes that the full disks of the other managers still take, as they answered last.
     pub(crate) disks_left: BTreeMap<String, u64>,
-    /// On the leader: when each of the other managers last accepted log entries.
-    pub(crate) appended: BTreeMap<String, Instant>,
+    /// On the leader: when each of the other managers last accepted log entries, or had all of them.
+    pub(crate) progress: BTreeMap<String, Instant>,
 }
 
 impl StatusTable {
@@ -109,17 +109,17 @@ impl ManagerStatuses {
         });
     }
 
-    /// Records that a manager has just accepted log entries.
-    pub(crate) fn note_append(&self, node_id: &str) {
+    /// Records that a manager has just accepted log entries, or has all of them.
+    pub(crate) fn note_progress(&self, node_id: &str) {
         self.0.send_if_modified(|table| {
-            table.appended.insert(node_id.to_owned(), Instant::now());
+            table.progress.insert(node_id.to_owned(), Instant::now());
             false
         });
     }
 
-    /// Whether a manager has accepted log entries within that time.
-    pub(crate) fn has_appended(&self, node_id: &str, within: Duration) -> bool {
-        self.0.borrow().appended.get(node_id).is_some_and(|at| at.elapsed() < within)
+    /// Whether a manager has accepted log entries, or had all of them, within that time.
+    pub(crate) fn has_progressed(&self, node_id: &str, within: Duration) -> bool {
+        self.0.borrow().progress.get(node_id).is_some_and(|at| at.elapsed() < within)
     }
 
     pub(crate) fn note_clock(&self, node_id: &str, at_ms: i64) {
@@ -139,7 +139,7 @@ impl ManagerStatuses {
         self.0.send_if_modified(|table| {
             table.clocks.retain(|node_id, _| members.contains(node_id.as_str()));
             table.disks_left.retain(|node_id, _| members.contains(node_id.as_str()));
-            table.appended.retain(|node_id, _| members.contains(node_id.as_str()));
+            table.progress.retain(|node_id, _| members.contains(node_id.as_str()));
             let before = table.words.len();
             table.words.retain(|node_id, _| members.contains(node_id.as_str()));
             table.words.len() != before

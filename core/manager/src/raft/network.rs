@@ -146,13 +146,15 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let answer = answer.map_err(|status| self.failure(RPCTypes::AppendEntries, ttl, &status))?;
         if is_heartbeat {
             self.shared.timing.note_answer(began.elapsed());
-        } else {
-            self.shared.managers.note_append(&self.peer.node_id);
         }
         // openraft counts the leader itself already, so the other's answer must not count before the leader's disk has
         // the entries too.
         self.shared.log.durable(rpc.entries.last().map(|entry| entry.log_id)).await.map_err(failed)?;
-        wire::append_answer_from(answer).map_err(|error| RPCError::Network(NetworkError::new(&error)))
+        let answer = wire::append_answer_from(answer).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
+        if answer.is_success() && (!is_heartbeat || rpc.prev_log_id == self.shared.log.head().last) {
+            self.shared.managers.note_progress(&self.peer.node_id);
+        }
+        Ok(answer)
     }
 
     async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
