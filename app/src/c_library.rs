@@ -27,8 +27,8 @@ pub fn search_without_plugins() {
 
 /// Shares two heaps among all threads, and returns large blocks to the system as soon as they are freed. Otherwise each
 /// thread fills a heap of its own, and that keeps what a large answer has used once: 8 MB in a manager with 5,000 secrets.
-/// With a single heap, threads that write at the same time would wait for each other. The buffers for a page of a
-/// list stay in the heap, because new memory from the system would make each page a third slower.
+/// With a single heap, threads that write at the same time would wait for each other.
+/// Each heap keeps up to 1 MiB for reuse, because buffers from the system would make long lists a third slower.
 /// Call this before the first thread. Another allocator, such as one that the machine preloads into all programs, may not
 /// have these settings.
 pub fn keep_little_freed_memory() {

@@ -23,7 +23,7 @@ pub(crate) async fn run(context: Context) {
     };
     while managers.wait_for(needs_space).await.is_ok() {
         applied.mark_unchanged();
-        // The log turns its reserve into a segment first, because the snapshot would take a part of that space.
+        // Lets the log turn its reserve into a segment first, because the snapshot would take a part of that space.
         context.consensus.log.room(0).await;
         let compacted = timeout(PATIENCE, context.consensus.compact()).await;
         match &compacted {

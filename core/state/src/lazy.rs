@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 
 use crate::encoding::DecodeError;
 
-/// Reads the part with that number. It is called again for a part only after an error. The box halves the pointer that each
-/// part has.
+/// Reads the part with that number. It is called again for a part only after an error. With the box, each part stores one
+/// word for it instead of two.
 type Read<T> = Arc<Box<dyn Fn(usize) -> Result<T, DecodeError> + Send + Sync>>;
 
 pub struct Lazy<T> {

@@ -142,8 +142,8 @@ impl State {
 }
 
 impl StateSnapshot {
-    /// Passes the state's encoding and then an index for [`StoredState`](crate::StoredState) to `take`, in pieces. Returns where the index
-    /// begins.
+    /// Passes the state's encoding and then an index for [`crate::StoredState`] to `take`, in pieces. Returns where the
+    /// index begins.
     pub fn encode(&self, take: &mut dyn FnMut(&[u8])) -> u64 {
         encode_pieces(take, |out| {
             let places = self.0.encode_whole(out)?;

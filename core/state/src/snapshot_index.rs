@@ -114,7 +114,7 @@ fn encode_pages<K: Clone + Serialize, V: Serialize>(
     Ok(pages)
 }
 
-/// A snapshot on a disk, of which only the lists of the index's pages are read yet.
+/// A snapshot on a disk, of which only the lists of the index's pages have been read so far.
 pub struct StoredState {
     read: ReadPart,
     /// Where the state ends.

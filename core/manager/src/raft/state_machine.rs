@@ -63,7 +63,7 @@ impl StateMachine {
         let read: ReadPart = Arc::new(move |part| found.part(part).map_err(|error| error.to_string()));
         let stored = StoredState::open(read, index).map_err(|error| unreadable(meta, &error))?;
         let later = meta.last_log_id.map_or(0, |id| id.index + 1)..=self.log.pointers().last;
-        let entries = later.flat_map(|index| self.log.entries(index..=index, usize::MAX).unwrap_or_default());
+        let entries = later.map_while(|index| self.log.entries(index..=index, usize::MAX).ok()?.pop());
         let read_ahead = entries.map(|entry| {
             if let EntryPayload::Normal(proposed) = entry.payload
                 && let Ok(proposal) = decode_proposal(&proposed.0)
