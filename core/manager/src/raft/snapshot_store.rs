@@ -204,11 +204,11 @@ impl SnapshotStore {
     }
 
     /// Runs `work`, and as many of the `steps` in another thread as fit into that time. A simulation has only one thread.
-    pub(crate) fn beside<R>(&self, mut steps: impl Iterator<Item = ()> + Send, work: impl FnOnce() -> R) -> R {
+    pub(crate) fn beside<R>(&self, steps: impl Iterator<Item = ()> + Send, work: impl FnOnce() -> R) -> R {
         let is_done = AtomicBool::new(false);
         thread::scope(|scope| {
             if self.spawn == Spawn::Thread {
-                let steps = || while !is_done.load(Ordering::Relaxed) && steps.next().is_some() {};
+                let steps = || steps.take_while(|()| !is_done.load(Ordering::Relaxed)).for_each(drop);
                 // Ignore the result: the steps only save time.
                 let _ = thread::Builder::new().name("wardroom-read".to_owned()).spawn_scoped(scope, steps);
             }
