@@ -21,10 +21,10 @@ const SERVER: &str = r#"
 trap : HUP
 n=0
 while true; do
-  if ! all=$(cat /run/secrets/password 2>&1); then echo "missing: $all" >> /out/wrong; fi
+  if ! all=$(cat /run/secrets/password 2>&1); then echo "$HOSTNAME missing: $all" >> /out/wrong; fi
   body=${all#* }
   sum=$(printf %s "$body" | sha256sum | head -c 64)
-  if [ "$sum" != "${all%% *}" ]; then echo "mixed or cut: $(printf %s "$all" | head -c 90)" >> /out/wrong; fi
+  if [ "$sum" != "${all%% *}" ]; then echo "$HOSTNAME mixed or cut: $(printf %s "$all" | head -c 90)" >> /out/wrong; fi
   case "$body" in *unusable*) echo 'cannot use this password' >&2; exit 3;; esac
   printf %s "${body%%:*}" > /out/seen.$HOSTNAME.new && mv /out/seen.$HOSTNAME.new /out/seen.$HOSTNAME
   n=$((n + 1)); printf %s $n > /out/reads.$HOSTNAME
@@ -119,8 +119,15 @@ impl Stage {
 
     #[track_caller]
     fn assert_no_broken_reads(&self) {
+        self.assert_no_broken_reads_except(&[]);
+    }
+
+    /// A container's hostname is the beginning of its id.
+    #[track_caller]
+    fn assert_no_broken_reads_except(&self, containers: &[String]) {
         let wrong = std::fs::read_to_string(self.out.join("wrong")).unwrap_or_default();
-        assert_eq!(wrong, "");
+        let counts = |line: &&str| !containers.iter().any(|id| line.starts_with(&id[..12]));
+        assert_eq!(wrong.lines().find(counts), None);
     }
 
     /// The versions in running tasks of the service, and whether each is confirmed.
@@ -208,7 +215,11 @@ fn a_worker_killed_during_a_rotation_finishes_it_after_its_restart() {
         let left = containers(&stage);
         (left.len() == REPLICAS && left.iter().all(|id| !killed.contains(id))).then_some(())
     });
-    stage.assert_no_broken_reads();
+    // The worker removes its old containers before their files. But the worker of another test erases these files too, if
+    // it starts meanwhile.
+    let (log, node) = (stage.worker.log(), node_id(&stage));
+    let erased_itself = log.lines().any(|line| line.contains("removed the directory") && line.contains(&node));
+    stage.assert_no_broken_reads_except(if erased_itself { &[] } else { &killed });
 }
 
 #[test]
