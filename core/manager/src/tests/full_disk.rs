@@ -85,8 +85,8 @@ async fn fill_followers(fleet: &Fleet, disks: &[MemDisk]) -> u64 {
 }
 
 /// An entry that a full disk may take, but that is too large for the space of removals.
-fn record(bytes: usize) -> Command {
-    Command::NoteAccess { action: "x".into(), object: String::new(), detail: "x".repeat(bytes) }
+fn large_record() -> Command {
+    Command::NoteAccess { action: "x".into(), object: String::new(), detail: "x".repeat(900 << 10) }
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn with_full_disks_the_managers_keep_a_leader_and_take_removals() {
     // A large record that the others cannot write would block the removals behind it.
     let refused = async {
         loop {
-            match fleet.manager(fleet.wait_leader().await).proposer().propose(actor(), record(900 << 10)).await {
+            match fleet.manager(fleet.wait_leader().await).proposer().propose(actor(), large_record()).await {
                 Ok(_) => {}
                 Err(ProposeError::NotLeader { .. }) => tokio::time::sleep(Duration::from_millis(50)).await,
                 Err(error) => return error,
@@ -150,7 +150,7 @@ async fn a_large_entry_does_not_leave_a_slow_follower_with_a_full_disk_behind() 
         fleet.propose(Command::RemoveSecret { secret: SecretId::new(format!("secret{gone}")) }).await;
     }
     // The leader cannot tell yet whether the slow follower has space for it.
-    let refused = fleet.manager(leader).proposer().propose(actor(), record(900 << 10)).await;
+    let refused = fleet.manager(leader).proposer().propose(actor(), large_record()).await;
     assert!(matches!(refused, Err(ProposeError::DiskFull { .. })), "{refused:?}");
 }
 
