@@ -17,9 +17,11 @@ use decide::{Change, MembershipView, decide, membership_view};
 use tokio::sync::broadcast::Receiver;
 use tokio::time::{Instant, timeout};
 use wardroom_api::{channel, v1};
+use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::event::ObjectKey;
-use wardroom_state::node::NodeState;
+use wardroom_state::ids::NodeId;
+use wardroom_state::node::{NodeState, Role};
 
 use crate::channel_pool::Lane;
 use crate::context::Context;
@@ -148,7 +150,7 @@ async fn carry_out(context: &Context, change: &Change, seen: &MembershipView) ->
             Ok(())
         }
         Change::SetRole { node, role } => {
-            let command = Command::SetRole { node: node.clone(), role: *role, certificate: None };
+            let command = context.replica.read(|state| set_role(state, node, *role));
             propose(context, command).await
         }
         Change::Welcome { node } => {
@@ -157,6 +159,17 @@ async fn carry_out(context: &Context, change: &Change, seen: &MembershipView) ->
         }
         _ => change_members(context, change, seen).await,
     }
+}
+
+/// A demotion clears the node's address, which its next promotion needs. A node that was demoted before it had a
+/// manager's certificate would not report it again until its certificate is due, so the address is set again at once.
+fn set_role(state: &State, node: &NodeId, role: Role) -> Command {
+    let set_role = Command::SetRole { node: node.clone(), role, certificate: None };
+    let address = state.nodes().get(node).map(|known| known.address.clone()).unwrap_or_default();
+    if role == Role::Manager || address.is_empty() || !state.has_format_4() {
+        return set_role;
+    }
+    Command::All(vec![set_role, Command::SetNodeAddress { node: node.clone(), address }])
 }
 
 async fn propose(context: &Context, command: Command) -> Result<(), String> {
