@@ -1,5 +1,6 @@
 //! Starts a worker and shuts it down; both erase all its files.
 
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use wardroom_ca::NodeTls;
 use wardroom_keys::{OsRandom, Random};
 
 use crate::executor::{Containers, Executors, FilesOnly, Processes};
+use crate::files::service_paths::ServicePaths;
 use crate::files::{Files, FilesError, RootError, TmpfsFiles, choose_root, is_in_use};
 use crate::manager_selection::Managers;
 use crate::reads::{Reads, Watcher};
@@ -47,6 +49,8 @@ pub struct AgentConfig {
     /// The program that implements the [`crate::executor::shim::COMMAND`] command.
     pub shim: PathBuf,
     pub pace: TaskTimings,
+    /// Facts about this node that the agent reports besides its own.
+    pub facts: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Error)]
@@ -74,8 +78,9 @@ pub struct AgentSeams {
 
 impl AgentSeams {
     /// The real surroundings: TCP, files in memory, processes of this host and containers of its engine. Containers
-    /// that an earlier run of this worker left behind are removed before its files are.
-    pub fn real(config: &AgentConfig) -> Result<Self, RootError> {
+    /// that an earlier run of this worker left behind are removed before its files are. Services of the files
+    /// executor get their paths in the folder `service_paths`.
+    pub fn real(config: &AgentConfig, service_paths: Option<PathBuf>) -> Result<Self, RootError> {
         let containers = Containers::new(&config.cluster_id, &config.node_id);
         if !is_in_use(&config.node_id) {
             containers.sweep_now();
@@ -84,13 +89,14 @@ impl AgentSeams {
         if !root.is_swap_free() {
             tracing::info!(path = %root.path().display(), "secrets are kept in memory that the kernel may write to swap");
         }
+        let service_paths = service_paths.map(|folder| Arc::new(ServicePaths::new(folder)));
         Ok(Self {
             random: Arc::new(OsRandom),
             net: Arc::new(TcpNet),
             files: Arc::new(TmpfsFiles::new(root)),
             executors: Executors {
                 process: Arc::new(Processes::new(config.shim.clone())),
-                files: Arc::new(FilesOnly::default()),
+                files: Arc::new(FilesOnly { service_paths, ..FilesOnly::default() }),
                 container: Some(Arc::new(containers)),
             },
             reads: Watcher::Kernel,

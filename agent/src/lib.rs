@@ -29,6 +29,8 @@ pub mod output;
 pub mod reads;
 mod report;
 pub mod runner;
+pub mod sandbox;
+pub mod self_test;
 mod session;
 #[cfg(test)]
 #[path = "../tests/simulated/mod.rs"]
@@ -43,3 +45,13 @@ pub use agent::{Agent, AgentConfig, AgentSeams, StartError};
 pub use ids::TaskId;
 pub use session::{Instructions, removal};
 pub use task::TaskTimings;
+
+/// Runs one of the hidden commands with which a worker starts its own program, if this process was started with one.
+/// Call this first in `main`, before any thread is started.
+pub fn run_hidden_command() -> Option<std::process::ExitCode> {
+    let arguments = std::env::args_os;
+    executor::shim::run_if_asked(arguments())
+        .or_else(|| files::eraser::run_if_asked(arguments()))
+        .or_else(|| files::service_paths::wait_if_asked(arguments()))
+        .or_else(|| self_test::read_if_asked(arguments()))
+}

@@ -90,6 +90,7 @@ impl Runner {
                 managers: managers.clone(),
                 shim: PathBuf::new(),
                 pace: TaskTimings::default(),
+                facts: [].into(),
             };
             let agent = Agent::start(config, tls.clone(), seams)?;
             Ok(Self { agent, tls, managers, secrets_dir, eraser })

@@ -241,7 +241,7 @@ impl SessionKeeper {
         };
         let platform = [("platform.os", std::env::consts::OS), ("platform.arch", architecture)];
         let platform = platform.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        facts.into_iter().chain(platform).collect()
+        facts.into_iter().chain(platform).chain(self.config.facts.clone()).collect()
     }
 
     async fn session(&self, opened: Opened, address: &str) -> Lost {

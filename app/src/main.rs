@@ -18,8 +18,6 @@ use std::alloc::System;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
-use wardroom_agent::executor::shim;
-use wardroom_agent::files::eraser;
 use wardroom_api::Client;
 use wardroom_cli::arguments::{self, Arguments, Demo, DemoCommand, Noun, Selection};
 #[cfg(feature = "embedded")]
@@ -47,8 +45,7 @@ static WIPES_WHAT_IS_FREED: ZeroAlloc<System> = ZeroAlloc(System);
 fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     c_library::search_without_plugins();
-    let arguments = std::env::args_os;
-    if let Some(ended) = shim::run_if_asked(arguments()).or_else(|| eraser::run_if_asked(arguments())) {
+    if let Some(ended) = wardroom_agent::run_hidden_command() {
         return ended;
     }
     #[cfg(feature = "embedded")]

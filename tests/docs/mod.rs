@@ -1,6 +1,6 @@
 //! Runs the examples of the manual line by line in a shell, page after page in README's order, on one cluster.
 //!
-//! An example is a block of `sh`. A block of `yaml` or `toml` that begins with `# NAME` is written to that file.
+//! An example is a block of `sh`. A block of `yaml`, `toml` or `ini` that begins with `# NAME` is written to that file.
 //! Every page removes what it created, so that a reader can begin with any page.
 
 mod page;
@@ -27,12 +27,10 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("wardroom context import prod", "as the line before it"),
     ("export DOCKER_HOST", "it needs Docker's client; tests/cli/docker_api.rs has it"),
     ("docker ", "as the line before it"),
-    ("assets/packages/deb", "tests/packages has an installation of its own"),
-    ("apt ", "as the line before it"),
-    ("systemctl ", "it needs systemd"),
-    ("wardroom doctor", "its exit code depends on the machine"),
-    ("RUSTFLAGS=", "it builds this repository"),
 ];
+
+/// These pages need machines with systemd; tests/booted follows them.
+const ON_MACHINES: [&str; 3] = ["install", "machines", "recovery"];
 
 /// The console needs a terminal; tests/console has one.
 const CONSOLE: &str = "wardroom";
@@ -133,7 +131,7 @@ fn every_example_of_the_manual_works() {
         ]);
     }
     let has_sources = vault.is_some() && database.is_some();
-    for page in page::all().iter().filter(|page| page.name != "README") {
+    for page in page::all().iter().filter(|page| page.name != "README" && !ON_MACHINES.contains(&&*page.name)) {
         if page.name == "sources" && !has_sources {
             continue;
         }

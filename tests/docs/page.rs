@@ -30,7 +30,7 @@ impl Page {
             let inside: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
             match (kind, inside.first().and_then(|first| first.strip_prefix("# "))) {
                 ("sh", _) => blocks.push(Block::Lines(joined(&inside))),
-                ("yaml" | "toml", Some(name)) => {
+                ("yaml" | "toml" | "ini", Some(name)) => {
                     blocks.push(Block::File { name: name.to_owned(), text: inside.join("\n") + "\n" });
                 }
                 ("text", _) => {}

@@ -261,6 +261,7 @@ async fn join(
         managers: admitted.managers,
         shim: "/nowhere".into(),
         pace: TaskTimings::default(),
+        facts: [].into(),
     };
     (config, tls, net)
 }

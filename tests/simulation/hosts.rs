@@ -126,5 +126,6 @@ fn config(seat: &WorkerSeat, world: &World) -> AgentConfig {
         managers: world.cluster.managers.iter().map(|manager| manager.address()).collect(),
         shim: PathBuf::new(),
         pace: TaskTimings { swap_grace: Duration::from_millis(200), ..TaskTimings::default() },
+        facts: [].into(),
     }
 }

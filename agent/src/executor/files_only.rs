@@ -5,6 +5,7 @@
 //! [`FOR_PROCESS`] names.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::fd::OwnedFd;
@@ -13,10 +14,11 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
 use super::process::end_of;
-use super::reload;
-use super::{Executor, Exit, Job, Running, WorkloadEvent};
+use super::{Executor, Exit, Job, Running, WorkloadEvent, reload, unit};
 use crate::files::Reach;
+use crate::files::service_paths::{ServicePath, ServicePaths};
 use crate::reads::started_at;
+use crate::sandbox;
 
 /// Ties a task to a process, as `PID:STARTED`: the process id and the 22nd field of its `/proc/PID/stat`.
 const FOR_PROCESS: &str = "WARDROOM_RUN_PID";
@@ -25,6 +27,8 @@ const FOR_PROCESS: &str = "WARDROOM_RUN_PID";
 pub struct FilesOnly {
     /// The directory of the last task whose files are complete.
     pub secrets_dir: watch::Sender<Option<PathBuf>>,
+    /// Where each service gets a path that stays.
+    pub service_paths: Option<Arc<ServicePaths>>,
 }
 
 #[tonic::async_trait]
@@ -33,19 +37,47 @@ impl Executor for FilesOnly {
         Reach::Host
     }
 
+    /// Refuses files that their readers could not see, so that they never count as delivered.
+    async fn prepare(&self, job: &Job) -> Result<(), String> {
+        job.hidden.as_deref().map_or(Ok(()), sandbox::check_host_sees)
+    }
+
     async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, String> {
-        let of = match for_process(&job.run.env) {
-            Some(process) => watch(process)?,
-            None => Lasts::UntilStopped,
-        };
+        let process = for_process(&job.run.env);
+        let of = process.map_or(Ok(Lasts::UntilStopped), watch)?;
+        let paths = self.service_paths.as_ref().filter(|_| process.is_none());
+        let path = paths.map(|paths| paths.add(&job.service.name, &job.secrets_dir)).transpose()?;
         self.secrets_dir.send_replace(Some(job.secrets_dir.clone()));
-        Ok(Box::new(WithoutProcess { job: job.clone(), of }))
+        Ok(Box::new(WithoutProcess { job: job.clone(), of, path }))
     }
 }
 
 struct WithoutProcess {
     job: Job,
     of: Lasts,
+    path: Option<ServicePath>,
+}
+
+impl WithoutProcess {
+    /// Whether this task's files are those that the host's programs find at the service's path.
+    fn is_current(&self) -> bool {
+        self.path.as_ref().is_none_or(ServicePath::is_current)
+    }
+
+    /// The unit that copies this task's files.
+    fn restarted_unit(&self) -> Option<&str> {
+        self.job.run.reload.as_ref()?.restarted_unit().filter(|_| self.is_current())
+    }
+}
+
+/// Tells the host's programs to read the files of `job`.
+async fn notify(job: &Job) -> Result<(), String> {
+    let Some(hook) = &job.run.reload else { return Ok(()) };
+    match (hook.restarted_unit(), &hook.how) {
+        (Some(name), _) => unit::restart(name, job).await,
+        (None, Some(how)) => reload::tell(how, job).await,
+        (None, None) => Ok(()),
+    }
 }
 
 enum Lasts {
@@ -72,11 +104,22 @@ impl Running for WithoutProcess {
         WorkloadEvent::Ended(Exit::with_code(0))
     }
 
-    async fn changed(&mut self, _absolute: &[String]) -> Result<(), String> {
-        match self.job.run.reload.as_ref().and_then(|reload| reload.how.as_ref()) {
-            Some(how) => reload::tell(how, &self.job).await,
+    fn keeps_copies(&self) -> bool {
+        self.restarted_unit().is_some()
+    }
+
+    async fn remove_copies(&mut self) -> Result<(), String> {
+        match self.restarted_unit() {
+            Some(name) => unit::stop(name, &self.job).await,
             None => Ok(()),
         }
+    }
+
+    async fn changed(&mut self, _absolute: &[String]) -> Result<(), String> {
+        self.path.as_ref().map_or(Ok(()), ServicePath::update)?;
+        let restarts = self.job.run.reload.as_ref().is_some_and(|hook| hook.restarted_unit().is_some());
+        // Of several tasks on one node, only one restarts the unit.
+        if restarts && !self.is_current() { Ok(()) } else { notify(&self.job).await }
     }
 
     async fn signal(&mut self, _signal: &str) -> Result<(), String> {
@@ -84,6 +127,16 @@ impl Running for WithoutProcess {
     }
 
     async fn stop(&mut self, _grace: Duration) -> Exit {
+        if let Err(error) = self.remove_copies().await {
+            tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
+        }
+        let successor = self.path.take().filter(ServicePath::is_current).and_then(|path| path.successor());
+        // Programs that have mounted this task's directory need that of the remaining task.
+        if let Some(secrets_dir) = successor
+            && let Err(error) = notify(&Job { secrets_dir, ..self.job.clone() }).await
+        {
+            tracing::warn!(task = %self.job.task, error, "programs were not told of the service's remaining task");
+        }
         Exit::with_code(0)
     }
 }
@@ -108,7 +161,6 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use std::process::{Command, Stdio};
-    use std::sync::Arc;
 
     use wardroom_api::v1::RunSpec;
 

@@ -9,6 +9,7 @@ mod health;
 mod process;
 mod reload;
 pub mod shim;
+mod unit;
 pub mod user;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use tokio::sync::watch;
 use wardroom_api::v1::{Executor as Kind, RunSpec};
 
 pub use container::{Containers, Engine};
-pub(crate) use container::{attached_body, exit_code, images, inspect, kill, remove_container};
+pub(crate) use container::{attached_body, exit_code, images, inspect, kill, read_in_container, remove_container};
 pub use files_only::FilesOnly;
 pub use process::Processes;
 pub use reload::{ProcessGroup, host_command};
@@ -142,6 +143,16 @@ pub trait Running: Send {
                 return exit;
             }
         }
+    }
+
+    /// Whether the workload keeps copies of its files, which must be gone before the receipt of an erasure is sent.
+    fn keeps_copies(&self) -> bool {
+        false
+    }
+
+    /// Removes those copies, before the files change. [`Running::changed`] has them made again.
+    async fn remove_copies(&mut self) -> Result<(), String> {
+        Ok(())
     }
 
     /// Notifies programs that the files have changed, as the service specifies. Some files are also visible at the

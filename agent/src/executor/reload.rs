@@ -18,25 +18,28 @@ use super::Job;
 use super::process::signal_number;
 use super::shim::SECRETS_DIR;
 use crate::output::read_end;
+use crate::sandbox;
 
 /// The time limit. It is long enough for programs that are reloaded by a script.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The search path for host programs, because the command gets no environment.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 pub(super) async fn tell(how: &How, job: &Job) -> Result<(), String> {
     match how {
         How::Pidfile(PidfileSignal { path, signal }) => {
-            send(path, signal).map_err(|words| format!("reload failed: {words}"))
+            send(path, signal).map_err(|words| sandbox::explain_hidden(format!("reload failed: {words}"), &[path]))
         }
         How::Unit(unit) => {
             let words = ["systemctl", "reload", "--", unit].map(ToOwned::to_owned);
-            run(&words, job)
+            run(&words, job, TIMEOUT)
                 .await
                 .map_err(|words| format!("systemctl reload {} failed: {words}", unit.escape_default()))
         }
         How::Command(ReloadCommand { words }) => {
-            run(words, job).await.map_err(|words| format!("the reload command failed: {words}"))
+            let ran = run(words, job, TIMEOUT).await;
+            // The program or any of its arguments may be a path.
+            ran.map_err(|reason| sandbox::explain_hidden(format!("the reload command failed: {reason}"), words))
         }
     }
 }
@@ -83,7 +86,7 @@ impl Drop for ProcessGroup {
     }
 }
 
-async fn run(words: &[String], job: &Job) -> Result<(), String> {
+pub(super) async fn run(words: &[String], job: &Job, limit: Duration) -> Result<(), String> {
     let (program, args) = words.split_first().ok_or("there is no command")?;
     let mut child = host_command(program)
         .args(args)
@@ -98,8 +101,8 @@ async fn run(words: &[String], job: &Job) -> Result<(), String> {
         group.0 = None;
         (said, ended)
     };
-    let ended = timeout(PATIENCE, running).await;
-    let (said, ended) = ended.map_err(|_elapsed| format!("not done within {} s", PATIENCE.as_secs()))?;
+    let ended = timeout(limit, running).await;
+    let (said, ended) = ended.map_err(|_elapsed| format!("not done within {} s", limit.as_secs()))?;
     let status = ended.map_err(|error| error.to_string())?;
     match job.log.last_words(said.expose()).as_str() {
         _ if status.success() => Ok(()),

@@ -34,6 +34,8 @@ use rustix::thread::{
 
 use serde::{Deserialize, Serialize};
 
+use crate::sandbox;
+
 /// The hidden command that makes a program with an embedded worker act as the shim.
 pub const COMMAND: &str = "internal-task";
 /// The variable with the path of the task's directory of files.
@@ -139,12 +141,12 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
     end_with_parent(request.parent)?;
     let mut seen = request.secrets_dir.as_path();
     if request.mount {
-        own_mounts(request).map_err(|(doing, errno)| format!("cannot {doing}: {errno}"))?;
+        own_mounts(request).map_err(|step| refusal(request, step, sandbox::ALLOW_MOUNTS))?;
         seen = Path::new(MOUNTED_AT);
     }
     close_at_exec().map_err(|error| format!("cannot list its open files: {error}"))?;
     if let Some((uid, gid)) = request.user {
-        switch_user(uid, gid, &request.groups).map_err(|(doing, errno)| format!("cannot {doing}: {errno}"))?;
+        switch_user(uid, gid, &request.groups).map_err(|step| refusal(request, step, sandbox::ALLOW_USERS))?;
         // Do this after the change of user, which resets the setting.
         end_with_parent(request.parent)?;
     }
@@ -153,6 +155,16 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
     }
     let program = command.next().ok_or("there is no command")?;
     Err(Command::new(program).args(command).env(SECRETS_DIR, seen).exec().to_string())
+}
+
+/// Describes a failed step. `advice` is for a worker whose unit forbids it; a command at a terminal has no unit.
+fn refusal(request: &Request, (doing, errno): (&str, rustix::io::Errno), advice: &str) -> String {
+    let is_task = request.stdin.is_none();
+    match errno {
+        rustix::io::Errno::PERM if is_task => format!("cannot {doing}: {errno}; {advice}"),
+        rustix::io::Errno::ROFS if is_task => format!("cannot {doing}: {errno}; create it before the daemon starts"),
+        _ => format!("cannot {doing}: {errno}"),
+    }
 }
 
 fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Step<()> {

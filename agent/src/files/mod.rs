@@ -20,6 +20,7 @@ mod open_beneath;
 mod open_files;
 mod root;
 mod root_location;
+pub mod service_paths;
 mod target;
 mod tmpfs;
 
@@ -31,13 +32,14 @@ use thiserror::Error;
 use wardroom_keys::SecretBytes;
 
 pub use root::{Root, RootError};
-pub(crate) use root_location::is_abandoned;
 pub use root_location::{choose_root, erase_node_files, is_in_use, root_at};
+pub(crate) use root_location::{extra_root, is_abandoned};
 pub(crate) use target::{ABSOLUTE, SEEN_AT};
 pub use target::{Target, TargetError};
 pub use tmpfs::TmpfsFiles;
 
 use crate::ids::TaskId;
+use crate::sandbox;
 
 #[derive(Clone, Copy)]
 pub struct NewFile<'a> {
@@ -145,12 +147,21 @@ pub enum FilesError {
     TaskName(String),
     #[error("no space left in the secrets directory; increase its size or run fewer tasks on this node")]
     Full,
-    #[error("cannot {doing} in the secrets directory: {errno}")]
+    #[error("cannot {doing} in the secrets directory: {errno}{}", advice(*errno))]
     Io {
         /// The failed action and its object, but never a value.
         doing: String,
         errno: Errno,
     },
+}
+
+/// What to change if the kernel or the worker's unit forbids an action, beginning with its separator.
+fn advice(errno: Errno) -> String {
+    match errno {
+        Errno::NOSYS => format!("; {}", sandbox::ALLOW_OPENAT2),
+        Errno::PERM => format!("; {}", sandbox::ALLOW_OWNERS),
+        _ => String::new(),
+    }
 }
 
 impl FilesError {

@@ -9,6 +9,8 @@ use rustix::mount::{UnmountFlags, unmount};
 use rustix::process::geteuid;
 use thiserror::Error;
 
+use crate::sandbox;
+
 /// The statfs(2) types of file systems that keep their files in memory.
 const TMPFS_MAGIC: u64 = 0x0102_1994;
 const RAMFS_MAGIC: u64 = 0x8584_58f6;
@@ -88,11 +90,9 @@ impl Root {
 
     /// Whether the kernel guarantees that the files never go to swap.
     pub fn is_swap_free(&self) -> bool {
-        let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-        let places = mounts.lines().filter_map(|line| Some((line.split(' ').nth(4)?, line.rsplit(' ').next()?)));
-        // Of the mounts above the directory, the innermost one contains it.
-        let here = places.filter(|(place, _)| self.path.starts_with(place)).max_by_key(|(place, _)| place.len());
-        here.is_some_and(|(_, options)| options.split(',').any(|option| option == "noswap"))
+        let table = sandbox::mount_table("self");
+        let mount = sandbox::mount_of(&table, &self.path);
+        mount.is_some_and(|mount| mount.options.split(',').any(|option| option == "noswap"))
     }
 
     pub(super) fn handle(&self) -> &OwnedFd {
@@ -105,7 +105,7 @@ impl Root {
     }
 
     /// Removes the empty directory, or its mount.
-    pub(super) fn give_back(&self) -> Result<(), Errno> {
+    pub(crate) fn give_back(&self) -> Result<(), Errno> {
         if is_mount_point(&self.path) {
             unmount(&self.path, UnmountFlags::DETACH)?;
         }

@@ -43,6 +43,13 @@ pub fn choose_root(node: &str) -> Result<Root, RootError> {
     first_of(&locations(node), node)
 }
 
+/// Like [`choose_root`], but leaves the files of killed workers, whose containers may not be removed yet.
+pub(crate) fn extra_root(name: &str) -> Result<Root, RootError> {
+    check(name)?;
+    let _one_at_a_time = CHOOSING.lock();
+    first_usable(&locations(name))
+}
+
 /// Erases and removes all files that an agent of `node` has left in any possible location. Call this for a node that
 /// will not start again. Fails while an agent of the node is running.
 pub fn erase_node_files(node: &str) -> Result<(), RootError> {
@@ -79,6 +86,10 @@ fn first_of(locations: &[RootLocation], node: &str) -> Result<Root, RootError> {
     for location in locations {
         sweep(&location.path, node, location.is_mount);
     }
+    first_usable(locations)
+}
+
+fn first_usable(locations: &[RootLocation]) -> Result<Root, RootError> {
     let mut tried = Vec::new();
     for RootLocation { path, is_mount } in locations {
         // If the daemon runs in its own mount namespace, a tmpfs is mounted above outside of it, so that host programs

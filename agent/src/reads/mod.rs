@@ -33,10 +33,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use rustix::fd::BorrowedFd;
+use rustix::io::Errno;
+use rustix::process::geteuid;
 use tokio::time::Instant;
 use wardroom_api::v1::Executor as Kind;
 
 use self::event_thread::EventThread;
+use self::kernel_events::Events;
 pub use self::processes::started_at;
 use crate::assignments::AssignedFile;
 use crate::ids::TaskId;
@@ -60,6 +63,11 @@ pub enum Watcher {
     Kernel,
     /// For simulated workers, whose programs read every version at once.
     Simulated,
+}
+
+/// Fails if this worker is root, but may not use fanotify. Other users never use it.
+pub(crate) fn check_fanotify() -> Result<(), Errno> {
+    if geteuid().is_root() { Events::fanotify().map(drop) } else { Ok(()) }
 }
 
 /// Receives the results. Called from any thread, and must not block.

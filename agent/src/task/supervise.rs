@@ -106,7 +106,14 @@ impl Runner {
 
     async fn stop(&mut self, running: &mut dyn Running) -> i32 {
         let grace = self.task.run.stop_grace_ms.map_or(self.shared.pace.stop_grace, Duration::from_millis);
-        self.complete(running.stop(grace)).await.code
+        let keeps_copies = running.keeps_copies();
+        self.wait_for_workload(keeps_copies, running.stop(grace)).await.code
+    }
+
+    /// Waits for a step of the workload. Files that an order removes meanwhile are erased at once, unless the workload
+    /// `keeps_copies`: their receipts would then be sent too early.
+    async fn wait_for_workload<T>(&mut self, keeps_copies: bool, step: impl Future<Output = T>) -> T {
+        if keeps_copies { step.await } else { self.complete(step).await }
     }
 
     /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the old
@@ -120,6 +127,14 @@ impl Runner {
         troubles: &mut TaskProblems,
     ) {
         if !self.file_sets.shows(&wanted.files) {
+            if running.keeps_copies() {
+                // The workload has to start again, even if the files stay as they are after all.
+                troubles.untold.get_or_insert_default();
+                if let Err(error) = running.remove_copies().await {
+                    troubles.files = error;
+                    return;
+                }
+            }
             match self.place(executor, &wanted.files, tried) {
                 PublishOutcome::Done { changed } => {
                     troubles.telling.clear();
@@ -161,7 +176,8 @@ impl Runner {
         }
         if failures.is_empty() {
             let absolute = self.file_sets.absolute();
-            failures.extend(self.complete(running.changed(&absolute)).await.err());
+            let keeps_copies = running.keeps_copies();
+            failures.extend(self.wait_for_workload(keeps_copies, running.changed(&absolute)).await.err());
         }
         failures.join("; ")
     }

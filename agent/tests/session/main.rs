@@ -45,6 +45,7 @@ fn config(node_id: &str, managers: &[&str]) -> AgentConfig {
         managers: managers.iter().map(|name| format!("{name}:2377")).collect(),
         shim: "/nowhere".into(),
         pace: TaskTimings::default(),
+        facts: [].into(),
     }
 }
 

@@ -83,7 +83,7 @@ pub const COMMANDS: &[Command] = &[
     command("demo", "fault", "Cause or end a fault in a node of a running demo").changing(),
     command("", "daemon", "Run the manager or worker of this machine"),
     command("", "status", "Show the state of the cluster and what needs attention").key("1"),
-    command("", "doctor", "Check this machine: clock, ports, disk, memory, kernel and certificates"),
+    command("", "doctor", "Check this machine: delivery of secrets, managers, clock, ports and disk"),
     command("", "metrics", "Print or serve metrics for Prometheus"),
     command("", "version", "Show the client and manager versions"),
     command("", "info", "Show the connected manager and the size of its cluster"),

@@ -21,7 +21,7 @@ use crate::remote;
 pub const DAEMON_SOCKET: &str = "/run/wardroom/wardroom.sock";
 pub const DAEMON_STATE: &str = "/var/lib/wardroom";
 /// The file in the state directory of a machine that belongs to a cluster.
-const MEMBERSHIP: &str = "node.json";
+pub const MEMBERSHIP: &str = "node.json";
 
 const HOST: &str = "WARDROOM_HOST";
 const CONTEXT: &str = "WARDROOM_CONTEXT";

@@ -1,6 +1,5 @@
-//! Serves the API to programs on this machine: on wardroom's socket, and on a second one in the form that Docker's
-//! clients expect. Each connection on the second one is forwarded to wardroom's API in the name of the same user, and the
-//! same users are accepted.
+//! Serves the API to programs on this machine: on wardroom's socket, and on further ones in the form that Docker's
+//! clients expect. Each connection on those is forwarded to wardroom's API in the name of the same user.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,6 +12,7 @@ use tonic::service::Routes;
 use wardroom_agent::executor::Engine;
 use wardroom_api::channel::ConnectFailure;
 use wardroom_api::{Client, EngineHost};
+use wardroom_docker::api::Access;
 use wardroom_manager::{LocalConnection, serve_local};
 use wardroom_report::Report;
 
@@ -46,13 +46,13 @@ impl LocalServer {
         Self { incoming, sockets: Vec::new(), stop, serving }
     }
 
-    /// Also serves the connections of a socket, and Docker's clients on another one.
-    pub fn open(&mut self, socket: Socket, docker_socket: Option<Socket>) {
+    /// Also serves the connections of a socket, and Docker's clients on further ones.
+    pub fn open(&mut self, socket: Socket, docker_sockets: Vec<(Socket, Access)>) {
         self.sockets.push(socket.serve(self.incoming.clone()));
-        if let Some(socket) = docker_socket {
+        for (socket, access) in docker_sockets {
             let (sender, clients) = queue();
             self.sockets.push(socket.serve(sender));
-            tokio::spawn(serve_docker(clients, self.incoming.clone()));
+            tokio::spawn(serve_docker(clients, self.incoming.clone(), access));
         }
     }
 
@@ -69,22 +69,33 @@ impl Drop for LocalServer {
     }
 }
 
-/// Returns `docker.sock` beside `wardroom.sock`, and `NAME.docker.sock` beside any other name, so that several clusters
+/// Returns `name` beside `wardroom.sock`, and `NAME.name` beside any other socket `NAME.sock`, so that several clusters
 /// can have their sockets in one folder.
-pub fn docker_socket(socket: &Path) -> PathBuf {
-    match socket.file_stem().and_then(|name| name.to_str()) {
-        None | Some("wardroom") => socket.with_file_name("docker.sock"),
-        Some(name) => socket.with_file_name(format!("{name}.docker.sock")),
+pub fn beside(socket: &Path, name: &str) -> PathBuf {
+    match socket.file_stem().and_then(|stem| stem.to_str()) {
+        None | Some("wardroom") => socket.with_file_name(name),
+        Some(stem) => socket.with_file_name(format!("{stem}.{name}")),
     }
+}
+
+pub fn docker_socket(socket: &Path) -> PathBuf {
+    beside(socket, "docker.sock")
+}
+
+/// This socket is alone in its folder, so that a container can mount the folder and get nothing else. A mount of the
+/// socket itself would not outlive the daemon.
+pub fn read_only_socket(socket: &Path) -> PathBuf {
+    beside(socket, "readonly").join("docker.sock")
 }
 
 /// Refuses to start if `DOCKER_HOST` names this cluster's own Docker socket. The cluster would send its requests for
 /// containers to itself, in an endless loop.
 pub fn check_engine(socket: &Path) -> Result<(), Report> {
-    let (own, engine) = (docker_socket(socket), Engine::from_environment().socket());
-    if !engine.is_some_and(|engine| is_same(&engine, &own)) {
+    let engine = Engine::from_environment().socket();
+    let is_engine = |own: &PathBuf| engine.as_ref().is_some_and(|engine| is_same(engine, own));
+    let Some(own) = [docker_socket(socket), read_only_socket(socket)].into_iter().find(is_engine) else {
         return Ok(());
-    }
+    };
     Err(Report::usage(format!(
         "DOCKER_HOST names {}, which is this cluster's own socket for Docker's clients and not a container engine",
         own.display()
@@ -99,7 +110,11 @@ fn is_same(one: &Path, other: &Path) -> bool {
 }
 
 /// Serves Docker's clients until the receiver of `incoming` is closed.
-async fn serve_docker(mut clients: mpsc::Receiver<LocalConnection>, incoming: mpsc::Sender<LocalConnection>) {
+async fn serve_docker(
+    mut clients: mpsc::Receiver<LocalConnection>,
+    incoming: mpsc::Sender<LocalConnection>,
+    access: Access,
+) {
     let engine = Engine::from_environment().socket();
     let engine = engine.and_then(|path| wardroom_docker::Engine::find(&EngineHost::Socket(path), &|_| None).ok());
     while let Some(local) = clients.recv().await {
@@ -117,7 +132,8 @@ async fn serve_docker(mut clients: mpsc::Receiver<LocalConnection>, incoming: mp
                 })
             }
         };
-        tokio::spawn(wardroom_docker::api::answer(stream, Client::over("docker.sock", connector), engine.clone()));
+        let client = Client::over("docker.sock", connector);
+        tokio::spawn(wardroom_docker::api::answer(stream, client, engine.clone(), access));
     }
 }
 

@@ -15,6 +15,8 @@ use wardroom_report::Report;
 
 /// The default group whose members have access to a daemon. It need not exist.
 const GROUP: &str = "wardroom";
+/// The group whose members may use only the read-only socket. It need not exist.
+const READERS: &str = "wardroom-readonly";
 /// Pause after a failed accept, so that a lack of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -27,6 +29,10 @@ pub fn guests(named: Option<&str>) -> Result<Option<SocketGroup>, Report> {
             .hint("create it with `groupadd --system`, or name one that exists with --group")
     });
     found.map(Some)
+}
+
+pub fn readers() -> Option<SocketGroup> {
+    SocketGroup::of(READERS)
 }
 
 /// A bound socket. Its file is removed when this is dropped.

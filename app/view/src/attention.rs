@@ -13,7 +13,8 @@ use super::secrets;
 use super::service_status::{self, ServiceStatus};
 use super::states::States;
 use super::{
-    attention_certificates, attention_secrets, attention_upgrade, format, keys, members, reads, rotations, time,
+    attention_certificates, attention_machines, attention_secrets, attention_upgrade, format, keys, members, reads,
+    rotations, time,
 };
 
 /// Median time of a write from which a manager's disk is reported as slow.
@@ -124,6 +125,7 @@ pub fn attention_with(view: &ClusterView, states: &States, now_ms: i64) -> Vec<A
     let mut found = Findings::default();
     about_managers(view, &mut found);
     about_nodes(view, now_ms, &mut found);
+    attention_machines::add_findings(view, &mut found);
     about_rotations(view, &mut found);
     about_services(view, now_ms, &mut found);
     attention_secrets::add_findings(view, states, now_ms, &mut found);
@@ -139,11 +141,13 @@ const NAMED: usize = 3;
 
 /// What can concern many objects at once: the severity, the beginning of the keys, what is said about all of them, and
 /// the command and the list that show them.
-const MATTERS: [(Severity, &str, &str, &str, About); 10] = [
+const MATTERS: [(Severity, &str, &str, &str, About); 12] = [
     (Severity::Failure, "service", "services have failed", "service ls", About::Services("state=failed|paused|rolled")),
     (Severity::Failure, "down", "nodes are down", "node ls", About::Nodes("state=down|left")),
     (Severity::Failure, "old-value", "secrets still have an old value", "secret ls", About::Secrets("state=erased")),
     (Severity::Failure, "secret", "secrets have unconfirmed erasures", "secret ls", About::Secrets("state=erased")),
+    (Severity::Failure, "machine", "nodes cannot deliver secrets", "status", About::Nodes("")),
+    (Severity::Warning, "machine", "nodes lack rights that tasks need", "status", About::Nodes("")),
     (Severity::Warning, "service", "services have failed recently", "service ls", About::Services("")),
     (Severity::Warning, "update", "services have failed updates", "service ls", About::Services("state=paused|rolled")),
     (Severity::Warning, "earlier", "services still use an earlier value", "service ls", About::Services("")),

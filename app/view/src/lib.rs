@@ -3,6 +3,7 @@
 
 pub mod attention;
 pub mod attention_certificates;
+mod attention_machines;
 mod attention_secrets;
 mod attention_upgrade;
 pub mod format;

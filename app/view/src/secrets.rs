@@ -2,7 +2,9 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::schedule::Source;
-use wardroom_api::v1::{Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, VersionState};
+use wardroom_api::v1::{
+    Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, VersionState,
+};
 
 use super::{format, time};
 
@@ -148,4 +150,12 @@ pub fn is_mounted(view: &ClusterView, service: &Service, grant: &Grant) -> bool 
                 task.files.iter().find(|file| file.secret_id == grant.secret_id && file.target == grant.target);
             wanted.is_some_and(|file| is_proved(view, task, file))
         })
+}
+
+/// The folder that stays for the files of a running task's service, if it has the files executor and its node has one.
+pub fn service_path(view: &ClusterView, task: &Task) -> Option<String> {
+    let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
+    let has_path = spec.executor() == Executor::Files && !spec.one_off && task.state() == TaskState::Running;
+    let path = view.nodes.get(&task.node_id).filter(|_| has_path)?.service_path(&spec.name)?;
+    Some(path.display().to_string())
 }

@@ -17,6 +17,7 @@ mod links;
 mod networks;
 mod remove;
 mod running;
+mod self_test;
 
 use std::collections::BTreeMap;
 
@@ -33,15 +34,13 @@ use self::engine::is_for_a_network;
 pub(crate) use self::remove::{kill, remove_container};
 use self::running::Container;
 pub(crate) use self::running::{exit_code, inspect};
+pub(crate) use self::self_test::read_in_container;
 use super::{Executor, Job, Running, cannot_start};
 use crate::files::Reach;
+use crate::sandbox;
 
 /// How long the start of a worker waits for the removal of old containers.
 const SWEEP_DEADLINE: Duration = Duration::from_secs(20);
-
-/// Explains why the engine does not find files that exist.
-const UNSEEN: &str = "; the files are on a mount that the engine does not see: before this worker starts, mount a tmpfs \
-                      on the host at /run/wardroom/secrets, as wardroom.service does";
 
 pub struct Containers {
     engine: Engine,
@@ -182,7 +181,7 @@ impl Executor for Containers {
                 let mut reason = self.engine.words(&trouble);
                 let is_ours = reason.contains(&*job.secrets_dir.to_string_lossy());
                 if is_ours && reason.contains("bind source path does not exist") && job.secrets_dir.is_dir() {
-                    reason.push_str(UNSEEN);
+                    reason = format!("{reason}; the engine does not see the secret files; {}", sandbox::MOUNT_ON_HOST);
                 }
                 // The container may exist, and even run. Its files must not be erased before it is removed.
                 container.remove_with_retries().await;

@@ -27,6 +27,7 @@ use super::shim::Request;
 use super::{Executor, Job, Running, cannot_start, user};
 use crate::files::Reach;
 use crate::output::read_end;
+use crate::sandbox;
 
 /// The time limit from the request until the command itself runs.
 const START_DEADLINE: Duration = Duration::from_secs(10);
@@ -56,6 +57,14 @@ impl Processes {
             }
         });
         Self { shim, spawner }
+    }
+
+    /// Starts the task's command. The error is only the reason.
+    pub(crate) async fn try_start(&self, job: &Job) -> Result<Box<dyn Running>, String> {
+        match timeout(START_DEADLINE, self.begin(job)).await {
+            Ok(begun) => Ok(Box::new(begun?)),
+            Err(_elapsed) => Err(format!("not running after {} s", START_DEADLINE.as_secs())),
+        }
     }
 
     async fn begin(&self, job: &Job) -> Result<Process, String> {
@@ -104,17 +113,17 @@ impl Executor for Processes {
         if dir.is_empty() || Path::new(dir).is_dir() {
             return Ok(());
         }
-        Err(format!(
+        let missing = format!(
             "the working directory {} does not exist on this node; create it or choose another",
             dir.escape_default()
-        ))
+        );
+        Err(sandbox::explain_hidden(missing, &[dir]))
     }
 
     async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, String> {
-        let begun = timeout(START_DEADLINE, self.begin(job)).await;
-        let begun = begun.unwrap_or_else(|_elapsed| Err(format!("not running after {} s", START_DEADLINE.as_secs())));
         let command = job.run.command.first().map(String::as_str).unwrap_or_default();
-        begun.map(|process| Box::new(process) as Box<dyn Running>).map_err(|reason| cannot_start(command, &reason))
+        let started = self.try_start(job).await;
+        started.map_err(|reason| sandbox::explain_hidden(cannot_start(command, &reason), &[command]))
     }
 }
 

@@ -95,7 +95,9 @@ fn service(spec: &v1::ServiceSpec, run: &v1::RunSpec, options: &v1::ContainerOpt
         reload::How::Unit(unit) => filled([("unit", text(unit))]),
         reload::How::Command(it) => filled([("command", list(it.words.iter().map(|word| text(word))))]),
     });
-    map.put_filled("x-wardroom.reload", reload.unwrap_or_default().node());
+    let restarted = run.reload.as_ref().and_then(v1::Reload::restarted_unit);
+    let restart = restarted.map(|unit| filled([("restart_unit", text(unit))]));
+    map.put_filled("x-wardroom.reload", restart.or(reload).unwrap_or_default().node());
     map.node()
 }
 

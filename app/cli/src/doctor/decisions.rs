@@ -14,15 +14,6 @@ const CLOCK_TOLERANCE_MS: u64 = 10_000;
 /// A manager's disk needs room for the log, and for a snapshot beside the previous one.
 const FREE_BYTES_MIN: u64 = 512 << 20;
 
-/// The system calls beyond systemd's `@system-service` that the daemon makes, and what for.
-const MANAGER_CALLS: [(&str, &str); 1] = [("memfd_secret", "to keep keys in memory that no other process can read")];
-const WORKER_CALLS: [(&str, &str); 4] = [
-    ("mount", "to give each task its own files"),
-    ("fchown", "to give files to the user of a task"),
-    ("fanotify_init", "to learn which program has read a secret"),
-    ("fanotify_mark", "to learn which program has read a secret"),
-];
-
 #[derive(Debug, PartialEq, Eq)]
 pub enum Finding {
     Ok(String),
@@ -46,18 +37,32 @@ pub fn clock(ahead_ms: i64) -> Finding {
     Finding::problem(what, "set the clock, for instance with chrony; certificates depend on it")
 }
 
-/// `attempt` is the result of listening at the address. `is_ours`: the manager of this machine should listen there.
-pub fn port(address: &str, is_ours: bool, attempt: Result<(), io::ErrorKind>) -> Finding {
-    match (attempt, is_ours) {
-        (Ok(()), false) => Finding::Ok(format!("{address} is free here; firewalls were not tested")),
-        (Err(io::ErrorKind::AddrInUse), true) => {
+/// Who should listen at the managers' port of this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listener {
+    Nobody,
+    OwnManager,
+    DockerSwarm,
+}
+
+/// `attempt` is the result of listening at the address.
+pub fn port(address: &str, expected: Listener, attempt: Result<(), io::ErrorKind>) -> Finding {
+    match (attempt, expected) {
+        (Ok(()), Listener::Nobody | Listener::DockerSwarm) => {
+            Finding::Ok(format!("{address} is free here; firewalls were not tested"))
+        }
+        (Err(io::ErrorKind::AddrInUse), Listener::OwnManager) => {
             Finding::Ok(format!("{address} is in use, as it should be by the daemon; firewalls were not tested"))
         }
-        (Err(io::ErrorKind::AddrInUse), false) => Finding::problem(
+        (Err(io::ErrorKind::AddrInUse), Listener::DockerSwarm) => Finding::problem(
+            format!("the Docker Swarm of this machine listens at {address}"),
+            "choose another port with --listen-addr when you create or join a cluster",
+        ),
+        (Err(io::ErrorKind::AddrInUse), Listener::Nobody) => Finding::problem(
             format!("another program listens at {address}"),
             "stop it (`ss -ltnp` names it), or choose another port with --listen-addr when you create or join a cluster",
         ),
-        (Ok(()), true) => Finding::problem(
+        (Ok(()), Listener::OwnManager) => Finding::problem(
             format!("the manager of this machine does not listen at {address}"),
             "see `wardroom swarm info` and `journalctl -u wardroom`",
         ),
@@ -95,72 +100,6 @@ pub fn key_memory(whose: &str, memory: KeyMemory) -> Finding {
     }
 }
 
-/// `trial` is the result of mounting a tmpfs: whether the kernel can keep it out of swap. `swap` lists the disks to which
-/// this machine swaps without encryption.
-pub fn secret_files(trial: Result<bool, String>, swap: &[String]) -> Finding {
-    match trial {
-        Ok(true) => {
-            Finding::Ok("memory that is never swapped can be mounted, as the daemon does for secret files".to_owned())
-        }
-        Ok(false) if swap.is_empty() => {
-            let text = "memory can be mounted, as the daemon does for secret files, and there is no disk to swap it to";
-            Finding::Ok(text.to_owned())
-        }
-        Ok(false) => Finding::problem(
-            format!("files with secrets may be swapped to {}", swap.join(", ")),
-            "encrypt the swap, switch it off, or use Linux 6.4 or later",
-        ),
-        Err(error) => Finding::problem(
-            format!("the daemon cannot mount memory for secret files: {error}"),
-            "allow mount namespaces and tmpfs; in a container, run the daemon with CAP_SYS_ADMIN",
-        ),
-    }
-}
-
-pub fn reads(trial: Result<(), io::Error>) -> Finding {
-    match trial {
-        Ok(()) => {
-            let text = "fanotify can be opened, by which the daemon learns who has read a secret; no read was tried";
-            Finding::Ok(text.to_owned())
-        }
-        Err(error) => Finding::problem(
-            format!("the kernel does not tell which program has read a secret: {error}"),
-            "use a kernel with fanotify; in a container, run the daemon with CAP_SYS_ADMIN",
-        ),
-    }
-}
-
-/// `shown` has the lines that `systemctl show` prints about the unit.
-pub fn unit(shown: &str) -> Finding {
-    let property = |name: &str| shown.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-    match property("LoadState") {
-        Some("loaded") => {}
-        Some(state) => return Finding::NotChecked(format!("systemd has no unit wardroom.service ({state})")),
-        None => return Finding::NotChecked("systemd does not answer".to_owned()),
-    }
-    let (is_denied, listed) = match property("SystemCallFilter").unwrap_or_default() {
-        "" => return Finding::Ok("the unit allows all system calls".to_owned()),
-        listed => listed.strip_prefix('~').map_or((false, listed), |listed| (true, listed)),
-    };
-    // A call can have its own error: `mount:EPERM`.
-    let is_listed = |call: &str| listed.split(' ').any(|known| known.split(':').next() == Some(call));
-    // `manager-only.conf` takes this capability away, because such a daemon has no tasks.
-    let runs_tasks = property("CapabilityBoundingSet").is_none_or(|kept| kept.contains("cap_sys_admin"));
-    let needed = MANAGER_CALLS.iter().chain(WORKER_CALLS.iter().filter(|_| runs_tasks));
-    let missing: Vec<String> = needed
-        .filter(|(call, _)| is_listed(call) == is_denied)
-        .map(|(call, purpose)| format!("{call} ({purpose})"))
-        .collect();
-    if missing.is_empty() {
-        let whose = if runs_tasks { "that the daemon needs" } else { "that a manager without tasks needs" };
-        return Finding::Ok(format!("the unit allows the system calls {whose}"));
-    }
-    Finding::problem(
-        format!("the unit does not allow {}", missing.join(", ")),
-        "compare `systemctl cat wardroom` with the unit of this version; an older systemd may not know the call",
-    )
-}
-
 pub struct Certificate {
     pub whose: String,
     pub not_before_ms: i64,
@@ -177,6 +116,15 @@ pub fn certificate(certificate: &Certificate, now_ms: i64) -> Finding {
     }
     let what = format!("{whose}: {}", time::validity(*not_after_ms, now_ms));
     if is_expiring(now_ms, *not_before_ms, *not_after_ms) { Finding::problem(what, *next) } else { Finding::Ok(what) }
+}
+
+/// `answer` is `None` without an engine.
+pub fn engine_answer(answer: Result<Option<Value>, String>) -> Finding {
+    match answer {
+        Ok(Some(info)) => engine(&info),
+        Ok(None) => Finding::NotChecked("there is no container engine that this user may use".to_owned()),
+        Err(reason) => Finding::problem(reason, "services with images need it"),
+    }
 }
 
 /// `info` is what the engine tells about itself.

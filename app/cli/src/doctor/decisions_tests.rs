@@ -27,12 +27,13 @@ fn a_clock_may_differ_by_ten_seconds() {
 #[test]
 fn a_port_is_free_or_ours() {
     let (at, used) = ("0.0.0.0:2377", Err(io::ErrorKind::AddrInUse));
-    assert_eq!(port(at, false, Ok(())), ok("0.0.0.0:2377 is free here; firewalls were not tested"));
+    assert_eq!(port(at, Listener::Nobody, Ok(())), ok("0.0.0.0:2377 is free here; firewalls were not tested"));
     let in_use = "0.0.0.0:2377 is in use, as it should be by the daemon; firewalls were not tested";
-    assert_eq!(port(at, true, used), ok(in_use));
-    is_problem(&port(at, false, used), "another program", "--listen-addr");
-    is_problem(&port(at, true, Ok(())), "does not listen", "journalctl");
-    assert!(matches!(port(at, true, Err(io::ErrorKind::PermissionDenied)), Finding::NotChecked(_)));
+    assert_eq!(port(at, Listener::OwnManager, used), ok(in_use));
+    is_problem(&port(at, Listener::Nobody, used), "another program", "--listen-addr");
+    is_problem(&port(at, Listener::DockerSwarm, used), "the Docker Swarm", "--listen-addr");
+    is_problem(&port(at, Listener::OwnManager, Ok(())), "does not listen", "journalctl");
+    assert!(matches!(port(at, Listener::OwnManager, Err(io::ErrorKind::PermissionDenied)), Finding::NotChecked(_)));
 }
 
 #[test]
@@ -48,34 +49,6 @@ fn keys_must_not_be_swapped() {
     assert!(matches!(key_memory("its", KeyMemory::Secret), Finding::Ok(_)));
     assert!(matches!(key_memory("its", KeyMemory::Locked), Finding::Ok(_)));
     is_problem(&key_memory("its", KeyMemory::Plain), "its keys may be swapped", "LimitMEMLOCK");
-}
-
-#[test]
-fn files_with_secrets_must_not_be_swapped_in_clear() {
-    let swap = ["/dev/sda2".to_owned()];
-    assert!(matches!(secret_files(Ok(true), &swap), Finding::Ok(_)));
-    assert!(matches!(secret_files(Ok(false), &[]), Finding::Ok(_)));
-    is_problem(&secret_files(Ok(false), &swap), "swapped to /dev/sda2", "Linux 6.4");
-    is_problem(&secret_files(Err("no mount namespace: EPERM".to_owned()), &[]), "EPERM", "CAP_SYS_ADMIN");
-    assert!(matches!(reads(Ok(())), Finding::Ok(_)));
-    is_problem(&reads(Err(io::ErrorKind::Unsupported.into())), "unsupported", "fanotify");
-}
-
-#[test]
-fn the_unit_allows_the_calls_of_its_daemon() {
-    let shown = |calls: &str, capabilities: &str| {
-        unit(&format!("LoadState=loaded\nSystemCallFilter={calls}\nCapabilityBoundingSet={capabilities}\n"))
-    };
-    let (all, worker) = ("fanotify_init fanotify_mark fchown memfd_secret mount read", "cap_chown cap_sys_admin");
-    assert_eq!(shown(all, worker), ok("the unit allows the system calls that the daemon needs"));
-    assert!(matches!(shown("", worker), Finding::Ok(_)), "there is no filter");
-    let old = all.replace("memfd_secret ", "");
-    is_problem(&shown(&old, worker), "does not allow memfd_secret (to keep keys", "systemctl cat");
-    is_problem(&shown("~clone mount:EPERM", worker), "does not allow mount", "");
-    // The daemon of manager-only.conf has no tasks.
-    assert!(matches!(shown("memfd_secret read", "cap_chown"), Finding::Ok(_)));
-    assert!(matches!(unit("LoadState=not-found\n"), Finding::NotChecked(_)));
-    assert_eq!(unit(""), Finding::NotChecked("systemd does not answer".to_owned()));
 }
 
 #[test]

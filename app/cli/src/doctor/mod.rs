@@ -1,26 +1,26 @@
-//! `wardroom doctor`: checks whether this machine can run a node well, and says what to do about each problem. It changes
-//! nothing, and works without a cluster, without a daemon and without root; then it says what it could not check.
+//! `wardroom doctor`: checks whether this machine can run a node well, and says what to do about each problem. The
+//! daemon tries what tasks need. Without a cluster, a daemon or root, the command says what it could not check.
 
+mod daemon_findings;
 mod decisions;
 
 use std::fs;
 use std::io::{self, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use decisions::{Certificate, Finding, StateFile};
-use nix::sched::{CloneFlags, unshare};
-use nix::sys::fanotify::{EventFFlags, Fanotify, InitFlags};
+use daemon_findings::Tested;
+use decisions::{Certificate, Finding, Listener, StateFile};
 use rustix::fs::statvfs;
-use rustix::io::Errno;
-use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_change};
 use rustix::process::geteuid;
+use serde_json::Value;
 use wardroom_agent::executor::Engine;
-use wardroom_api::v1::{self, LocalState, Role};
-use wardroom_api::{CallError, Client, UNKNOWN_CALL};
+use wardroom_agent::self_test;
+use wardroom_api::v1::{self, Availability, LocalState, Role};
+use wardroom_api::{CallError, Client, ClusterObject, UNKNOWN_CALL};
 use wardroom_ca::NodeFiles;
 use wardroom_keys::{KeyMemory, process_hardening};
 use wardroom_report::{Exit, Report};
@@ -35,6 +35,8 @@ const LISTEN: &str = "0.0.0.0:2377";
 const ONLY_ROOT: &str = "only root can check this: run `sudo wardroom doctor`";
 /// Number of writes whose median is the time of a write.
 const WRITES: usize = 15;
+/// How long the daemon's test may take. A busy container engine needs most of it.
+const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What the daemon of this machine and the selected cluster answer.
 struct Answers {
@@ -49,18 +51,19 @@ struct Answers {
 pub async fn run(selection: &Selection, output: &mut Output) -> Result<(), Report> {
     let answers = Answers::get(selection).await?;
     let folder = answers.state_dir();
-    let mut checks = vec![
+    let engine = Engine::from_environment().info().await;
+    let tested = answers.test_daemon().await;
+    let mut checks = answers.node(tested.as_ref().ok());
+    checks.extend(daemon_findings::delivery(tested.as_ref().map_err(String::as_str)));
+    checks.extend([
         ("clock", answers.clock()),
-        ("port", answers.port()),
+        ("port", answers.port(engine.as_ref().ok().and_then(Option::as_ref))),
         ("disk space", disk_space(&folder)),
         ("disk speed", disk_speed(&folder)),
         ("state directory", answers.state_files(&folder)),
         ("key memory", answers.key_memory()),
-        ("secret files", as_root(|| decisions::secret_files(in_thread(mount_tmpfs), &unencrypted_swap()))),
-        ("reads", as_root(|| decisions::reads(open_fanotify()))),
-        ("systemd unit", unit()),
-        ("container engine", engine().await),
-    ];
+        ("container engine", decisions::engine_answer(engine)),
+    ]);
     checks.extend(answers.certificates(&folder).into_iter().map(|finding| ("certificate", finding)));
 
     let mut table = Table::new(&["CHECK", "RESULT", "DETAILS"]);
@@ -82,7 +85,9 @@ pub async fn run(selection: &Selection, output: &mut Output) -> Result<(), Repor
 
 impl Answers {
     async fn get(selection: &Selection) -> Result<Self, Report> {
-        let target = ClusterEndpoint::choose(selection, &connect::environment)?;
+        // Without a home folder there is no local cluster to choose, as in a unit or under cron.
+        let target = ClusterEndpoint::choose(selection, &connect::environment)
+            .or_else(|report| ClusterEndpoint::daemon(selection, &connect::environment).map_err(|_| report))?;
         let socket = match &target.place {
             EndpointKind::Socket(path) => path.clone(),
             _ => DAEMON_SOCKET.into(),
@@ -101,6 +106,52 @@ impl Answers {
 
     fn state_dir(&self) -> PathBuf {
         self.daemon.as_ref().map_or_else(|_| DAEMON_STATE.into(), |info| info.state_dir.clone().into())
+    }
+
+    /// The error says why there was no test.
+    async fn test_daemon(&self) -> Result<Tested, String> {
+        let info = self.daemon.as_ref().map_err(|_| "it needs the daemon".to_owned())?;
+        let tested = tokio::time::timeout(SELF_TEST_TIMEOUT, self_test(&self.socket)).await;
+        let (response, read_here) = tested.map_err(|_elapsed| "the daemon's test has not ended in time")??;
+        Ok(Tested { response, read_here, swap: unencrypted_swap(), is_drained: self.is_drained(info).await })
+    }
+
+    /// False if it is not known, because only a manager can tell.
+    async fn is_drained(&self, info: &v1::InfoResponse) -> bool {
+        let references = vec![info.node_id.clone()];
+        let request = v1::ListRequest { kind: v1::Kind::Node.into(), references, stale: true, ..Default::default() };
+        let Ok(listed) = Client::unix(&self.socket).call(request).await else { return false };
+        listed.objects.into_iter().filter_map(v1::Node::of).any(|node| node.availability() == Availability::Drain)
+    }
+
+    /// The state of this machine's node, its connection to each manager, and its own address.
+    fn node(&self, tested: Option<&Tested>) -> Vec<(&'static str, Finding)> {
+        let Ok(info) = &self.daemon else { return vec![("node", self.without_daemon())] };
+        let mut checks = vec![("node", daemon_findings::node(info))];
+        match tested.map(|tested| &tested.response).filter(|response| !response.managers.is_empty()) {
+            Some(response) => {
+                checks
+                    .extend(daemon_findings::managers(info, response).into_iter().map(|finding| ("manager", finding)));
+                checks.push(("address", daemon_findings::address(info, response)));
+            }
+            None if info.state() == LocalState::Inactive => {}
+            None => {
+                let reason = "it needs a node that runs, is unlocked and has tested itself";
+                checks.extend(["manager", "address"].map(|name| (name, Finding::NotChecked(reason.to_owned()))));
+            }
+        }
+        checks
+    }
+
+    fn without_daemon(&self) -> Finding {
+        const START: &str = "start it with `systemctl start wardroom`";
+        let is_member = Path::new(DAEMON_STATE).join(connect::MEMBERSHIP).exists();
+        match UnixStream::connect(&self.socket).map_err(|error| error.kind()) {
+            Ok(_) => Finding::NotChecked("the selected cluster has no daemon".to_owned()),
+            Err(io::ErrorKind::PermissionDenied) => Finding::NotChecked(ONLY_ROOT.to_owned()),
+            Err(_) if is_member => Finding::problem("this machine is in a cluster, but its daemon is down", START),
+            Err(_) => Finding::NotChecked(format!("no daemon runs here: {START}")),
+        }
     }
 
     fn clock(&self) -> Finding {
@@ -135,11 +186,18 @@ impl Answers {
         }
     }
 
-    fn port(&self) -> Finding {
+    /// `engine` is what the container engine tells about itself.
+    fn port(&self, engine: Option<&Value>) -> Finding {
         let info = self.daemon.as_ref().ok().filter(|info| !info.listen.is_empty());
         let is_ours = info.is_some_and(|info| info.role() == Role::Manager && info.state() != LocalState::Locked);
         let address = info.map_or(LISTEN, |info| info.listen.as_str());
-        decisions::port(address, is_ours, TcpListener::bind(address).map(drop).map_err(|error| error.kind()))
+        let manages_swarm = engine.is_some_and(|engine| engine["Swarm"]["ControlAvailable"] == true);
+        let expected = match (is_ours, manages_swarm && address.ends_with(":2377")) {
+            (true, _) => Listener::OwnManager,
+            (false, true) => Listener::DockerSwarm,
+            (false, false) => Listener::Nobody,
+        };
+        decisions::port(address, expected, TcpListener::bind(address).map(drop).map_err(|error| error.kind()))
     }
 
     /// Asks the running manager, or else looks how the kernel protects a key of this process.
@@ -238,10 +296,6 @@ impl Answers {
     }
 }
 
-fn as_root(check: impl FnOnce() -> Finding) -> Finding {
-    if geteuid().is_root() { check() } else { Finding::NotChecked(ONLY_ROOT.to_owned()) }
-}
-
 /// The folder, or the one in which it will be created.
 fn existing(folder: &Path) -> &Path {
     folder.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/"))
@@ -279,30 +333,6 @@ fn disk_speed(folder: &Path) -> Finding {
     }
 }
 
-/// Runs a trial in a thread, because a mount namespace ends with its last thread.
-fn in_thread<T: Send + 'static>(trial: fn() -> Result<T, String>) -> Result<T, String> {
-    std::thread::spawn(trial).join().unwrap_or_else(|_| Err("the trial has failed".to_owned()))
-}
-
-/// Mounts a tmpfs as the agent does, in a namespace of its own. Returns whether the kernel can keep it out of swap.
-fn mount_tmpfs() -> Result<bool, String> {
-    unshare(CloneFlags::CLONE_NEWNS).map_err(|error| format!("no mount namespace: {error}"))?;
-    let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
-    mount_change("/", private).map_err(|error| format!("no private mounts: {error}"))?;
-    let try_with = |options| mount("wardroom", "/run", "tmpfs", MountFlags::NOSUID, options);
-    match try_with(c"noswap,size=64k") {
-        Ok(()) => Ok(true),
-        Err(Errno::INVAL | Errno::PERM) => {
-            try_with(c"size=64k").map(|()| false).map_err(|error| format!("no tmpfs: {error}"))
-        }
-        Err(error) => Err(format!("no tmpfs: {error}")),
-    }
-}
-
-fn open_fanotify() -> io::Result<()> {
-    Ok(Fanotify::init(InitFlags::FAN_CLASS_NOTIF | InitFlags::FAN_UNLIMITED_MARKS, EventFFlags::O_RDONLY).map(drop)?)
-}
-
 /// The disks and files to which this machine swaps in clear.
 fn unencrypted_swap() -> Vec<String> {
     let listed = fs::read_to_string("/proc/swaps").unwrap_or_default();
@@ -325,19 +355,24 @@ fn is_encrypted(device: &str) -> bool {
     !below.is_empty() && !below.contains(&false)
 }
 
-fn unit() -> Finding {
-    let mut command = Command::new("systemctl");
-    command.args(["show", "wardroom.service", "--property=LoadState,SystemCallFilter,CapabilityBoundingSet"]);
-    match command.stdin(Stdio::null()).stderr(Stdio::null()).output() {
-        Ok(answer) => decisions::unit(&String::from_utf8_lossy(&answer.stdout)),
-        Err(_) => Finding::NotChecked("there is no systemctl on this machine".to_owned()),
-    }
-}
-
-async fn engine() -> Finding {
-    match Engine::from_environment().info().await {
-        Ok(Some(info)) => decisions::engine(&info),
-        Ok(None) => Finding::NotChecked("there is no container engine that this user may use".to_owned()),
-        Err(reason) => Finding::problem(reason, "services with images need it"),
-    }
+/// Asks the daemon to test itself, and reads its file while that exists.
+async fn self_test(socket: &Path) -> Result<(v1::SelfTestResponse, Option<Result<(), String>>), String> {
+    let explain = |status| match CallError::from(status) {
+        error if error.to_string().starts_with(UNKNOWN_CALL) => {
+            "the running daemon is an earlier version, which cannot test itself: restart it".to_owned()
+        }
+        error => format!("the daemon has not tested itself: {error}"),
+    };
+    let mut answers =
+        Client::unix(socket).daemon().self_test(v1::SelfTestRequest {}).await.map_err(explain)?.into_inner();
+    let response = answers.message().await.map_err(explain)?.ok_or("the daemon has stopped")?;
+    let daemon_user = fs::metadata(socket).map_or(0, |found| found.uid());
+    let may_read = geteuid().is_root() || [0, geteuid().as_raw()].contains(&daemon_user);
+    let read = || match fs::read(&response.file) {
+        Ok(content) if content == self_test::CONTENT => Ok(()),
+        Ok(_) => Err("it has another content".to_owned()),
+        Err(error) => Err(error.to_string()),
+    };
+    let read_here = may_read.then(read);
+    Ok((response, read_here))
 }

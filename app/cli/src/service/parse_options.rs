@@ -402,6 +402,10 @@ pub fn reload(given: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
         reload::How::Pidfile(v1::PidfileSignal { path: path.clone(), signal })
     } else if let Some(unit) = &given.reload_unit {
         reload::How::Unit(unit.clone())
+    } else if let Some(unit) = &given.restart_unit {
+        reload::How::restart_unit(unit).ok_or_else(|| {
+            Report::usage("invalid --restart-unit: it is not the name of a unit").hint("write one like app.service")
+        })?
     } else if let Some(text) = &given.reload_cmd {
         let words = words("--reload-cmd", text)?;
         if words.is_empty() {

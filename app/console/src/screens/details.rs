@@ -153,6 +153,7 @@ fn task_facts(model: &Model, task: &Task) -> Facts {
         let word = if secrets::is_proved(view, task, file) { secrets::proved(view) } else { "not proved yet" };
         ("file", plain(format!("{} v{} as {}: {word}", file.secret_name, file.version, file.target)))
     }));
+    facts.extend(secrets::service_path(view, task).map(|path| ("path", plain(path))));
     facts.push(("folder", plain(&task.secrets_dir)));
     facts
 }

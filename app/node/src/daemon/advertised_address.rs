@@ -78,12 +78,17 @@ pub async fn watch(
     hostname: String,
 ) {
     while !troubles.is_closed() {
-        let is_foreign = address::interfaces().is_ok_and(|known| is_foreign(&manifest.advertise, &known));
-        let is_gone = is_foreign && !answers(&*net, &tls, &manifest).await;
+        let is_gone = is_gone(&*net, &tls, &manifest).await;
         let found = is_gone.then(|| gone(&hostname, &manifest.advertise)).into_iter().collect();
         publish(&troubles, found);
         sleep(LOOK).await;
     }
+}
+
+/// Whether the advertised address neither belongs to this machine nor leads to its manager.
+pub async fn is_gone(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
+    let is_foreign = address::interfaces().is_ok_and(|known| is_foreign(&manifest.advertise, &known));
+    is_foreign && !answers(net, tls, manifest).await
 }
 
 /// Whether this node answers at the address. Another machine may have the address now.

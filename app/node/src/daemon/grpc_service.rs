@@ -2,6 +2,7 @@
 //! at once. All other requests are queued.
 
 use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use wardroom_api::channel::MESSAGE_BYTES_MAX;
 use wardroom_api::v1;
@@ -11,14 +12,19 @@ use wardroom_manager::state::command::Actor;
 
 use super::node_status::NodeStatus;
 use super::requests::{DaemonRequest, Restore};
+use super::self_test::{self, Connections};
 use crate::initial_state::system;
 use crate::refusal::{Reply, ask};
 
 /// The largest accepted backup, in bytes. A backup is read into memory completely.
 const BACKUP_BYTES_MAX: usize = 1 << 30;
 
-pub fn service(orders: mpsc::Sender<DaemonRequest>, local: watch::Receiver<NodeStatus>) -> DaemonServer<impl Daemon> {
-    DaemonServer::new(Service { orders, local })
+pub fn service(
+    orders: mpsc::Sender<DaemonRequest>,
+    local: watch::Receiver<NodeStatus>,
+    connections: watch::Receiver<Option<Connections>>,
+) -> DaemonServer<impl Daemon> {
+    DaemonServer::new(Service { orders, local, connections })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -26,6 +32,7 @@ pub fn service(orders: mpsc::Sender<DaemonRequest>, local: watch::Receiver<NodeS
 struct Service {
     orders: mpsc::Sender<DaemonRequest>,
     local: watch::Receiver<NodeStatus>,
+    connections: watch::Receiver<Option<Connections>>,
 }
 
 impl Service {
@@ -36,6 +43,8 @@ impl Service {
 
 #[tonic::async_trait]
 impl Daemon for Service {
+    type SelfTestStream = ReceiverStream<Result<v1::SelfTestResponse, Status>>;
+
     async fn info(&self, _: Request<v1::InfoRequest>) -> Result<Response<v1::InfoResponse>, Status> {
         Ok(Response::new(self.local.borrow().info()))
     }
@@ -61,6 +70,19 @@ impl Daemon for Service {
         let actor = asking(&request);
         let restore = collect(request.into_inner()).await?;
         self.order(|reply| DaemonRequest::Restore(restore, actor, reply)).await
+    }
+
+    async fn self_test(&self, _: Request<v1::SelfTestRequest>) -> Result<Response<Self::SelfTestStream>, Status> {
+        let connections = self.connections.borrow().clone();
+        let (sender, answers) = mpsc::channel(1);
+        // A task of its own removes the test's container even if the caller does not wait.
+        tokio::spawn(async move {
+            let (response, _test_with_its_file) = self_test::on_request(connections).await;
+            if sender.send(Ok(response)).await.is_ok() {
+                sender.closed().await;
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(answers)))
     }
 }
 

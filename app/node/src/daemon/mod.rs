@@ -31,6 +31,7 @@ mod renew;
 pub(crate) mod requests;
 mod resume;
 mod run;
+mod self_test;
 pub(crate) mod start_node;
 pub(crate) mod state_dir;
 pub(crate) mod supervisor;

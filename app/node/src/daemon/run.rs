@@ -4,9 +4,12 @@ use std::path::{Path, PathBuf};
 
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
+use wardroom_api::host_files::SERVICE_PATHS_FACT;
+use wardroom_docker::api::Access;
 use wardroom_keys::process_hardening;
 use wardroom_report::{Exit, Report};
 
+use super::self_test;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::Supervisor;
@@ -20,7 +23,7 @@ pub struct DaemonOptions {
     pub socket: PathBuf,
     /// The group whose members may use the socket. Without it `wardroom`, if that group exists.
     pub group: Option<String>,
-    /// Whether to serve Docker's clients on a second socket.
+    /// Whether to serve Docker's clients on further sockets.
     pub docker_socket: bool,
     /// The name of the node. Without it the hostname of this machine.
     pub hostname: Option<String>,
@@ -55,18 +58,24 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
     let guests = socket::guests(options.group.as_deref())?;
     let path = absolute(&options.socket)?;
     let socket = socket::bind_unused(&path, guests.clone()).await?;
-    let docker_socket = if options.docker_socket {
+    let mut docker_sockets = Vec::new();
+    if options.docker_socket {
         local_server::check_engine(&path)?;
-        Some(socket::bind_unused(&local_server::docker_socket(&path), guests).await?)
-    } else {
-        None
-    };
+        let full = socket::bind_unused(&local_server::docker_socket(&path), guests.clone()).await?;
+        let readers = socket::readers().or(guests);
+        let read_only = socket::bind_unused(&local_server::read_only_socket(&path), readers).await?;
+        docker_sockets.extend([(full, Access::Full), (read_only, Access::ReadOnly)]);
+    }
+    let service_paths = local_server::beside(&path, "files");
+    environment.facts = self_test::at_start().await;
+    environment.facts.insert(SERVICE_PATHS_FACT.to_owned(), service_paths.display().to_string());
+    environment.service_paths = Some(service_paths);
 
     let locks = environment.locks.clone();
     let mut supervisor = Supervisor::new(environment, home);
     supervisor.advertise = options.advertise;
     let mut server = LocalServer::start(local_server::queue(), supervisor.routes());
-    server.open(socket, docker_socket);
+    server.open(socket, docker_sockets);
     let mut node = supervisor.start();
     let mut status = node.status.clone();
     let outcome = tokio::select! {

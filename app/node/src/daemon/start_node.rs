@@ -1,5 +1,6 @@
 //! Starts the manager and the agent of this node.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use crate::unlocking::Locks;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Path of the running program. It stays valid when the program's file is replaced.
-const OWN_EXECUTABLE: &str = "/proc/self/exe";
+pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
 /// See [`ManagerConfig::kept_entries`].
 const KEPT_ENTRIES: u64 = 1000;
 
@@ -36,6 +37,10 @@ pub struct DaemonEnvironment {
     pub hostname: String,
     /// The folder of hooks. `None` for the one in the state directory.
     pub hooks: Option<PathBuf>,
+    /// The folder in which services of the files executor get a path that stays. Nodes that share a machine have none.
+    pub service_paths: Option<PathBuf>,
+    /// What the daemon has found out about this machine, for the managers.
+    pub facts: BTreeMap<String, String>,
     pub timing: Timing,
     pub faults: Faults,
     pub locks: Locks,
@@ -55,6 +60,8 @@ impl DaemonEnvironment {
             net: Arc::new(TcpNet),
             hostname,
             hooks: None,
+            service_paths: None,
+            facts: BTreeMap::new(),
             timing: Timing::fast(),
             faults: Faults::default(),
         })
@@ -138,8 +145,9 @@ impl DaemonEnvironment {
             managers: managers(manifest),
             shim: PathBuf::from(OWN_EXECUTABLE),
             pace: AgentPace::default(),
+            facts: self.facts.clone(),
         };
-        let mut seams = AgentSeams::real(&config).map_err(|error| about(&error))?;
+        let mut seams = AgentSeams::real(&config, self.service_paths.clone()).map_err(|error| about(&error))?;
         seams.net = Arc::new(LoopbackNet::new(Arc::clone(&self.net), manifest));
         Agent::start(config, tls.clone(), seams).map_err(|error| about(&error))
     }

@@ -13,7 +13,9 @@ use super::manifest::Manifest;
 use super::member::{Backoff, Member};
 use super::messages;
 use super::node_status::{MembershipState, NodeStatus};
+use super::reconcile::addresses;
 use super::requests::{DaemonRequest, EventSender, NodeEvent};
+use super::self_test::Connections;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use crate::control_router::ControlRouter;
@@ -55,6 +57,8 @@ pub struct Supervisor {
     /// Cancelled when the node has to stop. Every wait inside a change ends then.
     pub stop: CancellationToken,
     local: watch::Sender<NodeStatus>,
+    /// `None` unless the node runs, because it contains the node's key.
+    connections: watch::Sender<Option<Connections>>,
     /// Takes the requests that [`Self::serve`] handles.
     orders: mpsc::Sender<DaemonRequest>,
     ordered: mpsc::Receiver<DaemonRequest>,
@@ -79,6 +83,7 @@ impl Supervisor {
             unlocked: None,
             stop: CancellationToken::new(),
             local,
+            connections: watch::Sender::new(None),
             orders,
             ordered,
             news,
@@ -95,7 +100,11 @@ impl Supervisor {
     pub fn routes(&self) -> Routes {
         let close = |by, reply| DaemonRequest::Close(Some(by), reply);
         let locks = self.environment.locks.clone();
-        let own = Routes::new(super::grpc_service::service(self.requests(), self.local.subscribe()));
+        let own = Routes::new(super::grpc_service::service(
+            self.requests(),
+            self.local.subscribe(),
+            self.connections.subscribe(),
+        ));
         let own = own.add_service(unlocking::service(locks, self.router.clone(), self.requests(), close));
         self.router.clone().behind(own)
     }
@@ -196,7 +205,7 @@ impl Supervisor {
             }
             NodeEvent::Failed(reason) => {
                 return Err(Report::failure(format!("the manager has stopped: {reason}")).hint(format!(
-                    "make room in {} or repair its disk, then start the daemon again",
+                    "if the disk of {} is full, make room and start the daemon again; otherwise see `wardroom help recovery`",
                     self.home.dir().display()
                 )));
             }
@@ -228,6 +237,12 @@ impl Supervisor {
             }
             Node::Broken { manifest, why } => machine.of(manifest, MembershipState::Error(why.clone()), 0),
         };
+        self.connections.send_replace(self.joined().ok().map(|member| Connections {
+            net: self.environment.net.clone(),
+            tls: member.tls.clone(),
+            manifest: member.manifest.clone(),
+            managers: addresses(member),
+        }));
         let standing = local.standing.clone();
         self.environment.locks.set_cluster(&local.facts.cluster_id);
         publish(&self.local, local);
@@ -239,6 +254,7 @@ impl Supervisor {
     /// Returns the node's keys. The agent stops first, because its last receipts go through the manager.
     pub async fn stop_node(&mut self) -> Option<OpenManagerKeys> {
         self.router.stopped();
+        self.connections.send_replace(None);
         let Node::Member(mut member) = std::mem::replace(&mut self.node, Node::None) else {
             return None;
         };

@@ -52,6 +52,8 @@ impl ClusterNode {
                 net: if options.has_faults { faults.net(Arc::new(TcpNet)) } else { Arc::new(TcpNet) },
                 hostname: hostname.to_owned(),
                 hooks: Some(cluster.dir.join(hooks::FOLDER)),
+                service_paths: None,
+                facts: [].into(),
                 timing: Timing::default(),
                 faults,
                 locks: locks.clone(),

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wardroom_api::v1;
 use wardroom_ca::{Clock, SystemClock};
+use wardroom_docker::api::Access;
 use wardroom_manager::state::command::{Actor, Command};
 use wardroom_manager::{InitializeError, Manager, NO_LEADER, Peer};
 use wardroom_report::{Exit, Report};
@@ -260,7 +261,7 @@ impl Cluster {
         let bind = |path: &Path| socket::bind(path, None).map_err(|error| cannot_write(&self.dir.dir, &error));
         let (socket, docker_socket) = (bind(&path)?, bind(&local_server::docker_socket(&path))?);
         let mut server = LocalServer::start(connections, routes);
-        server.open(socket, Some(docker_socket));
+        server.open(socket, vec![(docker_socket, Access::Full)]);
         self.server = Some(server);
         Ok(())
     }

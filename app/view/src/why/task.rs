@@ -112,7 +112,7 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
     match holding.state() {
         HoldingState::Present => {
             let delivered = delivery(StepResult::Yes, format!("{host} has v{version}"));
-            let mut links = vec![delivered, file(spec, task, grant).since(since), digest(task, holding, host)];
+            let mut links = vec![delivered, file(view, spec, task, grant).since(since), digest(task, holding, host)];
             if holding.proven {
                 links.push(read(view, task, spec, holding));
             }
@@ -139,14 +139,12 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
     }
 }
 
-fn file(spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Link {
+fn file(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Link {
     let inside =
         if grant.target.starts_with('/') { grant.target.clone() } else { format!("/run/secrets/{}", grant.target) };
-    let on_host = if task.secrets_dir.is_empty() {
-        String::new()
-    } else {
-        format!("{}/{}", task.secrets_dir, grant.target.trim_start_matches('/'))
-    };
+    let folder = secrets::service_path(view, task).unwrap_or_else(|| task.secrets_dir.clone());
+    let target = grant.target.strip_prefix("/run/secrets/").unwrap_or(&grant.target).trim_start_matches('/');
+    let on_host = if folder.is_empty() { String::new() } else { format!("{folder}/{target}") };
     let place = match (spec.executor(), on_host.is_empty()) {
         (Executor::Container, _) => format!("{inside} in the container"),
         (_, true) => inside,

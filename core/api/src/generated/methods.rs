@@ -46,6 +46,7 @@ pub const METHODS: &[&str] = &[
     "/wardroom.v1.Daemon/Join",
     "/wardroom.v1.Daemon/Leave",
     "/wardroom.v1.Daemon/Restore",
+    "/wardroom.v1.Daemon/SelfTest",
     "/wardroom.v1.Demo/CauseFault",
     "/wardroom.v1.Dispatcher/Assignments",
     "/wardroom.v1.Dispatcher/Heartbeat",
@@ -214,6 +215,8 @@ plaintext! {
     RotateUnlockKeyResponse: ;
     ScanRequest: ;
     ScanResponse: ;
+    SelfTestRequest: ;
+    SelfTestResponse: ;
     SessionMessage: ;
     SessionRequest: ;
     SnapshotChunk: ;

@@ -6446,6 +6446,45 @@ pub struct RestoreResponse {
     #[prost(string, tag = "4")]
     pub address: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Trial {
+    #[prost(enumeration = "Ability", tag = "1")]
+    pub ability: i32,
+    /// the cause and what to change; empty after success
+    #[prost(string, tag = "2")]
+    pub problem: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ManagerContact {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// empty if a manager of this cluster has answered
+    #[prost(string, tag = "2")]
+    pub problem: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SelfTestRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SelfTestResponse {
+    /// without what could not be tried
+    #[prost(message, repeated, tag = "1")]
+    pub trials: ::prost::alloc::vec::Vec<Trial>,
+    /// on the daemon's host; empty if it could not be written
+    #[prost(string, tag = "2")]
+    pub file: ::prost::alloc::string::String,
+    /// the kernel never swaps that file
+    #[prost(bool, tag = "3")]
+    pub swap_free: bool,
+    /// the machine's first process has started the daemon
+    #[prost(bool, tag = "4")]
+    pub system_service: bool,
+    /// empty while the node is locked or in no cluster
+    #[prost(message, repeated, tag = "5")]
+    pub managers: ::prost::alloc::vec::Vec<ManagerContact>,
+    /// the machine no longer has the address that it advertises
+    #[prost(string, tag = "6")]
+    pub address_problem: ::prost::alloc::string::String,
+}
 /// Docker's names for a node's own state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6484,6 +6523,54 @@ impl LocalState {
             "LOCAL_STATE_ACTIVE" => Some(Self::Active),
             "LOCAL_STATE_LOCKED" => Some(Self::Locked),
             "LOCAL_STATE_ERROR" => Some(Self::Error),
+            _ => None,
+        }
+    }
+}
+/// What a worker has to be able to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Ability {
+    Unspecified = 0,
+    /// write a task's files to memory
+    Files = 1,
+    /// show them to programs of the machine
+    Host = 2,
+    /// start a process with them
+    Process = 3,
+    /// start it as another user
+    User = 4,
+    /// learn that it has read them
+    Reads = 5,
+    /// mount them into a container
+    Container = 6,
+}
+impl Ability {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ABILITY_UNSPECIFIED",
+            Self::Files => "ABILITY_FILES",
+            Self::Host => "ABILITY_HOST",
+            Self::Process => "ABILITY_PROCESS",
+            Self::User => "ABILITY_USER",
+            Self::Reads => "ABILITY_READS",
+            Self::Container => "ABILITY_CONTAINER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ABILITY_UNSPECIFIED" => Some(Self::Unspecified),
+            "ABILITY_FILES" => Some(Self::Files),
+            "ABILITY_HOST" => Some(Self::Host),
+            "ABILITY_PROCESS" => Some(Self::Process),
+            "ABILITY_USER" => Some(Self::User),
+            "ABILITY_READS" => Some(Self::Reads),
+            "ABILITY_CONTAINER" => Some(Self::Container),
             _ => None,
         }
     }
@@ -6677,6 +6764,32 @@ pub mod daemon_client {
                 .insert(GrpcMethod::new("wardroom.v1.Daemon", "Restore"));
             self.inner.client_streaming(req, path, codec).await
         }
+        /// Has the daemon deliver a file of its own and connect to each manager. There is one answer. The file exists until the
+        /// caller ends the stream.
+        pub async fn self_test(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SelfTestRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SelfTestResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/wardroom.v1.Daemon/SelfTest",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("wardroom.v1.Daemon", "SelfTest"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6714,6 +6827,18 @@ pub mod daemon_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::RestoreRequest>>,
         ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status>;
+        /// Server streaming response type for the SelfTest method.
+        type SelfTestStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SelfTestResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Has the daemon deliver a file of its own and connect to each manager. There is one answer. The file exists until the
+        /// caller ends the stream.
+        async fn self_test(
+            &self,
+            request: tonic::Request<super::SelfTestRequest>,
+        ) -> std::result::Result<tonic::Response<Self::SelfTestStream>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct DaemonServer<T> {
@@ -6865,6 +6990,13 @@ pub mod daemon_server {
                         Ok(res)
                     };
                     Box::pin(fut)
+                }
+                "/wardroom.v1.Daemon/SelfTest" => {
+                    let inner = Arc::clone(&self.inner);
+                    let limits = (self.max_decoding_message_size, self.max_encoding_message_size);
+                    crate::encoded::server_streaming(req, limits, move |request| {
+                        Box::pin(async move { <T as Daemon>::self_test(&inner, request).await })
+                    })
                 }
                 _ => {
                     Box::pin(async move {

@@ -6,6 +6,7 @@ mod containers;
 mod events;
 mod logs;
 mod networks;
+mod read_only;
 mod request;
 mod response;
 mod routes;
@@ -41,6 +42,15 @@ const LONGEST: usize = 1_536 * 1024;
 
 /// Fails where a stream breaks off, so that the client does not take that for the end.
 pub(crate) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+
+/// What the clients of a socket may do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// All that their user may do in the cluster.
+    Full,
+    /// Only find services and their tasks.
+    ReadOnly,
+}
 
 /// A service as `GET /services/ID` returns it, with all defaults.
 pub fn service(service: &Service) -> Value {
@@ -123,11 +133,11 @@ impl ApiRequest {
 }
 
 /// Serves one connection until it is closed. `engine` is this node's, if it has one.
-pub fn answer(stream: BoxStream, client: Client, engine: Option<Engine>) -> BoxFuture<'static, ()> {
+pub fn answer(stream: BoxStream, client: Client, engine: Option<Engine>, access: Access) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let service = service_fn(|request| {
             let (client, engine) = (client.clone(), engine.clone());
-            async move { Ok::<_, Infallible>(respond(request, &client, engine.as_ref()).await) }
+            async move { Ok::<_, Infallible>(respond(request, &client, engine.as_ref(), access).await) }
         });
         let http = hyper::server::conn::http1::Builder::new();
         if let Err(error) = http.serve_connection(TokioIo::new(stream), service).with_upgrades().await {
@@ -136,13 +146,19 @@ pub fn answer(stream: BoxStream, client: Client, engine: Option<Engine>) -> BoxF
     })
 }
 
-async fn respond(mut request: Request<Incoming>, client: &Client, engine: Option<&Engine>) -> Response<Body> {
+async fn respond(
+    mut request: Request<Incoming>,
+    client: &Client,
+    engine: Option<&Engine>,
+    access: Access,
+) -> Response<Body> {
     let is_head = request.method() == Method::HEAD;
     let is_about = |noun| request.uri().path().split('/').any(|part| part == noun);
     let has_login = request.headers().contains_key(LOGIN);
     let carries_secret = has_login || is_about("secrets") && request.method() == Method::POST || is_about("swarm");
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
     let answer = match read(request).await {
+        Ok(asked) if access == Access::ReadOnly => read_only::answer(&asked, client, engine).await,
         Ok(asked) => match (asked.path.first().map(String::as_str), engine) {
             (Some("containers" | "exec" | "images"), Some(engine)) => {
                 containers::answer(&asked, upgrade, client, engine).await

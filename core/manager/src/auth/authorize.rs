@@ -76,6 +76,7 @@ const RULES: &[(&str, Access, &str)] = &[
     ("/wardroom.v1.Daemon/Join", MACHINE, "let a machine join a cluster"),
     ("/wardroom.v1.Daemon/Leave", MACHINE, "let a machine leave its cluster"),
     ("/wardroom.v1.Daemon/Restore", MACHINE, "restore a backup"),
+    ("/wardroom.v1.Daemon/SelfTest", MACHINE, "have a daemon test itself"),
     ("/wardroom.v1.Demo/CauseFault", MACHINE, "cause faults"),
     ("/wardroom.v1.Dispatcher/Assignments", NODES, ""),
     ("/wardroom.v1.Dispatcher/Heartbeat", NODES, ""),
@@ -196,7 +197,7 @@ mod tests {
             services.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect()
         };
         let control = METHODS.iter().filter(|path| path.contains(".Control/")).count();
-        let on_this_machine = own(&[("Control", control), ("Daemon", 5), ("Demo", 1), ("Lock", 3)]);
+        let on_this_machine = own(&[("Control", control), ("Daemon", 6), ("Demo", 1), ("Lock", 3)]);
         assert_eq!(reach(Identity::Local("root".into())), on_this_machine);
         assert_eq!(reach(operator(OperatorRole::Admin)), own(&[("Control", control)]));
         assert_eq!(reach(operator(OperatorRole::Operator)), own(&[("Control", 20)]));

@@ -61,7 +61,7 @@ pub struct ImageOptions {
     pub no_resolve_image: bool,
 }
 
-/// How programs of the host learn that their files have changed. Only one of the three ways can be set.
+/// How programs of the host learn that their files have changed. Only one way can be set.
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub struct ReloadHook {
     /// Files executor: signal the process whose id is in this file
@@ -73,6 +73,9 @@ pub struct ReloadHook {
     /// Files executor: reload this systemd unit
     #[arg(long, value_name = "UNIT", conflicts_with = "reload_pidfile")]
     pub reload_unit: Option<String>,
+    /// Files executor: stop this systemd unit before the files change, and start it afterwards
+    #[arg(long, value_name = "UNIT", conflicts_with_all = ["reload_pidfile", "reload_unit", "reload_cmd"])]
+    pub restart_unit: Option<String>,
     /// Files executor: run this command
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["reload_pidfile", "reload_unit"])]
     pub reload_cmd: Option<String>,

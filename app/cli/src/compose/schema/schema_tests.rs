@@ -260,7 +260,7 @@ fn keys_that_the_executor_does_not_support_are_refused() {
             "c.yml:5:35: service p: a process has its secrets below /run/secrets; write a target without a folder",
             "c.yml:6:45: service p: x-wardroom: reload is for `executor: files`; use x-on-change for programs that wardroom starts",
             "c.yml:8:5: service f: `command` needs a program; `executor: files` starts none",
-            "c.yml:9:43: service f: x-wardroom.reload: exactly one of pidfile, unit and command is needed",
+            "c.yml:9:43: service f: x-wardroom.reload: exactly one of pidfile, unit, restart_unit and command is needed",
             "c.yml:10:3: service c: `image` is missing; name one, or write x-wardroom: {executor: process}",
         ]
     );

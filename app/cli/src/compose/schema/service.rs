@@ -152,7 +152,7 @@ fn extension(fields: &mut Fields<'_, '_>, run: &mut v1::RunSpec) {
     fields.refuse_rest(&[]);
 }
 
-/// Reads one of `pidfile` (with `signal`), `unit` and `command`.
+/// Reads one of `pidfile` (with `signal`), `unit`, `restart_unit` and `command`.
 fn reload(mut fields: Fields<'_, '_>, node: &Node) -> Option<v1::Reload> {
     let (pidfile, signal_name) = (fields.text("pidfile"), fields.at("signal"));
     if let Some(at) = signal_name.as_ref().filter(|_| pidfile.is_none()) {
@@ -164,14 +164,22 @@ fn reload(mut fields: Fields<'_, '_>, node: &Node) -> Option<v1::Reload> {
         let command: Form<Vec<String>> = Form::Command(|words| words);
         settings::value(&command, node, &fields.name("command"), &mut words, fields.problems);
     }
+    let restart = fields.at("restart_unit").and_then(|unit| {
+        let how = reload::How::restart_unit(&unit.value);
+        if how.is_none() {
+            fields.problems.refuse(&unit.place, format!("{}: restart_unit is not the name of a unit", fields.what));
+        }
+        how
+    });
     let ways = [
         pidfile.map(|path| reload::How::Pidfile(v1::PidfileSignal { path, signal })),
         fields.text("unit").map(reload::How::Unit),
+        restart,
         (!words.is_empty()).then_some(reload::How::Command(v1::ReloadCommand { words })),
     ];
     let mut ways: Vec<reload::How> = ways.into_iter().flatten().collect();
     if ways.len() != 1 {
-        let text = format!("{}: exactly one of pidfile, unit and command is needed", fields.what);
+        let text = format!("{}: exactly one of pidfile, unit, restart_unit and command is needed", fields.what);
         fields.problems.refuse(&node.place, text);
     }
     fields.refuse_rest(&[]);

@@ -70,6 +70,8 @@ impl Machine {
             net: Arc::new(TcpNet),
             hostname: dir.file_name().unwrap().to_string_lossy().into_owned(),
             hooks: None,
+            service_paths: None,
+            facts: [].into(),
             timing: Timing::fast(),
             faults: Faults::default(),
             locks: locks.clone(),

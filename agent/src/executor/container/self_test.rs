@@ -1,0 +1,52 @@
+//! Has the engine read a file through the mount of a container, to test that containers would find their secrets.
+//!
+//! No image can be assumed on a machine. So the container has an empty one and never runs; the engine mounts its
+//! directories to copy from them.
+
+use std::sync::Arc;
+
+use wardroom_api::v1::RunSpec;
+use wardroom_docker::{Engine as Docker, EngineError, Method, escaped};
+
+use super::create::attached_body;
+use super::{Engine, remove_container};
+use crate::executor::Job;
+use crate::files::SEEN_AT;
+use crate::sandbox;
+
+/// A tar archive without entries.
+const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
+
+/// Returns whether there is an engine to try. `name` is for the image and the container, which are removed again.
+pub(crate) async fn read_in_container(engine: &Engine, job: &Job, name: &str, target: &str) -> Result<bool, String> {
+    if engine.info().await?.is_none() {
+        return Ok(false);
+    }
+    let docker = engine.connect().await?;
+    let read = read(&docker, job, name, target).await;
+    let removed = remove(&docker, name).await;
+    read.and(removed).map(|()| true).map_err(|error| {
+        let words = engine.words(&error);
+        if words.contains("bind source path does not exist") {
+            return format!("the engine does not see the secret files; {}", sandbox::MOUNT_ON_HOST);
+        }
+        words
+    })
+}
+
+async fn read(docker: &Docker, job: &Job, name: &str, target: &str) -> Result<(), EngineError> {
+    let import = format!("/images/create?fromSrc=-&repo={name}");
+    docker.call(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
+    let run = RunSpec { image: name.to_owned(), command: vec!["never-started".to_owned()], ..RunSpec::default() };
+    let job = Job { run: Arc::new(run), ..job.clone() };
+    docker.post(&format!("/containers/create?name={name}"), &attached_body(&job, false)).await?;
+    // The target itself is a link, which the engine would copy without following it.
+    let file = escaped(&format!("{SEEN_AT}/..data/{target}"));
+    docker.call(Method::GET, &format!("/containers/{name}/archive?path={file}"), Vec::new(), Vec::new()).await?;
+    Ok(())
+}
+
+async fn remove(docker: &Docker, name: &str) -> Result<(), EngineError> {
+    remove_container(docker, name).await?;
+    docker.delete(&format!("/images/{name}")).await
+}

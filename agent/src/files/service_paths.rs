@@ -1,0 +1,223 @@
+//! Gives the files of a service a path that stays the same with every task: `<folder>/SERVICE/TARGET`.
+//!
+//! ```text
+//! <folder>/web -> ..services/web/task
+//!          ..services/web/              closed to other users, unless the modes of all files keep them out
+//!                         task -> <root>/<task>/secrets
+//! ```
+//!
+//! Only links are kept here, so a value still exists once, and is erased with its task. The path of a task cannot be
+//! guessed, but that of a service can. Without the closed directory, every user could read a file of the default mode.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, Permissions};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Component, Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+const SERVICES: &str = "..services";
+const TASK: &str = "task";
+const NEXT_TASK: &str = "task.next";
+const OPEN: u32 = 0o711;
+const CLOSED: u32 = 0o700;
+/// The hidden command with which `wardroom-files@.service` waits for the path of a service.
+const WAIT_COMMAND: &str = "internal-wait";
+
+/// The folder with the paths of all services of one worker.
+#[derive(Debug)]
+pub struct ServicePaths {
+    folder: PathBuf,
+    /// The directories of each service's tasks on this node. The service's path leads to the last one.
+    tasks: Mutex<BTreeMap<String, Vec<PathBuf>>>,
+}
+
+/// One task's share in the path of its service. When it is dropped, the path leads to another task or is removed.
+pub(crate) struct ServicePath {
+    paths: Arc<ServicePaths>,
+    service: String,
+    directory: PathBuf,
+}
+
+impl ServicePaths {
+    /// Removes the links that an earlier run has left in `folder`, and nothing else.
+    pub fn new(folder: PathBuf) -> Self {
+        let paths = Self { folder, tasks: Mutex::default() };
+        for entry in fs::read_dir(paths.folder.join(SERVICES)).into_iter().flatten().flatten() {
+            paths.unlink(&entry.file_name().to_string_lossy());
+        }
+        paths
+    }
+
+    /// Makes the path of `service` lead to `directory`, whose files must be complete.
+    pub(crate) fn add(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, String> {
+        let mut tasks = self.tasks.lock();
+        self.link(service, directory)
+            .map_err(|error| format!("cannot create {}: {error}", self.folder.join(service).display()))?;
+        tasks.entry(service.to_owned()).or_default().push(directory.to_owned());
+        Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
+    }
+
+    fn link(&self, service: &str, directory: &Path) -> io::Result<()> {
+        let is_one_name = matches!(Path::new(service).components().collect::<Vec<_>>()[..], [Component::Normal(_)]);
+        if !is_one_name || service.starts_with('.') {
+            return Err(io::Error::other("the name of the service is not a file name"));
+        }
+        let gate = self.folder.join(SERVICES).join(service);
+        create_directory(&self.folder, 0o755)?;
+        create_directory(&self.folder.join(SERVICES), OPEN)?;
+        create_directory(&gate, CLOSED)?;
+        let mode = gate_mode(directory);
+        if mode == CLOSED {
+            fs::set_permissions(&gate, Permissions::from_mode(CLOSED))?;
+        }
+        symlink(directory, gate.join(NEXT_TASK))?;
+        fs::rename(gate.join(NEXT_TASK), gate.join(TASK))?;
+        fs::set_permissions(&gate, Permissions::from_mode(mode))?;
+
+        let path = self.folder.join(service);
+        if fs::read_link(&path).is_ok_and(|target| target == link_target(service)) {
+            return Ok(());
+        }
+        remove_empty_directories(&path)?;
+        symlink(link_target(service), path)
+    }
+
+    /// Errors are ignored, because a link that stays leads nowhere once its task's files are erased.
+    fn unlink(&self, service: &str) {
+        let path = self.folder.join(service);
+        if fs::read_link(&path).is_ok_and(|target| target == link_target(service)) {
+            let _ = fs::remove_file(path);
+        }
+        let _ = fs::remove_dir_all(self.folder.join(SERVICES).join(service));
+    }
+}
+
+impl ServicePath {
+    /// Whether the service's path leads to this task.
+    pub(crate) fn is_current(&self) -> bool {
+        self.paths.tasks.lock().get(&self.service).and_then(|tasks| tasks.last()) == Some(&self.directory)
+    }
+
+    /// The directory of the task to which the path leads after this one.
+    pub(crate) fn successor(&self) -> Option<PathBuf> {
+        let tasks = self.paths.tasks.lock();
+        tasks.get(&self.service)?.iter().rfind(|directory| **directory != self.directory).cloned()
+    }
+
+    /// Opens or closes the path for other users, after the task's files have changed.
+    pub(crate) fn update(&self) -> Result<(), String> {
+        let tasks = self.paths.tasks.lock();
+        let current = tasks.get(&self.service).and_then(|tasks| tasks.last()).unwrap_or(&self.directory);
+        let linked = self.paths.link(&self.service, current);
+        linked.map_err(|error| format!("cannot update {}: {error}", self.paths.folder.join(&self.service).display()))
+    }
+}
+
+impl Drop for ServicePath {
+    fn drop(&mut self) {
+        let mut tasks = self.paths.tasks.lock();
+        let Some(remaining) = tasks.get_mut(&self.service) else { return };
+        remaining.retain(|directory| *directory != self.directory);
+        let Some(successor) = remaining.last() else {
+            tasks.remove(&self.service);
+            self.paths.unlink(&self.service);
+            return;
+        };
+        if let Err(error) = self.paths.link(&self.service, successor) {
+            tracing::warn!(service = self.service, %error, "the path of a service cannot be given to its other task");
+        }
+    }
+}
+
+fn link_target(service: &str) -> PathBuf {
+    Path::new(SERVICES).join(service).join(TASK)
+}
+
+/// An existing directory keeps its mode. A new one gets exactly `mode`, whatever the umask.
+fn create_directory(path: &Path, mode: u32) -> io::Result<()> {
+    match fs::create_dir(path) {
+        Ok(()) => fs::set_permissions(path, Permissions::from_mode(mode)),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// A container engine creates empty directories for a mount whose source is missing, as it is after a reboot. Fails if
+/// anything else is at `path`.
+fn remove_empty_directories(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Ok(found) if found.is_dir() => {}
+        Ok(_) => return Err(io::Error::other(format!("{} is in the way; remove it", path.display()))),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(error),
+    }
+    for entry in fs::read_dir(path)? {
+        remove_empty_directories(&entry?.path())?;
+    }
+    fs::remove_dir(path)
+}
+
+/// Open only if there are files, and none of them may be read by all users.
+fn gate_mode(directory: &Path) -> u32 {
+    match file_modes(directory) {
+        Ok(modes) if !modes.is_empty() && modes.iter().all(|mode| mode & 0o006 == 0) => OPEN,
+        _ => CLOSED,
+    }
+}
+
+/// The modes of the files that a task sees. No file is opened, because that would count as a read.
+fn file_modes(directory: &Path) -> io::Result<Vec<u32>> {
+    let mut modes = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_name().as_encoded_bytes().starts_with(b"..") {
+            continue;
+        }
+        let found = fs::metadata(entry.path())?;
+        if found.is_dir() {
+            modes.extend(file_modes(&entry.path())?);
+        } else {
+            modes.push(found.permissions().mode());
+        }
+    }
+    Ok(modes)
+}
+
+/// Waits for the path of a service if `args` request it. `args` are the arguments of the process, beginning with its
+/// own name.
+pub fn wait_if_asked(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
+    let mut args = args.into_iter().skip(1);
+    (args.next()? == WAIT_COMMAND).then(|| {
+        let path = PathBuf::from(args.next().unwrap_or_default());
+        #[expect(clippy::print_stderr, reason = "systemd writes it to the journal")]
+        wait_for(&path).map_or_else(
+            |error| {
+                eprintln!("cannot wait for {}: {error}; see `systemctl status wardroom`", path.display());
+                ExitCode::FAILURE
+            },
+            |()| ExitCode::SUCCESS,
+        )
+    })
+}
+
+/// Returns once `path` is a link that leads to a task.
+fn wait_for(path: &Path) -> io::Result<()> {
+    let events = inotify::init(CreateFlags::CLOEXEC)?;
+    inotify::add_watch(&events, path.parent().unwrap_or(path), WatchFlags::CREATE)?;
+    let mut events = fs::File::from(events);
+    while !(path.is_symlink() && path.exists()) {
+        // Any event is a reason to look again.
+        let _length = events.read(&mut [0; 4096])?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[path = "service_paths_tests.rs"]
+mod tests;

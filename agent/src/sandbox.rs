@@ -1,0 +1,129 @@
+//! Finds out what the systemd unit around this worker forbids, and names the line that allows it.
+//!
+//! The kernel only answers "not permitted" or "no such file". The texts here follow such an error, so that a task, the
+//! daemon's journal, `wardroom status` and `wardroom doctor` all name the same line.
+
+use std::fs;
+use std::path::Path;
+
+use rustix::process::{Pid, getppid};
+
+/// For `ENOSYS` from `openat2`. systemd cannot inspect the arguments of that call, so this setting forbids all of it.
+pub(crate) const ALLOW_OPENAT2: &str = "openat2 needs Linux 5.6, and `RestrictSUIDSGID=no` in wardroom.service";
+pub(crate) const ALLOW_MOUNTS: &str = "the worker needs `CapabilityBoundingSet=CAP_SYS_ADMIN`, \
+                                       `SystemCallFilter=@mount` and `RestrictNamespaces=mnt` in wardroom.service";
+pub(crate) const ALLOW_USERS: &str = "the worker needs `CapabilityBoundingSet=CAP_SETUID CAP_SETGID` and \
+                                      `SystemCallFilter=@setuid` in wardroom.service";
+pub(crate) const ALLOW_OWNERS: &str = "the worker needs `CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER` and \
+                                       `SystemCallFilter=@chown` in wardroom.service";
+pub(crate) const ALLOW_FANOTIFY: &str = "the worker needs `CapabilityBoundingSet=CAP_SYS_ADMIN` and \
+                                         `SystemCallFilter=fanotify_init fanotify_mark` in wardroom.service";
+pub(crate) const MOUNT_ON_HOST: &str = "mount a tmpfs at /run/wardroom/secrets on the host before the daemon starts, \
+                                        as `ExecStartPre=` of the package's wardroom.service does";
+
+/// The folders that a unit can hide, with the line that shows them again.
+const HIDDEN_FOLDERS: [(&str, &str); 5] = [
+    ("/home", "ProtectHome=no"),
+    ("/root", "ProtectHome=no"),
+    ("/run/user", "ProtectHome=no"),
+    ("/tmp", "PrivateTmp=no"),
+    ("/var/tmp", "PrivateTmp=no"),
+];
+
+/// Whether the machine's first process, such as systemd, has started this one.
+pub fn is_system_service() -> bool {
+    getppid() == Some(Pid::INIT)
+}
+
+/// Fails if the machine's programs and its container engine see something else at `path` than this process does.
+///
+/// Only a system service can know that. A worker that was started by hand shares its mounts with those who started it.
+pub(crate) fn check_host_sees(path: &Path) -> Result<(), String> {
+    if !is_system_service() {
+        return Ok(());
+    }
+    let (own, host) = (mount_table("self"), mount_table("1"));
+    match (mount_of(&own, path), mount_of(&host, path)) {
+        (Some(own), Some(host)) if own.device != host.device => {
+            Err(format!("only the daemon sees the mount with its secret files; {MOUNT_ON_HOST}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Adds the line that allows one of `paths` to an error about them, if the unit hides it from this process.
+pub(crate) fn explain_hidden(error: String, paths: &[impl AsRef<Path>]) -> String {
+    let table = mount_table("self");
+    match paths.iter().find_map(|path| hidden_folder(&table, path.as_ref())) {
+        Some((folder, line)) => {
+            format!("{error}; wardroom.service hides {folder}, which `{line}` in `systemctl edit wardroom` undoes")
+        }
+        None => error,
+    }
+}
+
+fn hidden_folder(table: &str, path: &Path) -> Option<(&'static str, &'static str)> {
+    let source = mount_of(table, path)?.source;
+    let is_hidden = source.contains("/inaccessible/dir") || source.contains("/systemd-private-");
+    HIDDEN_FOLDERS.into_iter().find(|(folder, _)| is_hidden && path.starts_with(folder))
+}
+
+/// The text of `/proc/PROCESS/mountinfo`. Empty if it cannot be read.
+pub(crate) fn mount_table(process: &str) -> String {
+    fs::read_to_string(format!("/proc/{process}/mountinfo")).unwrap_or_default()
+}
+
+/// One line of a mount table.
+pub(crate) struct Mount<'a> {
+    device: &'a str,
+    /// The folder of the device that is mounted.
+    source: &'a str,
+    mount_point: &'a str,
+    /// The options of the file system, separated by commas.
+    pub(crate) options: &'a str,
+}
+
+/// The mount that contains `path`: the innermost one above it, and of several at one place the last.
+pub(crate) fn mount_of<'a>(table: &'a str, path: &Path) -> Option<Mount<'a>> {
+    let parse = |line: &'a str| {
+        let mut fields = line.split(' ').skip(2);
+        Some(Mount {
+            device: fields.next()?,
+            source: fields.next()?,
+            mount_point: fields.next()?,
+            options: fields.last()?,
+        })
+    };
+    let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(mount.mount_point));
+    above.max_by_key(|mount| mount.mount_point.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = "\
+        20 1 8:1 / / ro - ext4 /dev/sda1 rw\n\
+        21 20 0:30 / /run rw shared:2 - tmpfs tmpfs rw,mode=755\n\
+        22 21 0:31 / /run/wardroom/secrets rw - tmpfs wardroom rw\n\
+        23 22 0:32 / /run/wardroom/secrets rw - tmpfs wardroom rw,noswap\n\
+        24 20 0:30 /systemd/inaccessible/dir /home ro - tmpfs tmpfs rw\n\
+        25 20 8:1 /tmp/systemd-private-1-wardroom.service-x/tmp /tmp rw - ext4 /dev/sda1 rw\n";
+
+    #[test]
+    fn the_innermost_and_last_mount_contains_a_path() {
+        let device = |path| mount_of(TABLE, Path::new(path)).map(|mount| mount.device);
+        assert_eq!(device("/run/wardroom/secrets/n1"), Some("0:32"));
+        assert_eq!(device("/run/wardroom/secrets2"), Some("0:30"));
+        assert_eq!(device("relative"), None);
+    }
+
+    #[test]
+    fn only_folders_that_systemd_has_covered_count_as_hidden() {
+        let line = |path| hidden_folder(TABLE, Path::new(path)).map(|(_, line)| line);
+        assert_eq!(line("/home/app/run"), Some("ProtectHome=no"));
+        assert_eq!(line("/tmp/app.pid"), Some("PrivateTmp=no"));
+        assert_eq!(line("/root/run"), None);
+        assert_eq!(line("/usr/bin/missing"), None);
+    }
+}

@@ -1,0 +1,181 @@
+//! Delivers a file of its own in the way in which secrets are delivered, and reads it as tasks would. This finds what the
+//! kernel or the daemon's unit forbids before a task does. The file contains no secret.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use rustix::process::geteuid;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use wardroom_api::v1::{Ability, Executor as Kind, RunSpec, Trial};
+use wardroom_keys::SecretBytes;
+
+use crate::assignments::AssignedFile;
+use crate::executor::shim::SECRETS_DIR;
+use crate::executor::{Engine, Job, Processes, read_in_container};
+use crate::files::{Files, NewFile, Reach, Target, TmpfsFiles, extra_root};
+use crate::ids::{SecretId, TaskId, VersionId};
+use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
+use crate::sandbox;
+
+/// What the file contains.
+pub const CONTENT: &[u8] = b"wardroom has delivered this file to test itself\n";
+const TARGET: &str = "self-test";
+/// The hidden command that is the program of the test's task.
+const READ_COMMAND: &str = "internal-read";
+/// The user and group `nobody`, as numbers, which need no entry in the machine's accounts.
+const NOBODY: u32 = 65534;
+/// How long the test's program, and then the report of its read, may take.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Numbers the tests of this process, because several may run at once.
+static TESTS: AtomicU32 = AtomicU32::new(0);
+
+/// The results of a test. Its file exists until this is dropped.
+pub struct SelfTest {
+    pub trials: Vec<Trial>,
+    delivery: Option<Delivery>,
+}
+
+impl SelfTest {
+    /// `program` implements the hidden commands of the shim and of this test. Containers are tried only with an `engine`.
+    pub fn run(program: PathBuf, engine: Option<Engine>) -> BoxFuture<'static, Self> {
+        Box::pin(async move {
+            match Delivery::new() {
+                Ok(delivery) => Self { trials: delivery.try_readers(program, engine).await, delivery: Some(delivery) },
+                Err(problem) => Self { trials: vec![trial(Ability::Files, Err(problem))], delivery: None },
+            }
+        })
+    }
+
+    /// The path of the file on the host, if it could be written.
+    pub fn file(&self) -> Option<PathBuf> {
+        self.delivery.as_ref().map(|delivery| delivery.job.secrets_dir.join(TARGET))
+    }
+
+    /// Whether the kernel guarantees that the file never goes to swap.
+    pub fn is_swap_free(&self) -> bool {
+        self.delivery.as_ref().is_some_and(|delivery| delivery.files.0.root().is_swap_free())
+    }
+}
+
+fn trial(ability: Ability, result: Result<(), String>) -> Trial {
+    Trial { ability: ability.into(), problem: result.err().unwrap_or_default() }
+}
+
+/// Removes the directory of the test when it is dropped.
+struct TestFiles(TmpfsFiles);
+
+impl Drop for TestFiles {
+    fn drop(&mut self) {
+        // Where files cannot be opened, none were written. Anything else is removed when the next worker starts.
+        if self.0.leave().is_err() {
+            let _ = self.0.root().give_back();
+        }
+    }
+}
+
+struct Delivery {
+    /// The name of the test's directory, and of its container.
+    name: String,
+    files: TestFiles,
+    job: Job,
+    reading: watch::Receiver<Reading>,
+}
+
+impl Delivery {
+    fn new() -> Result<Self, String> {
+        let name = format!("wardroom-self-test-{}-{}", std::process::id(), TESTS.fetch_add(1, Ordering::Relaxed));
+        let files = TestFiles(TmpfsFiles::new(extra_root(&name).map_err(|error| error.to_string())?));
+        let task = TaskId::new("test");
+        let (report, reading) = watch::channel(Reading::Watched);
+        let watcher = Reads::begin(Watcher::Kernel, Arc::new(move |_file, reading| _ = report.send_replace(reading)));
+        let reads = Arc::new(TaskReads::new(&watcher, &task, Kind::Process));
+
+        let assigned = AssignedFile {
+            target: TARGET.to_owned(),
+            secret: SecretId::default(),
+            version_id: VersionId::default(),
+            version: 1,
+            uid: NOBODY,
+            gid: NOBODY,
+            mode: 0o444,
+            signal: None,
+            is_config: true,
+        };
+        let file = NewFile {
+            target: &Target::parse(TARGET).map_err(|error| error.to_string())?,
+            uid: assigned.uid,
+            gid: assigned.gid,
+            mode: assigned.mode,
+            value: &SecretBytes::new(CONTENT.to_vec()),
+            kept_in: None,
+        };
+        let published =
+            files.0.publish_and(&task, Reach::Host, &[file], &mut |written| reads.written(&assigned, written.handle));
+        published.map_err(|error| error.to_string())?;
+        let job =
+            Job { secrets_dir: files.0.directory(&task), hidden: files.0.hidden(), task, reads, ..Job::default() };
+        Ok(Self { name, files, job, reading })
+    }
+
+    /// Leaves out what cannot be tried here: other users without root, and containers without an engine.
+    async fn try_readers(&self, program: PathBuf, engine: Option<Engine>) -> Vec<Trial> {
+        let mut trials = vec![trial(Ability::Files, Ok(()))];
+        trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir)));
+        let processes = Processes::new(program.clone());
+        let as_own_user = self.read_in_process(&processes, &program, "").await;
+        let has_read = as_own_user.is_ok();
+        trials.push(trial(Ability::Process, as_own_user));
+        if has_read {
+            trials.push(trial(Ability::Reads, self.wait_for_read_report().await));
+        }
+        if has_read && geteuid().is_root() {
+            let as_nobody = self.read_in_process(&processes, &program, &format!("{NOBODY}:{NOBODY}")).await;
+            trials.push(trial(Ability::User, as_nobody));
+        }
+        if let Some(engine) = engine {
+            match read_in_container(&engine, &self.job, &self.name, TARGET).await {
+                Ok(false) => {}
+                result => trials.push(trial(Ability::Container, result.map(drop))),
+            }
+        }
+        trials
+    }
+
+    async fn read_in_process(&self, processes: &Processes, program: &Path, user: &str) -> Result<(), String> {
+        let command = vec![program.display().to_string(), READ_COMMAND.to_owned()];
+        let run = RunSpec { command, user: user.to_owned(), ..RunSpec::default() };
+        let job = Job { run: Arc::new(run), log: Arc::default(), ..self.job.clone() };
+        let mut running = processes.try_start(&job).await?;
+        job.reads.started(running.pid());
+        match timeout(TIMEOUT, running.wait()).await {
+            Ok(exit) if exit.code == 0 => Ok(()),
+            Ok(exit) => Err(format!("a process did not find its file: {}", exit.error)),
+            Err(_elapsed) => Err(format!("a process has not read its file within {} s", TIMEOUT.as_secs())),
+        }
+    }
+
+    async fn wait_for_read_report(&self) -> Result<(), String> {
+        check_fanotify().map_err(|errno| format!("cannot open fanotify: {errno}; {}", sandbox::ALLOW_FANOTIFY))?;
+        let mut reading = self.reading.clone();
+        match timeout(TIMEOUT, reading.wait_for(|reading| *reading != Reading::Watched)).await {
+            Ok(Ok(reading)) if matches!(*reading, Reading::Read(_)) => Ok(()),
+            _ => Err(format!("the kernel did not report a read; {}", sandbox::ALLOW_FANOTIFY)),
+        }
+    }
+}
+
+/// Reads the test's file as a task's program if `args` request it. `args` are the arguments of the process, beginning
+/// with its own name.
+pub fn read_if_asked(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
+    (args.into_iter().nth(1)? == READ_COMMAND).then(|| {
+        let file = PathBuf::from(std::env::var_os(SECRETS_DIR).unwrap_or_default()).join(TARGET);
+        if std::fs::read(file).is_ok_and(|content| content == CONTENT) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    })
+}

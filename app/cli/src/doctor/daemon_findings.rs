@@ -1,0 +1,179 @@
+//! Turns the daemon's state, and the results of its self-test, into findings.
+
+use wardroom_api::v1::{Ability, InfoResponse, LocalState, Role, SelfTestResponse};
+
+use super::decisions::Finding;
+
+/// The checks that need a test by the daemon, each with its ability and what a success has shown.
+const DELIVERY_CHECKS: [(&str, Ability, &str); 6] = [
+    ("secret files", Ability::Files, "the daemon has written a file of its own to memory"),
+    ("host programs", Ability::Host, "this command has read the daemon's file"),
+    ("processes", Ability::Process, "a process of the daemon has read the file"),
+    ("other users", Ability::User, "a process of user 65534 has read the file"),
+    ("reads", Ability::Reads, "the kernel has reported that the process read the file"),
+    ("containers", Ability::Container, "the engine has read the file through the mount of a container"),
+];
+
+/// The daemon's answer, and what this command has found out beside it.
+pub struct Tested {
+    pub response: SelfTestResponse,
+    /// The result of reading the daemon's file in this process. `None` if this user is not meant to read it.
+    pub read_here: Option<Result<(), String>>,
+    /// The disks to which this machine swaps without encryption.
+    pub swap: Vec<String>,
+    /// A drained node runs no tasks, so its unit may forbid what they need.
+    pub is_drained: bool,
+}
+
+/// One finding for each way in which a secret is read, and one for the unit. The error is why nothing was tested.
+pub fn delivery(tested: Result<&Tested, &str>) -> Vec<(&'static str, Finding)> {
+    let finding = |ability, success| match tested {
+        Ok(tested) => of_ability(tested, ability, success),
+        Err(reason) => Finding::NotChecked(reason.to_owned()),
+    };
+    let mut findings: Vec<_> = DELIVERY_CHECKS.map(|(name, ability, success)| (name, finding(ability, success))).into();
+    let failed = findings.iter().filter(|(_, finding)| matches!(finding, Finding::Problem { .. }));
+    let failed: Vec<&str> = failed.map(|(name, _)| *name).collect();
+    findings.push(("systemd unit", unit(tested, &failed)));
+    findings
+}
+
+fn of_ability(tested: &Tested, ability: Ability, success: &str) -> Finding {
+    let Some(trial) = tested.response.trials.iter().find(|trial| trial.ability() == ability) else {
+        return Finding::NotChecked(why_not_tried(&tested.response, ability).to_owned());
+    };
+    if !trial.problem.is_empty() {
+        if tested.is_drained {
+            return Finding::NotChecked(format!("this node is drained; it could not {}", ability.action()));
+        }
+        return match trial.problem.split_once("; ") {
+            Some((cause, advice)) => Finding::problem(cause, advice),
+            None => Finding::problem(&trial.problem, "see `journalctl -u wardroom`"),
+        };
+    }
+    match (ability, &tested.read_here) {
+        (Ability::Files, _) if !tested.response.swap_free && !tested.swap.is_empty() => Finding::problem(
+            format!("files with secrets may be swapped to {}", tested.swap.join(", ")),
+            "encrypt the swap, switch it off, or use Linux 6.4 or later",
+        ),
+        (Ability::Host, None) => Finding::NotChecked("only root and the daemon's user can read its file".to_owned()),
+        (Ability::Host, Some(Err(error))) => Finding::problem(
+            format!("this command cannot read the daemon's file: {error}"),
+            "start the daemon with the package's unit, or in the mount namespace of the machine",
+        ),
+        _ => Finding::Ok(success.to_owned()),
+    }
+}
+
+fn why_not_tried(response: &SelfTestResponse, ability: Ability) -> &'static str {
+    let has_failed =
+        |needed| response.trials.iter().any(|trial| trial.ability() == needed && !trial.problem.is_empty());
+    match ability {
+        _ if has_failed(Ability::Files) => "the daemon could not write its file",
+        Ability::Container => "there is no container engine that the daemon may use",
+        _ if has_failed(Ability::Process) => "the daemon could not start a process",
+        _ => "the daemon does not run as root",
+    }
+}
+
+fn unit(tested: Result<&Tested, &str>, failed: &[&str]) -> Finding {
+    match tested {
+        Err(reason) => Finding::NotChecked(reason.to_owned()),
+        Ok(tested) if !tested.response.system_service => {
+            Finding::NotChecked("systemd has not started this daemon".to_owned())
+        }
+        Ok(tested) if tested.is_drained => Finding::NotChecked("this node is drained, and runs no tasks".to_owned()),
+        Ok(_) if failed.is_empty() => Finding::Ok("it has allowed all that was tried above".to_owned()),
+        Ok(_) => Finding::problem(
+            format!("the unit or the kernel may be the cause for: {}", failed.join(", ")),
+            "`systemctl cat wardroom` shows the unit; change it with `systemctl edit wardroom`, then restart the daemon",
+        ),
+    }
+}
+
+pub fn node(info: &InfoResponse) -> Finding {
+    let role = if info.role() == Role::Manager { "manager" } else { "worker" };
+    match info.state() {
+        LocalState::Active => Finding::Ok(format!("{role} of cluster {}, not locked", info.cluster_id)),
+        LocalState::Inactive | LocalState::Unspecified => {
+            Finding::Ok("the daemon answers, and is in no cluster yet".to_owned())
+        }
+        LocalState::Locked => Finding::problem("this manager is locked", "run `wardroom swarm unlock`"),
+        LocalState::Pending => Finding::problem(
+            format!("this {role} has not reached its cluster since the daemon started"),
+            "most of the managers must run and be unlocked",
+        ),
+        LocalState::Error => match info.error.rsplit_once("; ") {
+            Some((cause, advice)) => Finding::problem(cause, advice),
+            None => Finding::problem(info.error.trim_end_matches('.'), "see `wardroom help recovery`"),
+        },
+    }
+}
+
+/// One finding for each manager.
+pub fn managers(info: &InfoResponse, response: &SelfTestResponse) -> Vec<Finding> {
+    let finding = |address: &str, problem: &str| match problem {
+        // The daemon reaches its own manager locally, whatever has become of its address.
+        "" if address == info.address => Finding::Ok("the manager of this machine answers".to_owned()),
+        "" => Finding::Ok(format!("{address} answers with a manager's certificate")),
+        _ => Finding::problem(
+            format!("{address} cannot be reached: {problem}"),
+            "run `wardroom doctor` there: it may be down or locked, or a firewall may be in the way",
+        ),
+    };
+    response.managers.iter().map(|manager| finding(&manager.address, &manager.problem)).collect()
+}
+
+pub fn address(info: &InfoResponse, response: &SelfTestResponse) -> Finding {
+    match (info.role(), response.address_problem.as_str()) {
+        (Role::Worker, _) => Finding::NotChecked("no node connects to a worker".to_owned()),
+        _ if info.address.parse::<std::net::SocketAddr>().is_err() => {
+            Finding::NotChecked(format!("{} is a name, which other machines may resolve differently", info.address))
+        }
+        (_, "") => Finding::Ok(format!("{} leads to this machine", info.address)),
+        (_, problem) => Finding::problem(problem, "restore it, or see `wardroom help recovery`"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::Trial;
+
+    use super::*;
+
+    fn tested(failing: Option<Ability>) -> Tested {
+        let problem = |ability| if Some(ability) == failing { "forbidden; allow it".to_owned() } else { String::new() };
+        let trials =
+            DELIVERY_CHECKS.map(|(_, ability, _)| Trial { ability: ability.into(), problem: problem(ability) });
+        let response = SelfTestResponse { trials: trials.into(), system_service: true, ..SelfTestResponse::default() };
+        Tested { response, read_here: Some(Ok(())), swap: Vec::new(), is_drained: false }
+    }
+
+    fn problems(tested: &Tested) -> Vec<&'static str> {
+        let findings = delivery(Ok(tested)).into_iter();
+        findings.filter(|(_, finding)| matches!(finding, Finding::Problem { .. })).map(|(name, _)| name).collect()
+    }
+
+    #[test]
+    fn nothing_is_ok_that_was_not_tried() {
+        assert!(delivery(Err("no daemon")).iter().all(|(_, finding)| matches!(finding, Finding::NotChecked(_))));
+        assert!(delivery(Ok(&tested(None))).iter().all(|(_, finding)| matches!(finding, Finding::Ok(_))));
+    }
+
+    #[test]
+    fn a_failed_trial_is_a_problem_unless_the_node_is_drained() {
+        let failed = tested(Some(Ability::User));
+        assert_eq!(problems(&failed), ["other users", "systemd unit"]);
+        assert_eq!(problems(&Tested { is_drained: true, ..failed }), [""; 0]);
+    }
+
+    #[test]
+    fn the_file_must_be_visible_here_and_stay_out_of_swap() {
+        let unseen = Tested { read_here: Some(Err("no such file".to_owned())), ..tested(None) };
+        assert_eq!(problems(&unseen)[0], "host programs");
+        let mut swapping = Tested { swap: vec!["/dev/sda2".to_owned()], ..tested(None) };
+        assert_eq!(problems(&swapping)[0], "secret files");
+        swapping.response.swap_free = true;
+        assert_eq!(problems(&swapping), [""; 0]);
+    }
+}

@@ -1,0 +1,71 @@
+//! Tests this machine from inside the daemon, under the restrictions of its unit: at the start, and for `wardroom doctor`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::timeout;
+use wardroom_agent::executor::Engine;
+use wardroom_agent::sandbox;
+use wardroom_agent::self_test::SelfTest;
+use wardroom_api::{Net, v1};
+use wardroom_ca::{ExpectPeer, NodeTls};
+
+use super::advertised_address::{self, LoopbackNet};
+use super::manifest::Manifest;
+use super::start_node::OWN_EXECUTABLE;
+
+/// How long a manager may take to answer.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What a running node needs to connect to its managers.
+#[derive(Clone)]
+pub struct Connections {
+    pub net: Arc<dyn Net>,
+    pub tls: NodeTls,
+    pub manifest: Manifest,
+    pub managers: Vec<String>,
+}
+
+/// Logs what this daemon cannot do, and returns the same as facts for the managers. Leaves containers out, because the
+/// engine may still be starting.
+pub async fn at_start() -> BTreeMap<String, String> {
+    let test = SelfTest::run(OWN_EXECUTABLE.into(), None).await;
+    for trial in test.trials.iter().filter(|trial| !trial.problem.is_empty()) {
+        tracing::warn!("this node cannot {}: {}", trial.ability().action(), trial.problem);
+    }
+    test.trials.iter().filter_map(v1::Trial::fact).collect()
+}
+
+/// The file in the answer exists until the returned test is dropped.
+pub async fn on_request(connections: Option<Connections>) -> (v1::SelfTestResponse, SelfTest) {
+    let test = SelfTest::run(OWN_EXECUTABLE.into(), Some(Engine::from_environment())).await;
+    let mut response = v1::SelfTestResponse {
+        trials: test.trials.clone(),
+        file: test.file().unwrap_or_default().display().to_string(),
+        swap_free: test.is_swap_free(),
+        system_service: sandbox::is_system_service(),
+        ..v1::SelfTestResponse::default()
+    };
+    if let Some(Connections { net, tls, manifest, managers }) = connections {
+        if advertised_address::is_gone(&*net, &tls, &manifest).await {
+            response.address_problem = format!("this machine no longer has the address {}", manifest.advertise);
+        }
+        let net = LoopbackNet::new(net, &manifest);
+        response.managers = join_all(managers.into_iter().map(|address| contact(&net, &tls, address))).await;
+    }
+    (response, test)
+}
+
+async fn contact(net: &dyn Net, tls: &NodeTls, address: String) -> v1::ManagerContact {
+    let connect = async {
+        let stream = net.connect(&address).await.map_err(|error| error.to_string())?;
+        tls.connect(stream, ExpectPeer::AnyManager).await.map_err(|error| error.to_string())
+    };
+    let problem = match timeout(CONNECT_TIMEOUT, connect).await {
+        Ok(connected) => connected.err().unwrap_or_default(),
+        Err(_elapsed) => format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
+    };
+    v1::ManagerContact { address, problem }
+}

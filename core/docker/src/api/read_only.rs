@@ -1,0 +1,96 @@
+//! Decides what the read-only socket answers: what proxies and monitoring need to find tasks, and nothing else.
+//!
+//! Both lists name what is allowed, so that a new route or a new setting of containers is hidden until it is added here.
+
+use http_body_util::BodyExt;
+use hyper::{Method, StatusCode};
+use serde_json::Value;
+use wardroom_api::Client;
+
+use super::routes::{self, Answer, ok};
+use super::{ApiRequest, ErrorResponse};
+use crate::engine::Engine;
+
+/// Variables, commands, health checks and the options of mounts are left out, because people put passwords there.
+const CONTAINER_FIELDS: [&str; 2] = ["Image", "Labels"];
+const TEMPLATE_FIELDS: [&str; 5] = ["ContainerSpec", "Networks", "Placement", "Resources", "ForceUpdate"];
+/// Each by its object. These texts can contain the output of a program, and an earlier spec has variables too.
+const HIDDEN_FIELDS: [(&str, &str); 4] =
+    [("", "PreviousSpec"), ("/UpdateStatus", "Message"), ("/Status", "Err"), ("/Status", "Message")];
+
+pub(super) async fn answer(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> Answer {
+    let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
+    if !is_allowed(&request.method, &path) {
+        let text = "this socket is read-only: it shows services, tasks, nodes, networks and events, and nothing else";
+        return Err(ErrorResponse(StatusCode::FORBIDDEN, text.to_owned()));
+    }
+    let response = routes::answer(request, client, engine).await?;
+    let template = match path[0] {
+        "services" => "/Spec/TaskTemplate",
+        "tasks" => "/Spec",
+        _ => return Ok(response),
+    };
+    let body = response.into_body().collect().await.map(http_body_util::Collected::to_bytes);
+    let mut objects: Value = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
+    match &mut objects {
+        Value::Array(list) => list.iter_mut().for_each(|object| redact(object, template)),
+        object => redact(object, template),
+    }
+    ok(&objects)
+}
+
+fn is_allowed(method: &Method, path: &[&str]) -> bool {
+    match path {
+        ["_ping"] => method == Method::GET || method == Method::HEAD,
+        ["version" | "info" | "events"]
+        | ["services" | "tasks" | "nodes" | "networks"]
+        | ["services" | "tasks" | "nodes" | "networks", _] => method == Method::GET,
+        _ => false,
+    }
+}
+
+/// `template` is the place of the task's settings in a service or a task.
+fn redact(object: &mut Value, template: &str) {
+    let mut retain = |place: &str, keep: &dyn Fn(&str) -> bool| {
+        if let Some(Value::Object(fields)) = object.pointer_mut(place) {
+            fields.retain(|name, _| keep(name));
+        }
+    };
+    retain(template, &|name| TEMPLATE_FIELDS.contains(&name));
+    retain(&format!("{template}/ContainerSpec"), &|name| CONTAINER_FIELDS.contains(&name));
+    for (place, hidden) in HIDDEN_FIELDS {
+        retain(place, &|name| name != hidden);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_lists_and_single_objects_can_be_read() {
+        let allows = |method: Method, path: &str| is_allowed(&method, &path.split('/').collect::<Vec<_>>());
+        for path in ["_ping", "version", "services", "services/web", "tasks", "nodes", "networks/n", "events"] {
+            assert!(allows(Method::GET, path), "{path}");
+            assert!(!allows(Method::POST, path) && !allows(Method::DELETE, path), "{path}");
+        }
+        let hidden = ["swarm", "swarm/unlockkey", "secrets", "configs/c", "services/web/logs", "tasks/t/logs"];
+        for path in hidden.into_iter().chain(["containers/json", "containers/c/json", "images/i/json", ""]) {
+            assert!(!allows(Method::GET, path), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_service_keeps_its_labels_and_loses_what_may_contain_a_password() {
+        let container = json!({ "Image": "web", "Env": ["A=pw"], "Args": ["pw"], "Labels": { "Env": "kept" } });
+        let template = json!({ "ContainerSpec": container, "LogDriver": { "Options": { "token": "pw" } } });
+        let spec = json!({ "Labels": { "traefik.enable": "true" }, "TaskTemplate": template });
+        let mut service = json!({ "Spec": spec, "PreviousSpec": spec, "UpdateStatus": { "Message": "pw" } });
+        redact(&mut service, "/Spec/TaskTemplate");
+        let template = json!({ "ContainerSpec": { "Image": "web", "Labels": { "Env": "kept" } } });
+        let spec = json!({ "Labels": { "traefik.enable": "true" }, "TaskTemplate": template });
+        assert_eq!(service, json!({ "Spec": spec, "UpdateStatus": {} }));
+    }
+}
