@@ -25,10 +25,7 @@ pub enum KeyringError {
          start it with the version that wrote it, or a newer one"
     )]
     Newer { format: u16 },
-    #[error(
-        "the keyring is damaged; restore it from a backup, or from the other managers: stop this manager, \
-         remove its data directory and start it again"
-    )]
+    #[error("the keyring is damaged; keep the state directory, and follow `wardroom help recovery`")]
     Damaged,
     #[error(
         "the keyring belongs to cluster {found}, not to {expected}; \

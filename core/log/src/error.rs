@@ -34,8 +34,8 @@ pub enum LogError {
     Closed,
 }
 
-pub(crate) const HEAL: &str = "to restore it from the other managers, stop this manager, remove its data \
-                               directory and start it again";
+/// The steps depend on whether other managers have the data, so a single one must not be told to delete its own.
+pub(crate) const HEAL: &str = "keep the state directory, and follow `wardroom help recovery`";
 
 /// Why a manager's log or snapshot cannot be used. Nothing on disk was changed.
 #[derive(Debug, Error)]

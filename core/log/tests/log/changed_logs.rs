@@ -51,7 +51,7 @@ fn a_truncated_last_batch_is_removed_or_refused_and_earlier_ones_stay() {
                 assert!(end % 512 != 0, "a cut at a sector boundary must count as a torn write: {error}");
                 let text = error.to_string();
                 assert!(text.starts_with("log segment 1 is damaged at offset"), "{text}");
-                assert!(text.ends_with("remove its data directory and start it again"), "{text}");
+                assert!(text.ends_with("follow `wardroom help recovery`"), "{text}");
             }
         }
     }

@@ -53,7 +53,7 @@ fn refused(machine: &Machine, bytes: Vec<u8>, context: impl std::fmt::Debug) -> 
     match error {
         SnapshotError::Damaged { number, chunk } => {
             assert!(text.contains(&format!("is damaged in chunk {chunk};")), "{text}");
-            assert!(text.ends_with("remove its data directory and start it again"), "{text}");
+            assert!(text.ends_with("follow `wardroom help recovery`"), "{text}");
             (number, chunk)
         }
         SnapshotError::Newer { number, .. }

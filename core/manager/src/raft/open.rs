@@ -58,7 +58,7 @@ pub enum OpenError {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the log begins after entry {purged}, and the snapshot of the entries before is missing or was replaced by an \
-     older one; to restore it from the other managers, stop this manager, remove its data directory and start it again"
+     older one; keep the state directory, and follow `wardroom help recovery`"
 )]
 pub struct SnapshotGone {
     purged: u64,
