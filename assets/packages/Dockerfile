@@ -3,4 +3,6 @@
 ARG BASE=scratch
 FROM $BASE
 COPY wardroom /usr/bin/wardroom
+# Without these, a manager trusts no store and no issuer of CI identities.
+COPY ca-certificates.crt /etc/ssl/certs/
 ENTRYPOINT ["/usr/bin/wardroom"]

@@ -65,6 +65,7 @@ fn a_job_a_sidecar_and_a_manager_run_in_a_container() {
     assert!(busybox_image(&base, |root| copy_libraries(&binary(), root)));
     let context = tempfile::tempdir().unwrap();
     run(Command::new("strip").arg("-o").arg(context.path().join("wardroom")).arg(binary()));
+    fs::copy("/etc/ssl/certs/ca-certificates.crt", context.path().join("ca-certificates.crt")).unwrap();
     let recipe = format!("{ASSETS}/packages/Dockerfile");
     let folder = context.path().display().to_string();
     docker(&["build", "--tag", name, "--build-arg", &format!("BASE={base}"), "--file", &recipe, &folder]).ok();
