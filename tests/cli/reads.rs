@@ -1,11 +1,7 @@
 //! Checks that wardroom tells programs that have read a version from those that only received it, with and without
 //! root, and that a rotation does not disturb programs that still read the old version.
 
-use std::os::unix::fs::PermissionsExt;
-use std::process::{Command, Stdio};
-
 use harness::process::Demo;
-use harness::skip::{python_or_skip, root_or_skip, skipped};
 use harness::until::until;
 use serde_json::Value;
 
@@ -111,40 +107,6 @@ while True:
     });
     demo.run(&["secret", "revoke", "pw@2", "--yes"]).ok();
     until("the program uses v3", || logs(&demo, "slow").contains(&"six six".to_owned()).then_some(()));
-}
-
-#[test]
-fn the_systemd_unit_allows_a_worker_to_see_which_program_reads_a_secret() {
-    let test = "the_systemd_unit_allows_a_worker_to_see_which_program_reads_a_secret";
-    if !root_or_skip(test) || !python_or_skip(test) {
-        return;
-    }
-    let systemd = Command::new("systemd-analyze").arg("syscall-filter").stdout(Stdio::null()).status();
-    if !systemd.is_ok_and(|status| status.success()) {
-        return skipped(test, "systemd", "systemd-analyze");
-    }
-    let folder = tempfile::tempdir().unwrap();
-    let restricted = folder.path().join("wardroom");
-    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    let script = format!(
-        "#!/bin/sh\n[ $1 = demo ] || exec {wardroom} \"$@\"\n\
-         exec python3 {root}/tests/cli/reads/under_unit.py {root}/assets/systemd/wardroom.service {wardroom} \"$@\"\n",
-        wardroom = binary().display()
-    );
-    std::fs::write(&restricted, script).unwrap();
-    std::fs::set_permissions(&restricted, std::fs::Permissions::from_mode(0o755)).unwrap();
-    // The kernel refuses to run a file while a child of another test still has the handle that wrote it.
-    until("the script can run", || Command::new(&restricted).arg("--version").output().ok());
-
-    let demo = Demo::empty(&restricted);
-    demo.feed(&["secret", "create", "pw", "-"], b"one").ok();
-    create(&demo, "never", &[], "exec sleep 1000");
-    let file = until("the file is there", || demo.files("never", "pw").pop());
-    assert_eq!(std::fs::read(file).unwrap(), b"one");
-    // Readings are recorded in their order.
-    create(&demo, "once", &[], "read pw < $WARDROOM_SECRETS_DIR/pw; exec sleep 1000");
-    until("a later reading is recorded", || (read(&demo, "once", 1) == true).then_some(()));
-    assert_eq!(read(&demo, "never", 1), false, "an administrator has read the file, not the program");
 }
 
 #[test]

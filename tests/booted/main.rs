@@ -1,0 +1,151 @@
+//! Follows the manual on three booted Debian machines, with the package, its unit, systemd and a Docker Engine.
+//!
+//! ```text
+//! WARDROOM_DEBIAN_ROOT=$(.ci/debian-root) cargo test --test booted
+//! ```
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+mod machine;
+mod manual;
+#[expect(dead_code, reason = "tests/docs uses the rest")]
+#[path = "../docs/page.rs"]
+mod page;
+mod readers;
+mod restrictions;
+mod site;
+
+use machine::Machine;
+use manual::Manual;
+use site::Site;
+
+const READ_ONLY_SOCKET: &str = "/run/wardroom/readonly/docker.sock";
+
+#[test]
+fn the_package_works_as_the_manual_says() {
+    let Some(mut site) = Site::boot("the_package_works_as_the_manual_says") else { return };
+    site.make_package();
+    site.install();
+    form_cluster(&site.machines);
+    let [m1, w1, m2] = &site.machines;
+    restrictions::doctor_has_tried_everything(m1);
+    readers::use_commands(m1);
+    readers::start_tasks(m1);
+    use_read_only_socket(m1);
+    let recipes = readers::start_recipes(m1);
+    readers::rotate(m1, w1, &recipes);
+    restrictions::what_the_unit_forbids_is_named(m1, m2);
+    restart_daemon(m1, w1);
+
+    let keys = Manual::open("keys");
+    keys.follow(m1, "wardroom swarm update --autolock=true");
+    keys.close();
+    m1.ok("wardroom swarm update --autolock=true; wardroom swarm unlock-key -q > unlock.key");
+    site.reboot();
+    let [m1, w1, m2] = &site.machines;
+    unlock_after_reboot(&site.machines);
+    readers::all_have_the_current_value(m1, w1);
+    readers::revoke(m1, w1, recipes);
+
+    back_up_and_restore(m1, m2);
+    site.machines.iter().for_each(purge);
+}
+
+/// `WARDROOM_EARLIER_PACKAGE` names the package of an earlier release.
+#[test]
+#[ignore = "it needs the package of an earlier release"]
+fn a_cluster_is_upgraded_from_an_earlier_package() {
+    let Some(site) = Site::boot("a_cluster_is_upgraded_from_an_earlier_package") else { return };
+    std::fs::copy(std::env::var("WARDROOM_EARLIER_PACKAGE").unwrap(), site.package()).unwrap();
+    for machine in &site.machines {
+        machine.ok("apt install ./wardroom.deb; systemctl enable --now wardroom; echo other > /run/secrets/other");
+    }
+    form_cluster(&site.machines);
+    let [m1, w1, _] = &site.machines;
+    m1.ok("printf earlier | wardroom secret create kept -");
+
+    site.make_package();
+    let page = Manual::open("upgrade");
+    for machine in &site.machines {
+        machine
+            .ok("apt install --yes --reinstall ./wardroom.deb; systemctl restart wardroom; test -e /run/secrets/other");
+        machine.wait_until("wardroom doctor");
+        m1.ok("wardroom secret update --label-add upgrading=yes kept");
+    }
+    page.follow(m1, "wardroom status");
+    page.close();
+    assert_eq!(m1.ok("wardroom run --secret kept -- cat /run/secrets/kept"), "earlier");
+    readers::start_tasks(m1);
+    let recipes = readers::start_recipes(m1);
+    readers::rotate(m1, w1, &recipes);
+}
+
+/// Follows the page with `w1` as a worker, and ends with three managers.
+fn form_cluster([m1, w1, m2]: &[Machine; 3]) {
+    let page = Manual::open("cluster");
+    // The package's unit has started the daemon.
+    page.skip("wardroom daemon");
+    page.follow(m1, "wardroom swarm init");
+    page.follow(w1, "wardroom swarm join --token-file");
+    page.follow(m1, "wardroom node ls");
+    page.follow(m1, "wardroom operator add");
+    m1.ok("wardroom swarm join-token -q manager > token");
+    page.follow(m2, "wardroom swarm join --token-file");
+    // The page has just demoted this node, which may not be finished.
+    m1.wait_until("wardroom node promote w1");
+    page.close();
+}
+
+/// As a user who is only in the group of that socket.
+fn use_read_only_socket(m1: &Machine) {
+    m1.ok("useradd --groups wardroom-readonly proxy-user");
+    m1.ok("wardroom service update --detach --env-add TOKEN=Zq8vT2mB --label-add route=shop container");
+    let docker = |line: &str| m1.run(&format!("sudo -u proxy-user docker -H unix://{READ_ONLY_SOCKET} {line}"));
+    let shown = docker("service inspect container").ok();
+    assert!(shown.contains("route") && !shown.contains("Zq8vT2mB"), "{shown}");
+    for line in ["service rm container", "swarm join-token manager", "service logs container", "secret ls"] {
+        docker(line).refused(1, &["read-only"]);
+    }
+    m1.run("sudo -u proxy-user docker -H unix:///run/wardroom/docker.sock service ls").refused(1, &["denied"]);
+}
+
+/// The steps of an upgrade. A restart ends the daemon's own files and nothing else.
+fn restart_daemon(m1: &Machine, w1: &Machine) {
+    let page = Manual::open("upgrade");
+    let folder_of_socket = "stat -c %i /run/wardroom/readonly";
+    let before = m1.ok(folder_of_socket);
+    m1.ok("echo other > /run/secrets/other; apt install --yes --reinstall ./wardroom.deb; systemctl restart wardroom");
+    m1.ok("test -e /run/secrets/other; rm /run/secrets/other");
+    assert_eq!(m1.ok(folder_of_socket), before, "a container that has mounted the folder finds the new socket");
+    m1.wait_until(&format!("docker -H unix://{READ_ONLY_SOCKET} service ls"));
+    readers::all_have_the_current_value(m1, w1);
+    page.follow(m1, "wardroom status");
+    page.close();
+}
+
+fn unlock_after_reboot(machines: &[Machine; 3]) {
+    for machine in machines {
+        machine.wait_until("wardroom doctor | grep 'this manager is locked'");
+    }
+    machines[0].wait_until("systemctl list-jobs | grep 'app.service *start *waiting'");
+    for machine in machines {
+        machine.ok("wardroom swarm unlock --key-file unlock.key");
+    }
+}
+
+fn back_up_and_restore(m1: &Machine, m2: &Machine) {
+    let page = Manual::open("backups");
+    m1.ok("printf kept | wardroom secret create kept -");
+    page.follow(m1, "printf");
+    m2.ok("wardroom swarm leave --force");
+    page.follow(m2, "wardroom backup restore");
+    page.follow(m2, "wardroom swarm update --old-cluster-gone");
+    assert_eq!(m2.ok("wardroom run --secret kept -- cat /run/secrets/kept"), "kept");
+    page.close();
+}
+
+fn purge(machine: &Machine) {
+    machine.ok("apt purge --yes wardroom");
+    let left = "find /etc /run /usr /var/lib /dev/shm -name '*wardroom*' -not -path '/run/systemd/*'
+        grep ^wardroom /etc/group /proc/mounts; pgrep -l wardroom; docker ps --all --quiet --filter label=wardroom.node";
+    assert_eq!(machine.run(&format!("set +e; {left}")).out, "", "on {}", machine.name);
+}

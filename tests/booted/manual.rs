@@ -1,0 +1,74 @@
+//! Types the examples of a page of the manual on a machine, and checks that none of them was forgotten.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use crate::machine::Machine;
+use crate::page::{self, Block, Page};
+
+/// What the manual says, and what is typed in its place.
+const REPLACED: [(&str, &str); 4] = [
+    ("10.0.0.", "10.77.0."),
+    // On a real machine the network card is preferred to Docker's bridge. Here both are virtual.
+    ("backup restore", "backup restore --advertise-addr eth0"),
+    // Debian 12 has only this name, and Debian 13 has both.
+    ("docker compose", "docker-compose"),
+    // The default of five seconds would add a minute.
+    ("service create", "service create --update-monitor 2s"),
+];
+
+pub(crate) struct Manual {
+    page: Page,
+    /// The numbers of the examples that were typed or skipped.
+    done: RefCell<BTreeSet<usize>>,
+}
+
+impl Manual {
+    pub(crate) fn open(name: &str) -> Self {
+        let page = page::all().into_iter().find(|page| page.name == name).unwrap();
+        Self { page, done: RefCell::default() }
+    }
+
+    /// Finds the first example that begins with these words, or the file with this name.
+    #[track_caller]
+    fn find(&self, beginning: &str) -> &Block {
+        let found = self.page.blocks.iter().position(|block| first_line(block).starts_with(beginning));
+        let number = found.unwrap_or_else(|| panic!("{} has no example `{beginning}`", self.page.name));
+        self.done.borrow_mut().insert(number);
+        &self.page.blocks[number]
+    }
+
+    /// Types each line of an example, or saves its file. Every line has to succeed.
+    #[track_caller]
+    pub(crate) fn follow(&self, machine: &Machine, beginning: &str) {
+        match self.find(beginning) {
+            Block::File { name, text } => machine.write(name, text),
+            Block::Lines(lines) => {
+                for line in lines {
+                    machine.ok(&REPLACED.iter().fold(line.clone(), |line, (said, typed)| line.replace(said, typed)));
+                }
+            }
+        }
+    }
+
+    #[track_caller]
+    pub(crate) fn skip(&self, beginning: &str) {
+        self.find(beginning);
+    }
+
+    /// Fails if the page has an example that was neither followed nor skipped.
+    #[track_caller]
+    pub(crate) fn close(self) {
+        let examples = self.page.blocks.iter().enumerate();
+        let left = examples.filter(|(number, _)| !self.done.borrow().contains(number));
+        let left: Vec<&str> = left.map(|(_, block)| first_line(block)).collect();
+        assert!(left.is_empty(), "examples of {} were not followed: {left:#?}", self.page.name);
+    }
+}
+
+fn first_line(block: &Block) -> &str {
+    match block {
+        Block::File { name, .. } => name,
+        Block::Lines(lines) => &lines[0],
+    }
+}
