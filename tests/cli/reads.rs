@@ -2,6 +2,7 @@
 //! root, and that a rotation does not disturb programs that still read the old version.
 
 use harness::process::Demo;
+use harness::skip::{python_or_skip, root_or_skip};
 use harness::until::until;
 use serde_json::Value;
 
