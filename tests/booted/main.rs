@@ -29,7 +29,7 @@ fn the_package_works_as_the_manual_says() {
     let [m1, w1, m2] = &site.machines;
     restrictions::doctor_has_tried_everything(m1);
     readers::use_commands(m1);
-    readers::start_tasks(m1);
+    readers::start_tasks(m1, w1);
     use_read_only_socket(m1);
     let recipes = readers::start_recipes(m1);
     readers::rotate(m1, w1, &recipes);
@@ -74,7 +74,7 @@ fn a_cluster_is_upgraded_from_an_earlier_package() {
     page.follow(m1, "wardroom status");
     page.close();
     assert_eq!(m1.ok("wardroom run --secret kept -- cat /run/secrets/kept"), "earlier");
-    readers::start_tasks(m1);
+    readers::start_tasks(m1, w1);
     let recipes = readers::start_recipes(m1);
     readers::rotate(m1, w1, &recipes);
 }

@@ -44,11 +44,12 @@ fn wait_for_read(m1: &Machine, secret: &str, task: &str) {
 }
 
 /// A process of another user and a container, both on `w1`.
-pub(crate) fn start_tasks(m1: &Machine) {
+pub(crate) fn start_tasks(m1: &Machine, w1: &Machine) {
     let create = "wardroom service create --update-monitor 2s --constraint node.hostname==w1 --secret db_password";
     m1.ok("wardroom secret create db_password --generate 32");
     m1.ok(&format!("{create} --name process --user nobody -- sh -c 'id -un; exec app'"));
-    m1.ok(&format!("{create} --name container --no-resolve-image shop"));
+    w1.ok("docker network create of-the-engine");
+    m1.ok(&format!("{create} --name container --network of-the-engine --no-resolve-image shop"));
     assert!(m1.ok("wardroom service logs process").contains("nobody"));
     wait_for_read(m1, "db_password", "process.1");
     wait_for_read(m1, "db_password", "container.1");

@@ -183,6 +183,9 @@ impl Executor for Containers {
                 if is_ours && reason.contains("bind source path does not exist") && job.secrets_dir.is_dir() {
                     reason = format!("{reason}; the engine does not see the secret files; {}", sandbox::MOUNT_ON_HOST);
                 }
+                if is_for_a_network(&trouble) {
+                    reason.push_str("; create it on this machine's engine, or at the docker.sock of the cluster");
+                }
                 // The container may exist, and even run. Its files must not be erased before it is removed.
                 container.remove_with_retries().await;
                 Err(cannot_start(&job.run.image, &reason))

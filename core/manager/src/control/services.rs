@@ -24,7 +24,7 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Ans
             check_env_allowed(state)?;
         }
         if let Some(run) = &mut given.run {
-            wire::complete_networks(state, run, &[])?;
+            wire::complete_networks(state, run);
         }
         wire::service_spec(state, given, &[])
     })?;
@@ -128,7 +128,7 @@ fn changed(state: &State, service: &Service, request: &v1::UpdateServiceRequest)
             spec.name.clone_from(&service.spec.name);
         }
         if let Some(run) = &mut spec.run {
-            wire::complete_networks(state, run, &service.spec.run.networks)?;
+            wire::complete_networks(state, run);
         }
         return wire::service_spec(state, spec, &service.spec.grants);
     }

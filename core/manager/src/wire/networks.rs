@@ -7,7 +7,6 @@ use wardroom_state::network::Network;
 use wardroom_state::validate::OF_EVERY_ENGINE;
 
 use super::run_spec;
-use crate::wire::error::Failure;
 
 pub(crate) fn network(network: &Network) -> v1::ClusterNetwork {
     // This cannot fail, because `network_settings` has encoded the settings.
@@ -20,11 +19,11 @@ pub(crate) fn network_settings(network: v1::ClusterNetwork) -> Vec<u8> {
     v1::ClusterNetwork { name: String::new(), created_at_ms: 0, ..network }.encode_to_vec()
 }
 
-/// Adds the settings of the networks that a service only names, so that its workers can create them. `before` has the
-/// names that the service uses already. They may be networks of the engines, which only the workers know.
-pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec, before: &[String]) -> Result<(), Failure> {
+/// Adds the settings of the networks that a service only names, so that its workers can create them. A network that the
+/// cluster does not know may be one of the engines, which only the workers know.
+pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec) {
     if state.format() < 5 || run.executor() != v1::Executor::Container {
-        return Ok(());
+        return;
     }
     for name in run.networks.clone() {
         let settings = run.options.as_mut().map_or(&mut [][..], |options| &mut options.networks[..]);
@@ -41,16 +40,9 @@ pub(crate) fn complete_networks(state: &State, run: &mut v1::RunSpec, before: &[
                 external: true,
                 ..Default::default()
             }),
-            (None, _) if before.contains(&name) => {}
-            (None, _) => {
-                return Err(Failure::not_found(format!(
-                    "network {name} not found; create it with `docker network create --driver overlay {name}`, with \
-                     DOCKER_HOST set to the docker.sock of this cluster"
-                )));
-            }
+            (None, _) => {}
         }
     }
-    Ok(())
 }
 
 /// The settings of a network that a user has created, or that another service defines.
@@ -114,7 +106,7 @@ mod tests {
         let alias = v1::NetworkUse { name: "edge".into(), aliases: vec!["a".into()], ..Default::default() };
         for sent in [container(&["edge", "host"], vec![]), container(&["edge"], vec![alias])] {
             let mut run = sent.clone();
-            complete_networks(&scene.state, &mut run, &[]).unwrap();
+            complete_networks(&scene.state, &mut run);
             assert_eq!(run.options.as_ref().unwrap().networks[0].own, Some(internal()));
             let spec = v1::ServiceSpec { name: "web".into(), run: Some(run), ..Default::default() };
             let stored = wire::service_spec(&scene.state, spec, &[]).unwrap().run;
@@ -126,20 +118,20 @@ mod tests {
     }
 
     #[test]
-    fn a_network_must_exist_unless_the_service_uses_it_already() {
+    fn a_network_that_the_cluster_does_not_know_is_left_to_the_engines() {
         let mut scene = scene();
-        let complete = |scene: &TestCluster, name: &str, before: &[String]| {
-            complete_networks(&scene.state, &mut container(&[name], vec![]), before)
+        let completed = |scene: &TestCluster| {
+            let mut run = container(&["shop_back"], vec![]);
+            complete_networks(&scene.state, &mut run);
+            run
         };
-        let refused = complete(&scene, "shop_back", &[]).unwrap_err().to_string();
-        assert!(refused.starts_with("network shop_back not found; create it with "), "{refused}");
-        assert!(complete(&scene, "shop_back", &["shop_back".into()]).is_ok());
+        assert_eq!(completed(&scene), container(&["shop_back"], vec![]));
 
         let own = v1::NetworkUse { name: "shop_back".into(), own: Some(internal()), ..Default::default() };
         let run = container(&["shop_back"], vec![own]);
         let spec = v1::ServiceSpec { name: "db".into(), run: Some(run), ..Default::default() };
         let spec = wire::service_spec(&scene.state, spec, &[]).unwrap();
         scene.apply(Command::CreateService { id: ServiceId::new("db"), spec });
-        assert!(complete(&scene, "shop_back", &[]).is_ok(), "another service defines it");
+        assert_eq!(completed(&scene).options.unwrap().networks[0].own, Some(internal()), "another service defines it");
     }
 }
