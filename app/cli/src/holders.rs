@@ -70,6 +70,7 @@ pub fn table(holdings: &[v1::Holding], view: &ClusterView, now_ms: i64) -> Table
 fn receipt(holding: &v1::Holding) -> String {
     let word = match v1::HoldingState::try_from(holding.state) {
         _ if holding.owed => "erasure not confirmed",
+        _ if holding.never_confirmed => "erasure never confirmed",
         Ok(v1::HoldingState::Present) if holding.proven => "digest matches",
         Ok(v1::HoldingState::Present) if holding.told => "none: the container runs",
         Ok(v1::HoldingState::Present) => "digest does not match",

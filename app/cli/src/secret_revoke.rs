@@ -68,6 +68,8 @@ struct Erasure {
     receipts: String,
     /// The tasks whose erasure is not confirmed, such as `web.1 on worker-1`.
     owing: Vec<String>,
+    /// The tasks on nodes that were removed before they confirmed it.
+    never_confirmed: Vec<String>,
     /// Why a container still has the secret.
     cause: String,
     /// The tasks whose programs have read the secret and are still running.
@@ -91,8 +93,11 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         }
     };
     let answered = wait::until_stalled(&session.client, WATCHED, index, look, |_| {}).await;
-    let is_complete = answered.is_ok();
+    let has_all_receipts = answered.is_ok();
     let view = answered.unwrap_or_else(|view| view);
+    let never_confirmed = view.holdings.values().filter(concerns).filter(|holding| holding.never_confirmed);
+    let never_confirmed = holders::places(never_confirmed, &view);
+    let is_complete = has_all_receipts && never_confirmed.is_empty();
     let rows = holders::sorted(view.holdings.values().filter(concerns).cloned().collect(), &view);
     let erased = rows.iter().filter(|row| row.state() == HoldingState::Erased && !row.owed).count();
     let owing = owing(&view);
@@ -107,6 +112,7 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         "complete": is_complete,
         "receipts": holders::json(secret, &rows, &view),
         "owing": owing,
+        "never_confirmed": never_confirmed,
         "readers": readers,
     });
     Erasure {
@@ -115,6 +121,7 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         is_swarm,
         receipts: enum_names::count(erased, "erasure receipt"),
         owing,
+        never_confirmed,
         cause: cause.unwrap_or_default(),
         readers,
         document,
@@ -142,11 +149,16 @@ impl Erasure {
             return Report::new(Exit::Timeout, text)
                 .hint("a container keeps its files until it stops, or until its node is switched off");
         }
-        Report::new(
-            Exit::Timeout,
-            format!("{typed} is revoked ({}), but the erasure is not confirmed yet: {owing}", self.receipts),
-        )
-        .hint(format!("the erasure continues; follow it with `wardroom secret holders {}`", self.secret))
+        let revoked = format!("{typed} is revoked ({})", self.receipts);
+        let pending = Report::new(Exit::Timeout, format!("{revoked}, but the erasure is not confirmed yet: {owing}"))
+            .hint(format!("the erasure continues; follow it with `wardroom secret holders {}`", self.secret));
+        if self.never_confirmed.is_empty() {
+            return pending;
+        }
+        let places = self.never_confirmed.join(", ");
+        let text = format!("{revoked}, but a node was removed before it confirmed the erasure: {places}");
+        let lost = Report::failure(text).hint("that machine may still have the value: treat it as leaked");
+        if self.owing.is_empty() { lost } else { Report::joined(vec![pending, lost]) }
     }
 
     fn end(&self, typed: &str, session: &mut Session) -> Result<(), Report> {
@@ -244,6 +256,7 @@ mod tests {
             is_swarm: false,
             receipts: "1 erasure receipt".into(),
             owing: vec!["web.1 on w1".into()],
+            never_confirmed: Vec::new(),
             cause: String::new(),
             readers: Vec::new(),
             document: Value::Null,
@@ -255,5 +268,9 @@ mod tests {
         );
         assert_eq!(report.exit, Exit::Timeout);
         assert_eq!(erasure.text("db"), "db: revoked and destroyed, 1 erasure receipt, no file contains it");
+
+        let lost = Erasure { owing: Vec::new(), never_confirmed: vec!["web.1 on n7".into()], ..erasure }.late("db");
+        assert!(lost.message.ends_with("a node was removed before it confirmed the erasure: web.1 on n7"));
+        assert_eq!(lost.exit, Exit::Failure);
     }
 }

@@ -189,6 +189,12 @@ fn erasure(
         let text = format!("{what} is cut off; {} of its erasure still to come", format::count(owed, "proof"));
         return (State::UnderWay, text);
     }
+    let concerned = view.holdings_of_secret(id).filter(|it| version == 0 || it.version == version);
+    let lost = concerned.filter(|it| it.never_confirmed).count();
+    if lost > 0 {
+        let files = format::count(lost, "file");
+        return (State::Failed, format!("{what} is revoked, but removed nodes never confirmed erasing {files}"));
+    }
     let text = format!("{what} is destroyed, no worker has it in memory");
     match accepted.order {
         0 => (State::Done, text),

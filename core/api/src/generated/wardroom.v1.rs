@@ -1065,6 +1065,9 @@ pub struct Holding {
     /// from a Docker Swarm, which sends no receipts: a running container is assumed to have the file
     #[prost(bool, tag = "15")]
     pub told: bool,
+    /// its node was removed before it confirmed the erasure, so the file may still exist
+    #[prost(bool, tag = "16")]
+    pub never_confirmed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRecord {

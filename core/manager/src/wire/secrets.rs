@@ -106,6 +106,7 @@ pub(crate) fn holding(state: &State, key: &HoldingKey, holding: &Holding) -> v1:
         reading: reading.into(),
         read_at_ms,
         told: false,
+        never_confirmed: holding.state == HoldingState::Unconfirmed,
     })
     .into()
 }
