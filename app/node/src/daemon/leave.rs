@@ -9,7 +9,7 @@ use wardroom_api::v1;
 use wardroom_manager::{Manager, StatusEntry};
 use wardroom_report::Report;
 
-use super::manifest::{NodeRole, Phase};
+use super::manifest::{Manifest, NodeRole, Phase};
 use super::member::Member;
 use super::messages::{self, Managers};
 use super::reconcile::addresses;
@@ -25,6 +25,9 @@ impl Supervisor {
         let mut manifest = match &self.node {
             Node::None => return Err(Refusal::state(messages::NOT_PART)),
             Node::Locked { .. } if !force => return Err(Refusal::state(messages::LOCKED_LEAVE)),
+            Node::Broken { manifest, .. } if !force && has_managers_data(manifest) => {
+                return Err(Refusal::state(messages::BROKEN_LEAVE));
+            }
             Node::Broken { manifest, .. } | Node::Locked { manifest, .. } => manifest.clone(),
             Node::Member(member) => {
                 check(member, force)?;
@@ -102,6 +105,11 @@ impl Supervisor {
         let memory = wardroom_agent::files::erase_node_files(node_id).map_err(|error| explain(&error));
         keys.and(memory)
     }
+}
+
+/// False once the node was removed or has begun to leave, because its data is then given up already.
+fn has_managers_data(manifest: &Manifest) -> bool {
+    manifest.role == NodeRole::Manager && !matches!(manifest.phase, Phase::Removed | Phase::Leaving)
 }
 
 /// Refuses to remove a manager without `--force`, as Docker does.

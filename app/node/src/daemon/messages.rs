@@ -20,6 +20,8 @@ pub const AUTOLOCK_OFF: &str = "this manager cannot be locked, because autolock 
                                 it on first with \"wardroom swarm update --autolock=true\", and save the unlock key.";
 pub const LOCKED_LEAVE: &str = "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this \
                                 message.";
+pub const BROKEN_LEAVE: &str = "This manager does not run, and leaving erases its data, which may be the last copy. Read \
+                                \"wardroom help recovery\" first, or use `--force` to ignore this message.";
 /// Prefix of errors for requests that need an unlocked manager.
 pub const UNLOCK_FIRST: &str = "This manager is locked. Unlock it first with \"wardroom swarm unlock\"";
 pub const ONLY_MANAGERS_LOCK: &str = "only managers can be locked: a worker has no encrypted data on its disk";
