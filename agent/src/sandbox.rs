@@ -16,6 +16,9 @@ pub(crate) const ALLOW_USERS: &str = "the worker needs `CapabilityBoundingSet=CA
                                       `SystemCallFilter=@setuid` in wardroom.service";
 pub(crate) const ALLOW_OWNERS: &str = "the worker needs `CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER` and \
                                        `SystemCallFilter=@chown` in wardroom.service";
+/// For `EINVAL` from a change of a file's owner, whom the user namespace does not have.
+pub(crate) const MAP_USERS: &str =
+    "the worker needs all user ids of its machine: `PrivateUsers=no` in wardroom.service";
 pub(crate) const ALLOW_FANOTIFY: &str = "the worker needs `CapabilityBoundingSet=CAP_SYS_ADMIN` and \
                                          `SystemCallFilter=fanotify_init fanotify_mark` in wardroom.service";
 pub(crate) const MOUNT_ON_HOST: &str = "mount a tmpfs at /run/wardroom/secrets on the host before the daemon starts, \
@@ -35,20 +38,34 @@ pub fn is_system_service() -> bool {
     getppid() == Some(Pid::INIT)
 }
 
-/// Fails if the machine's programs and its container engine see something else at `path` than this process does.
-///
+/// Whether this process has only some of the machine's user ids.
+pub(crate) fn has_user_namespace() -> bool {
+    fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| !map.split_whitespace().eq(["0", "0", "4294967295"]))
+}
+
+/// Fails if the machine's programs and its container engine do not see the worker's `files`, or the folder with the
+/// paths of its services.
+pub(crate) fn check_host_sees(files: &Path, service_paths: Option<&Path>) -> Result<(), String> {
+    if !host_sees(files) {
+        return Err(format!("only the daemon sees the mount with its secret files; {MOUNT_ON_HOST}"));
+    }
+    match service_paths.filter(|folder| !host_sees(folder)) {
+        Some(folder) => Err(format!(
+            "only the daemon sees what is in {}; remove the line of wardroom.service that mounts it, such as \
+             `TemporaryFileSystem=`",
+            folder.display()
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Only a system service can know that. A worker that was started by hand shares its mounts with those who started it.
-pub(crate) fn check_host_sees(path: &Path) -> Result<(), String> {
+fn host_sees(path: &Path) -> bool {
     if !is_system_service() {
-        return Ok(());
+        return true;
     }
     let (own, host) = (mount_table("self"), mount_table("1"));
-    match (mount_of(&own, path), mount_of(&host, path)) {
-        (Some(own), Some(host)) if own.device != host.device => {
-            Err(format!("only the daemon sees the mount with its secret files; {MOUNT_ON_HOST}"))
-        }
-        _ => Ok(()),
-    }
+    mount_of(&own, path).zip(mount_of(&host, path)).is_none_or(|(own, host)| own.device == host.device)
 }
 
 /// Adds the line that allows one of `paths` to an error about them, if the unit hides it from this process.

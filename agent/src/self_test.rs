@@ -44,10 +44,13 @@ pub struct SelfTest {
 
 impl SelfTest {
     /// `program` implements the hidden commands of the shim and of this test. Containers are tried only with an `engine`.
-    pub fn run(program: PathBuf, engine: Option<Engine>) -> BoxFuture<'static, Self> {
+    pub fn run(program: PathBuf, service_paths: Option<PathBuf>, engine: Option<Engine>) -> BoxFuture<'static, Self> {
         Box::pin(async move {
             match Delivery::new() {
-                Ok(delivery) => Self { trials: delivery.try_readers(program, engine).await, delivery: Some(delivery) },
+                Ok(delivery) => Self {
+                    trials: delivery.try_readers(program, service_paths, engine).await,
+                    delivery: Some(delivery),
+                },
                 Err(problem) => Self { trials: vec![trial(Ability::Files, Err(problem))], delivery: None },
             }
         })
@@ -125,9 +128,14 @@ impl Delivery {
     }
 
     /// Leaves out what cannot be tried here: other users without root, and containers without an engine.
-    async fn try_readers(&self, program: PathBuf, engine: Option<Engine>) -> Vec<Trial> {
+    async fn try_readers(
+        &self,
+        program: PathBuf,
+        service_paths: Option<PathBuf>,
+        engine: Option<Engine>,
+    ) -> Vec<Trial> {
         let mut trials = vec![trial(Ability::Files, Ok(()))];
-        trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir)));
+        trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir, service_paths.as_deref())));
         let processes = Processes::new(program.clone());
         let as_own_user = self.read_in_process(&processes, &program, "").await;
         let has_read = as_own_user.is_ok();

@@ -182,7 +182,7 @@ fn the_daemon_notifies_systemd_when_it_is_ready_and_when_it_stops() {
 #[test]
 #[allow(clippy::print_stderr)] // a skipped test prints its reason
 fn the_systemd_unit_restricts_the_daemon() {
-    const EXPOSURE_TENTHS_MAX: &str = "30";
+    const EXPOSURE_TENTHS_MAX: &str = "32";
     let unit = concat!(env!("CARGO_MANIFEST_DIR"), "/../assets/systemd/wardroom.service");
     let mut judge = Command::new("systemd-analyze");
     judge.args(["security", "--offline=true", "--no-pager", "--threshold", EXPOSURE_TENTHS_MAX]);

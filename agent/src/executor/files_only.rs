@@ -39,7 +39,8 @@ impl Executor for FilesOnly {
 
     /// Refuses files that their readers could not see, so that they never count as delivered.
     async fn prepare(&self, job: &Job) -> Result<(), String> {
-        job.hidden.as_deref().map_or(Ok(()), sandbox::check_host_sees)
+        let Some(files) = &job.hidden else { return Ok(()) };
+        sandbox::check_host_sees(files, self.service_paths.as_deref().map(ServicePaths::folder))
     }
 
     async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, String> {

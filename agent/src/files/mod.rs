@@ -159,6 +159,7 @@ pub enum FilesError {
 fn advice(errno: Errno) -> String {
     match errno {
         Errno::NOSYS => format!("; {}", sandbox::ALLOW_OPENAT2),
+        Errno::INVAL if sandbox::has_user_namespace() => format!("; {}", sandbox::MAP_USERS),
         Errno::PERM => format!("; {}", sandbox::ALLOW_OWNERS),
         _ => String::new(),
     }

@@ -54,6 +54,10 @@ impl ServicePaths {
         paths
     }
 
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// Makes the path of `service` lead to `directory`, whose files must be complete.
     pub(crate) fn add(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, String> {
         let mut tasks = self.tasks.lock();

@@ -143,6 +143,12 @@ impl ClusterEndpoint {
                 if socket.exists() {
                     return Ok(Client::unix(socket));
                 }
+                if UnixStream::connect(DAEMON_SOCKET)
+                    .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+                {
+                    return Err(Report::failure("this user may not use the daemon of this machine")
+                        .hint("use sudo, or add the user to the group `wardroom` and log in again"));
+                }
                 Err(Report::failure("no cluster is running here").hint(
                     "start one with `wardroom` or `wardroom demo`, create one on this machine with `wardroom daemon` \
                      and `wardroom swarm init`, or select another one with --host, --context NAME or WARDROOM_HOST: \

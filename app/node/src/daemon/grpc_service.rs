@@ -1,6 +1,8 @@
 //! Serves the Daemon API on the local socket, and hands requests to the supervisor. The state of this node is returned
 //! at once. All other requests are queued.
 
+use std::path::PathBuf;
+
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -23,8 +25,9 @@ pub fn service(
     orders: mpsc::Sender<DaemonRequest>,
     local: watch::Receiver<NodeStatus>,
     connections: watch::Receiver<Option<Connections>>,
+    service_paths: Option<PathBuf>,
 ) -> DaemonServer<impl Daemon> {
-    DaemonServer::new(Service { orders, local, connections })
+    DaemonServer::new(Service { orders, local, connections, service_paths })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -33,6 +36,7 @@ struct Service {
     orders: mpsc::Sender<DaemonRequest>,
     local: watch::Receiver<NodeStatus>,
     connections: watch::Receiver<Option<Connections>>,
+    service_paths: Option<PathBuf>,
 }
 
 impl Service {
@@ -74,10 +78,11 @@ impl Daemon for Service {
 
     async fn self_test(&self, _: Request<v1::SelfTestRequest>) -> Result<Response<Self::SelfTestStream>, Status> {
         let connections = self.connections.borrow().clone();
+        let service_paths = self.service_paths.clone();
         let (sender, answers) = mpsc::channel(1);
         // A task of its own removes the test's container even if the caller does not wait.
         tokio::spawn(async move {
-            let (response, _test_with_its_file) = self_test::on_request(connections).await;
+            let (response, _test_with_its_file) = self_test::on_request(connections, service_paths).await;
             if sender.send(Ok(response)).await.is_ok() {
                 sender.closed().await;
             }

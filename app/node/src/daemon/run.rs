@@ -67,7 +67,7 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
         docker_sockets.extend([(full, Access::Full), (read_only, Access::ReadOnly)]);
     }
     let service_paths = local_server::beside(&path, "files");
-    environment.facts = self_test::at_start().await;
+    environment.facts = self_test::at_start(service_paths.clone()).await;
     environment.facts.insert(SERVICE_PATHS_FACT.to_owned(), service_paths.display().to_string());
     environment.service_paths = Some(service_paths);
 

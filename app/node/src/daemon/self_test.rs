@@ -1,6 +1,7 @@
 //! Tests this machine from inside the daemon, under the restrictions of its unit: at the start, and for `wardroom doctor`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,8 +31,8 @@ pub struct Connections {
 
 /// Logs what this daemon cannot do, and returns the same as facts for the managers. Leaves containers out, because the
 /// engine may still be starting.
-pub async fn at_start() -> BTreeMap<String, String> {
-    let test = SelfTest::run(OWN_EXECUTABLE.into(), None).await;
+pub async fn at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
+    let test = SelfTest::run(OWN_EXECUTABLE.into(), Some(service_paths), None).await;
     for trial in test.trials.iter().filter(|trial| !trial.problem.is_empty()) {
         tracing::warn!("this node cannot {}: {}", trial.ability().action(), trial.problem);
     }
@@ -39,8 +40,11 @@ pub async fn at_start() -> BTreeMap<String, String> {
 }
 
 /// The file in the answer exists until the returned test is dropped.
-pub async fn on_request(connections: Option<Connections>) -> (v1::SelfTestResponse, SelfTest) {
-    let test = SelfTest::run(OWN_EXECUTABLE.into(), Some(Engine::from_environment())).await;
+pub async fn on_request(
+    connections: Option<Connections>,
+    service_paths: Option<PathBuf>,
+) -> (v1::SelfTestResponse, SelfTest) {
+    let test = SelfTest::run(OWN_EXECUTABLE.into(), service_paths, Some(Engine::from_environment())).await;
     let mut response = v1::SelfTestResponse {
         trials: test.trials.clone(),
         file: test.file().unwrap_or_default().display().to_string(),

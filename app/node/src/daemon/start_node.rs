@@ -50,7 +50,7 @@ impl DaemonEnvironment {
     pub fn real() -> Result<Self, Report> {
         let hostname = wardroom_api::hostname().map_err(|error| {
             Report::failure(format!("cannot read the hostname of this machine: {error}"))
-                .hint("make /proc/sys/kernel/hostname readable to the daemon")
+                .hint("make /proc/sys/kernel/hostname readable to the daemon: `ProcSubset=all` in wardroom.service")
         })?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         Ok(Self {

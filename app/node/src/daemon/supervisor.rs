@@ -104,6 +104,7 @@ impl Supervisor {
             self.requests(),
             self.local.subscribe(),
             self.connections.subscribe(),
+            self.environment.service_paths.clone(),
         ));
         let own = own.add_service(unlocking::service(locks, self.router.clone(), self.requests(), close));
         self.router.clone().behind(own)

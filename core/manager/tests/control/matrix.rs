@@ -58,6 +58,7 @@ const EXPECTED: &str = "
     -    -      -       -      -        -     +     -         -          x       x        Daemon/Join
     -    -      -       -      -        -     +     -         -          x       x        Daemon/Leave
     -    -      -       -      -        -     +     -         -          x       x        Daemon/Restore
+    -    -      -       -      -        -     +     -         -          x       x        Daemon/SelfTest
     -    -      -       -      -        -     +     -         -          x       x        Demo/CauseFault
     -    +      +       -      -        -     -     -         -          x       x        Dispatcher/Assignments
     -    +      +       -      -        -     -     -         -          x       x        Dispatcher/Heartbeat
