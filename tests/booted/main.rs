@@ -33,6 +33,7 @@ fn the_package_works_as_the_manual_says() {
     use_read_only_socket(m1);
     let recipes = readers::start_recipes(m1);
     readers::rotate(m1, w1, &recipes);
+    readers::failed_restarts_are_failures(m1);
     restrictions::what_the_unit_forbids_is_named(m1, m2);
     restart_daemon(m1, w1);
 
@@ -136,6 +137,8 @@ fn back_up_and_restore(m1: &Machine, m2: &Machine) {
     let page = Manual::open("backups");
     m1.ok("printf kept | wardroom secret create kept -");
     page.follow(m1, "printf");
+    m2.ok("systemctl stop wardroom; truncate --size 100 /var/lib/wardroom/manager/keyring; systemctl start wardroom");
+    m2.run("wardroom swarm leave").refused(7, &["may be the last copy"]);
     m2.ok("wardroom swarm leave --force");
     page.follow(m2, "wardroom backup restore");
     page.follow(m2, "wardroom swarm update --old-cluster-gone");

@@ -76,6 +76,20 @@ pub(crate) fn rotate(m1: &Machine, w1: &Machine, recipes: &Manual) {
     all_have_the_current_value(m1, w1);
 }
 
+/// A unit that takes longer to refuse a value than the service's monitor time, and a unit that does not exist.
+pub(crate) fn failed_restarts_are_failures(m1: &Machine) {
+    let unit = "[Service]\nType=oneshot\nRemainAfterExit=yes\nLoadCredential=pw:/run/wardroom/files/slow/pw\n\
+                ExecStart=sh -c 'grep -q good %d/pw || { sleep 4; exit 1; }'\n";
+    m1.write("/etc/systemd/system/slow.service", unit);
+    let create =
+        "wardroom service create --update-monitor 1s --executor files --constraint node.hostname==m1 --secret pw";
+    m1.ok(&format!("printf good | wardroom secret create pw -; {create} --name slow --restart-unit slow"));
+    m1.run("printf bad | wardroom secret rotate pw - --erase-old --yes").refused(1, &["rolled back"]);
+    m1.wait_until("systemctl is-active slow");
+    m1.run(&format!("{create} --name typo --restart-unit sloe")).refused(1, &["sloe.service not found"]);
+    m1.ok("wardroom service rm slow typo; wardroom secret rm pw");
+}
+
 /// Waits until every program runs, and has printed the digest of its secret's current value at its last start.
 pub(crate) fn all_have_the_current_value(m1: &Machine, w1: &Machine) {
     m1.wait_until("wardroom run --secret db_password -- true");

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use wardroom_api::host_files::RELOADING;
 use wardroom_api::v1::{TaskReport, TaskState};
 
 use super::runner::{PublishOutcome, Runner, Try, at};
 use super::{End, report};
-use crate::assignments::{AssignedFile, AssignedTask};
+use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, Job, Running, WorkloadEvent};
 
 /// The wait before publishing a set is retried for a running workload. After the minimum, the set before the last one
@@ -34,6 +35,11 @@ impl TaskProblems {
         let words: Vec<&str> = all.into_iter().map(String::as_str).filter(|words| !words.is_empty()).collect();
         words.join("; ")
     }
+
+    /// Whether the workload still has to be notified, although nothing has failed.
+    fn is_interrupted(&self) -> bool {
+        self.untold.is_some() && self.words().is_empty()
+    }
 }
 
 impl Runner {
@@ -50,11 +56,15 @@ impl Runner {
             let Some(wanted) = self.wanted() else {
                 return End::shutdown(self.stop(&mut *running).await);
             };
+            let has_hook = job.run.reload.is_some();
+            if has_hook && tried == Try::First && !self.file_sets.shows(&wanted.files) {
+                // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
+                self.report_news(TaskReport { message: RELOADING.to_owned(), ..report.clone() }, &mut told);
+            }
             self.change_files(executor, &mut *running, &wanted, tried, &mut troubles).await;
             report.error = troubles.words();
-            if told.as_ref() != Some(&report) {
-                self.shared.outbox.change(|ledger| ledger.task(report.clone()));
-                told = Some(report.clone());
+            if !troubles.is_interrupted() {
+                self.report_news(report.clone(), &mut told);
             }
             self.answer_withdrawn();
             self.receipts.end_file_change();
@@ -89,6 +99,14 @@ impl Runner {
         }
     }
 
+    /// Sends the report unless it equals the `last` one.
+    fn report_news(&self, report: TaskReport, last: &mut Option<TaskReport>) {
+        if last.as_ref() != Some(&report) {
+            *last = Some(report.clone());
+            self.shared.outbox.change(|ledger| ledger.task(report));
+        }
+    }
+
     /// The first report about a workload that has just started.
     fn begun(&self, job: &Job, running: &dyn Running) -> TaskReport {
         let (state, message, health) = if running.is_checked() {
@@ -106,14 +124,23 @@ impl Runner {
 
     async fn stop(&mut self, running: &mut dyn Running) -> i32 {
         let grace = self.task.run.stop_grace_ms.map_or(self.shared.pace.stop_grace, Duration::from_millis);
-        let keeps_copies = running.keeps_copies();
-        self.wait_for_workload(keeps_copies, running.stop(grace)).await.code
+        // Files must not be erased, nor their receipts be sent, before the workload's copies are gone.
+        let exit =
+            if running.keeps_copies() { running.stop(grace).await } else { self.complete(running.stop(grace)).await };
+        exit.code
     }
 
-    /// Waits for a step of the workload. Files that an order removes meanwhile are erased at once, unless the workload
-    /// `keeps_copies`: their receipts would then be sent too early.
-    async fn wait_for_workload<T>(&mut self, keeps_copies: bool, step: impl Future<Output = T>) -> T {
-        if keeps_copies { step.await } else { self.complete(step).await }
+    /// Waits for `step`, unless an order ends the task or changes its files first. No file is erased meanwhile.
+    async fn unless_files_change<T>(&mut self, step: impl Future<Output = T>) -> Option<T> {
+        let mut orders = self.orders.clone();
+        let file_sets = &self.file_sets;
+        let stays = |wanted: &AssignedTask| wanted.desired != Desired::Stopped && file_sets.shows(&wanted.files);
+        let changes = async { drop(orders.wait_for(|order| !order.as_ref().is_some_and(stays)).await) };
+        tokio::select! {
+            biased;
+            done = step => Some(done),
+            () = changes => None,
+        }
     }
 
     /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the old
@@ -153,7 +180,11 @@ impl Runner {
         troubles.files.clear();
         let Some(untold) = troubles.untold.take() else { return };
         let had_failed = !troubles.telling.is_empty();
-        troubles.telling = self.tell(running, &untold).await;
+        let Some(failure) = self.tell(running, &untold).await else {
+            troubles.untold = Some(untold);
+            return;
+        };
+        troubles.telling = failure;
         if !troubles.telling.is_empty() {
             if !had_failed {
                 // The files are present, but the program does not use them. Report a failure, so that the rotation does
@@ -167,8 +198,9 @@ impl Runner {
         }
     }
 
-    /// Notifies the program by the signals of the grants, then as the service specifies. Returns why that failed.
-    async fn tell(&mut self, running: &mut dyn Running, changed: &[AssignedFile]) -> String {
+    /// Notifies the program by the signals of the grants, then as the service specifies. Returns why that failed, or
+    /// `None` if a new order has interrupted it.
+    async fn tell(&mut self, running: &mut dyn Running, changed: &[AssignedFile]) -> Option<String> {
         let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
         let mut failures = Vec::new();
         for signal in signals {
@@ -176,9 +208,13 @@ impl Runner {
         }
         if failures.is_empty() {
             let absolute = self.file_sets.absolute();
-            let keeps_copies = running.keeps_copies();
-            failures.extend(self.wait_for_workload(keeps_copies, running.changed(&absolute)).await.err());
+            let told = if running.keeps_copies() {
+                self.unless_files_change(running.changed(&absolute)).await?
+            } else {
+                self.complete(running.changed(&absolute)).await
+            };
+            failures.extend(told.err());
         }
-        failures.join("; ")
+        Some(failures.join("; "))
     }
 }

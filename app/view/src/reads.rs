@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Executor, Holding, Reading, Service, ServiceSpec, Task, TaskState};
+use wardroom_api::v1::{Executor, Holding, HoldingState, Reading, Service, ServiceSpec, Task, TaskState};
 
 use super::attention::{About, Findings, Severity};
 use super::{format, rotations, secrets};
@@ -11,7 +11,11 @@ use super::{format, rotations, secrets};
 /// The values that the task's program uses: the version that it has read last from each file.
 pub fn used<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a Holding> {
     let mut last: BTreeMap<&str, &Holding> = BTreeMap::new();
-    for read in secrets::holdings_of(view, task).filter(|holding| holding.reading() == Reading::Read) {
+    let hook = view.services.get(&task.service_id).and_then(|it| it.spec.as_ref()?.run.as_ref()?.reload.as_ref());
+    // Such a unit is stopped before a file is erased, so it keeps nothing that it has read before.
+    let is_restarted = hook.is_some_and(|hook| hook.restarted_unit().is_some());
+    let is_kept = |holding: &Holding| !is_restarted || holding.state() != HoldingState::Erased;
+    for read in secrets::holdings_of(view, task).filter(|it| it.reading() == Reading::Read && is_kept(it)) {
         let known = last.entry(&read.target).or_insert(read);
         if read.read_at_ms >= known.read_at_ms {
             *known = read;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::host_files::RELOADING;
 use wardroom_api::v1::{
     Availability, Executor, HoldingState, NodeState, RestartCondition, Service, ServiceSpec, Task, TaskState,
     UpdateState, UpdateStatus,
@@ -188,6 +189,15 @@ impl ServiceContext<'_> {
             let what = format!("{} v{} is not delivered{why}", file.secret_name, file.version);
             let until_ms = later(since_ms.max(task.state_since_ms), STEP_MS);
             return Some((what, until_ms, Remedy::Holders(file.secret_name.clone())));
+        }
+        // The worker limits the time of a hook, and reports its end.
+        if task.message == RELOADING {
+            return Some(("its programs are being reloaded".to_owned(), i64::MAX, Remedy::Tries));
+        }
+        // The files are there, but the programs of the host could not be told.
+        if self.spec.executor() == Executor::Files && !task.error.is_empty() {
+            let until_ms = later(task.state_since_ms, self.spec.update_or_default().monitor_ms);
+            return Some((task.error.clone(), until_ms, Remedy::Correct));
         }
         // The worker replaces the task after enough failed health checks.
         let trouble = format::task_trouble(task).filter(|_| !format::is_well(&task.health))?;

@@ -282,3 +282,19 @@ fn a_service_that_failed_before_the_rotation_ends_it_without_a_rollback() {
     );
     assert_eq!(scene.versions("db"), [2], "the new version stays");
 }
+
+#[test]
+fn a_rotation_is_not_done_while_a_reload_hook_runs() {
+    let mut scene = running(OnChange::Swap, 1);
+    let id = scene.rotate("db");
+    scene.rounds();
+    let task = scene.live_ids().remove(0);
+    scene.report_with_message(&task, TaskState::Running, wardroom_api::host_files::RELOADING);
+    scene.receipt(&task, "db", 2, HoldingState::Present);
+    scene.wait_ms(60_000);
+    scene.rounds();
+    assert_eq!(scene.phase(&id), RotationPhase::Verifying);
+    scene.report(&task, TaskState::Running);
+    scene.rounds();
+    assert_eq!(scene.phase(&id), RotationPhase::Done);
+}

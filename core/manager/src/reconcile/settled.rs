@@ -1,5 +1,6 @@
 //! Decides when a task has stayed healthy for the whole monitoring time of its service.
 
+use wardroom_api::host_files::RELOADING;
 use wardroom_state::State;
 use wardroom_state::holding::{Holding, HoldingKey, HoldingState, Reading};
 use wardroom_state::rotation::Rotation;
@@ -9,10 +10,10 @@ use wardroom_state::task::{SecretFile, Task, TaskState};
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::stale_values::may_use_old_value;
 
-/// Whether the task runs, and every file of it has a receipt that matches its version.
+/// Whether the task runs, its reload hook does not, and every file of it has a receipt that matches its version.
 pub(crate) fn is_well(state: &State, task: &Task) -> bool {
     let mut files = task.files.iter();
-    let runs = task.is_live() && task.status.state == TaskState::Running;
+    let runs = task.is_live() && task.status.state == TaskState::Running && task.status.message != RELOADING;
     runs && files.all(|file| proven_since_ms(state, task, file).is_some())
 }
 

@@ -11,11 +11,15 @@ use crate::reconcile::cluster_fixture::{Programs, TestCluster, digest};
 impl TestCluster {
     /// Reports a task's state, as its worker does.
     pub(crate) fn report(&mut self, task: &TaskId, state: TaskState) {
+        self.report_with_message(task, state, "");
+    }
+
+    pub(crate) fn report_with_message(&mut self, task: &TaskId, state: TaskState, message: &str) {
         let node = self.state.tasks()[task].node.clone().expect("only placed tasks report");
         let report = TaskReport {
             task: task.clone(),
             state,
-            message: String::new(),
+            message: message.to_owned(),
             error: if state == TaskState::Failed { "exit code 1".into() } else { String::new() },
             exit_code: 0,
             pid: 0,
