@@ -95,7 +95,7 @@ pub(crate) struct Mount<'a> {
     device: &'a str,
     /// The folder of the device that is mounted.
     source: &'a str,
-    mount_point: &'a str,
+    place: &'a str,
     /// The options of the file system, separated by commas.
     pub(crate) options: &'a str,
 }
@@ -104,15 +104,10 @@ pub(crate) struct Mount<'a> {
 pub(crate) fn mount_of<'a>(table: &'a str, path: &Path) -> Option<Mount<'a>> {
     let parse = |line: &'a str| {
         let mut fields = line.split(' ').skip(2);
-        Some(Mount {
-            device: fields.next()?,
-            source: fields.next()?,
-            mount_point: fields.next()?,
-            options: fields.last()?,
-        })
+        Some(Mount { device: fields.next()?, source: fields.next()?, place: fields.next()?, options: fields.last()? })
     };
-    let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(mount.mount_point));
-    above.max_by_key(|mount| mount.mount_point.len())
+    let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(mount.place));
+    above.max_by_key(|mount| mount.place.len())
 }
 
 #[cfg(test)]

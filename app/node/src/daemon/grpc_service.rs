@@ -27,26 +27,26 @@ pub fn service(
     connections: watch::Receiver<Option<Connections>>,
     service_paths: Option<PathBuf>,
 ) -> DaemonServer<impl Daemon> {
-    DaemonServer::new(Service { orders, local, connections, service_paths })
+    DaemonServer::new(DaemonService { orders, local, connections, service_paths })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-struct Service {
+struct DaemonService {
     orders: mpsc::Sender<DaemonRequest>,
     local: watch::Receiver<NodeStatus>,
     connections: watch::Receiver<Option<Connections>>,
     service_paths: Option<PathBuf>,
 }
 
-impl Service {
+impl DaemonService {
     async fn order<T>(&self, order: impl FnOnce(Reply<T>) -> DaemonRequest) -> Result<Response<T>, Status> {
         Ok(Response::new(ask(&self.orders, order).await?))
     }
 }
 
 #[tonic::async_trait]
-impl Daemon for Service {
+impl Daemon for DaemonService {
     type SelfTestStream = ReceiverStream<Result<v1::SelfTestResponse, Status>>;
 
     async fn info(&self, _: Request<v1::InfoRequest>) -> Result<Response<v1::InfoResponse>, Status> {

@@ -206,7 +206,8 @@ impl Supervisor {
             }
             NodeEvent::Failed(reason) => {
                 return Err(Report::failure(format!("the manager has stopped: {reason}")).hint(format!(
-                    "if the disk of {} is full, make room and start the daemon again; otherwise see `wardroom help recovery`",
+                    "if the disk of {} is full, make room and start the daemon again; otherwise see \
+                     `wardroom help recovery`",
                     self.home.dir().display()
                 )));
             }

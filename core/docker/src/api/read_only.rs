@@ -42,9 +42,8 @@ pub(super) async fn answer(request: &ApiRequest, client: &Client, engine: Option
 fn is_allowed(method: &Method, path: &[&str]) -> bool {
     match path {
         ["_ping"] => method == Method::GET || method == Method::HEAD,
-        ["version" | "info" | "events"]
-        | ["services" | "tasks" | "nodes" | "networks"]
-        | ["services" | "tasks" | "nodes" | "networks", _] => method == Method::GET,
+        ["version" | "info" | "events"] => method == Method::GET,
+        [kind] | [kind, _] => ["services", "tasks", "nodes", "networks"].contains(kind) && method == Method::GET,
         _ => false,
     }
 }
