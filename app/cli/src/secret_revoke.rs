@@ -17,7 +17,7 @@ use crate::{Session, enum_names, holders, plan, secret, time};
 
 /// The time in which a container of a Docker Swarm must stop.
 const STOPPING: Duration = Duration::from_secs(60);
-const WATCHED: &[Kind] = &[Kind::Secret, Kind::Holding, Kind::Node, Kind::Task];
+const WATCHED: &[Kind] = &[Kind::Secret, Kind::Holding, Kind::Node, Kind::Task, Kind::Service];
 
 pub async fn revoke(arguments: &SecretRevoke, session: &mut Session) -> Result<(), Report> {
     let (name, version) = split_version(&arguments.name)?;
