@@ -35,6 +35,7 @@ mod session;
 pub mod simulated;
 mod task;
 mod template;
+pub mod template_engine;
 mod values;
 mod wire;
 mod worker;

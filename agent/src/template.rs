@@ -4,10 +4,11 @@
 //! {{ .Service.Name }} {{ .Node.Hostname }} {{ .Task.Slot }}    {{ secret "other_target" }} {{ env "VARIABLE" }}
 //! ```
 //!
-//! Errors contain the template engine's message, in which every value of the task is masked. Running time and nesting
-//! are limited.
+//! Errors contain the template engine's message, in which every value of the task is masked. All templates of a set
+//! of files share the limits of `template_engine`, as do those of a run spec.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use gotmpl::{MissingKey, Template, TemplateError, ToValue, Value, tmap};
@@ -17,10 +18,9 @@ use wardroom_keys::SecretBytes;
 
 use crate::assignments::AssignedTask;
 use crate::output::masked;
+use crate::template_engine::{Budget, LimitedTemplate, binary, name_in_error};
 use crate::values::Value as Secret;
 
-/// More iterations than any real template needs.
-const ITERATIONS_MAX: u64 = 100_000;
 /// The same limit as for any secret value.
 const EXPANSION_BYTES_MAX: usize = 512_000;
 
@@ -68,21 +68,14 @@ impl Context {
         target: &str,
         template: &SecretBytes,
         others: &BTreeMap<String, Arc<Secret>>,
+        budget: &Budget,
     ) -> Result<SecretBytes, ExpandError> {
-        let failed = |reason: &str| ExpandError::Template {
+        let expanded = self.execute(template.expose(), others, budget).map_err(|reason| ExpandError::Template {
             target: target.escape_default().to_string(),
-            reason: reason.to_owned(),
-        };
-        let source = std::str::from_utf8(template.expose()).map_err(|_| failed("it is not UTF-8 text"))?;
-        match self.execute(source, others) {
-            Ok(expanded) if expanded.len() > EXPANSION_BYTES_MAX => {
-                drop(SecretBytes::new(expanded.into_bytes()));
-                Err(failed("its result is larger than 500 KiB"))
-            }
-            Ok(expanded) => Ok(SecretBytes::new(expanded.into_bytes())),
             // The message may contain a value.
-            Err(error) => Err(failed(&masked(first_line(&error).as_bytes(), others.values().cloned()))),
-        }
+            reason: masked(reason.as_bytes(), others.values().cloned()),
+        })?;
+        Ok(SecretBytes::new(expanded))
     }
 
     /// Expands the templates in a container's variables, hostname and mounts.
@@ -103,27 +96,56 @@ impl Context {
             texts.extend(mount.driver_options.iter_mut().map(named("the volume option")));
             texts.extend(mount.volume_labels.iter_mut().map(named("the volume label")));
         }
+        let budget = Budget::default();
         for (target, text) in texts.into_iter().filter(|(_, text)| text.contains("{{")) {
-            let expanded = self.execute(text, &BTreeMap::new());
-            *text = expanded.map_err(|error| ExpandError::Template { target, reason: first_line(&error) })?;
+            let expanded = self.execute(text.as_bytes(), &BTreeMap::new(), &budget);
+            let expanded = expanded.map_err(|reason| ExpandError::Template { target, reason })?;
+            *text = String::from_utf8_lossy(&expanded).into_owned();
         }
         Ok(Arc::new(run))
     }
 
-    fn execute(&self, template: &str, others: &BTreeMap<String, Arc<Secret>>) -> Result<String, TemplateError> {
-        let (env, others, configs) = (Arc::clone(&self.env), others.clone(), others.clone());
-        Template::new("")
+    /// Returns the result, or the first line of the error.
+    fn execute(
+        &self,
+        template: &[u8],
+        others: &BTreeMap<String, Arc<Secret>>,
+        budget: &Budget,
+    ) -> Result<Vec<u8>, String> {
+        let env = Arc::clone(&self.env);
+        let secrets = Arc::new(Targets { files: others.clone(), source: binary::encode(template).into_owned() });
+        let configs = Arc::clone(&secrets);
+        let functions = Template::new("")
             .missing_key(MissingKey::Error)
-            .max_range_iters(ITERATIONS_MAX)
             .func("index", index)
             .func("env", move |args| {
                 let name = argument("env", args)?;
                 Ok(env.get(name).cloned().unwrap_or_default().to_value())
             })
-            .func("secret", move |args| of_target("secret", args, &others))
-            .func("config", move |args| of_target("config", args, &configs))
-            .parse(template)?
-            .execute_to_string(&self.fields)
+            .func("secret", move |args| secrets.value("secret", args))
+            .func("config", move |args| configs.value("config", args));
+        let mut result = Expansion::default();
+        let parsed = LimitedTemplate::parse(functions, template, budget);
+        match parsed.and_then(|parsed| parsed.execute(&self.fields, &mut result)) {
+            Ok(()) => Ok(result.0),
+            Err(TemplateError::Write) => Err("its result is larger than 500 KiB".to_owned()),
+            Err(error) => Err(first_line(&error)),
+        }
+    }
+}
+
+/// The result of a template. A write beyond its limit fails.
+#[derive(Default)]
+struct Expansion(Vec<u8>);
+
+impl fmt::Write for Expansion {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        let bytes = binary::decode(text);
+        if self.0.len() + bytes.len() > EXPANSION_BYTES_MAX {
+            return Err(fmt::Error);
+        }
+        self.0.extend_from_slice(&bytes);
+        Ok(())
     }
 }
 
@@ -135,14 +157,22 @@ fn index(args: &[Value]) -> Result<Value, TemplateError> {
     Ok(if matches!(found, Value::Nil) { "".to_value() } else { found })
 }
 
-/// Returns the secret or config that the task has at a target.
-fn of_target(function: &str, args: &[Value], files: &BTreeMap<String, Arc<Secret>>) -> Result<Value, TemplateError> {
-    let target = argument(function, args)?;
-    let missing = || TemplateError::Exec(format!("{function} \"{target}\" is not a target of this task"));
-    let value = files.get(target).ok_or_else(missing)?;
-    let text = std::str::from_utf8(value.bytes.expose())
-        .map_err(|_| TemplateError::Exec(format!("{function} \"{target}\" is not text")))?;
-    Ok(text.to_value())
+/// The files that a template can include.
+struct Targets {
+    files: BTreeMap<String, Arc<Secret>>,
+    source: String,
+}
+
+impl Targets {
+    /// Returns the secret or config that the task has at a target.
+    fn value(&self, function: &str, args: &[Value]) -> Result<Value, TemplateError> {
+        let target = argument(function, args)?;
+        let value = self.files.get(target).ok_or_else(|| {
+            let name = name_in_error(&self.source, target);
+            TemplateError::Exec(format!("{function} {name} is not a target of this task"))
+        })?;
+        Ok(binary::encode(value.bytes.expose()).to_value())
+    }
 }
 
 fn argument<'a>(function: &str, args: &'a [Value]) -> Result<&'a str, TemplateError> {
@@ -200,7 +230,7 @@ mod tests {
 
     fn expand(template: &str) -> Result<String, String> {
         let template = SecretBytes::new(template.as_bytes().to_vec());
-        let expanded = context().expand("app.conf", &template, &others());
+        let expanded = context().expand("app.conf", &template, &others(), &Budget::default());
         expanded.map(|bytes| String::from_utf8_lossy(bytes.expose()).into_owned()).map_err(|error| error.to_string())
     }
 
@@ -236,7 +266,7 @@ mod tests {
     fn a_slot_is_a_text_and_that_of_a_global_task_is_its_node() {
         assert_eq!(expand("{{ if eq .Task.Slot \"3\" }}third{{ end }}").as_deref(), Ok("third"));
         let template = SecretBytes::new(b"{{ .Task.Slot }}".to_vec());
-        let expanded = context_of(0).expand("app.conf", &template, &others()).unwrap();
+        let expanded = context_of(0).expand("app.conf", &template, &others(), &Budget::default()).unwrap();
         assert_eq!(expanded.expose(), b"n1");
     }
 
@@ -266,7 +296,8 @@ mod tests {
     #[test]
     fn errors_contain_no_secret_value() {
         assert!(expand("{{ secret \"nothing\" }}").is_err_and(|words| words.contains("\"nothing\" is not a target")));
-        assert!(expand("{{ secret \"binary\" }}").is_err_and(|words| words.contains("is not text")));
+        let part = expand("{{ secret (slice (secret \"db_password\") 1) }}").unwrap_err();
+        assert!(part.ends_with("secret with a computed name is not a target of this task"), "{part}");
         assert!(expand("{{ config \"x\" }}").is_err_and(|words| words.contains("config \"x\" is not a target")));
         assert!(expand("{{ .Service").is_err_and(|words| words.contains("app.conf") && words.contains("unclosed")));
         for template in [
@@ -280,6 +311,20 @@ mod tests {
             let outcome = expand(template);
             assert!(!outcome.unwrap_or_else(|words| words).contains("c4n4ry"), "{template}");
         }
+    }
+
+    #[test]
+    fn a_value_that_is_not_text_is_included_as_it_is() {
+        let template = SecretBytes::new(b"\xe4={{ secret \"binary\" }}".to_vec());
+        let expanded = context().expand("app.conf", &template, &others(), &Budget::default()).unwrap();
+        assert_eq!(expanded.expose(), b"\xe4=\xff\xfe");
+    }
+
+    #[test]
+    fn a_result_has_the_limit_of_a_value() {
+        let of_size = |tail: &str| expand(&format!("{{{{range 512}}}}{}{{{{end}}}}{tail}", "x".repeat(1_000)));
+        assert_eq!(of_size("").unwrap().len(), EXPANSION_BYTES_MAX);
+        assert!(of_size("x").unwrap_err().ends_with("its result is larger than 500 KiB"));
     }
 
     #[test]

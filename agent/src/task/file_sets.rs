@@ -21,6 +21,7 @@ use crate::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target
 use crate::ids::TaskId;
 use crate::reads::TaskReads;
 use crate::template::{Context, ExpandError};
+use crate::template_engine::Budget;
 use crate::values::{Driver, Value};
 
 /// A file whose bytes exist.
@@ -184,6 +185,7 @@ impl FileSets {
             Ok((file.target.clone(), value))
         };
         let by_target: BTreeMap<String, Arc<Value>> = wanted.iter().map(find).collect::<Result<_, Refused>>()?;
+        let budget = Budget::default();
         let mut files = Vec::new();
         for file in wanted {
             let target = Target::parse(&file.target).map_err(FilesError::from)?;
@@ -191,7 +193,7 @@ impl FileSets {
             let value = Arc::clone(&by_target[&file.target]);
             let expanded = match &value.driver {
                 Driver::Plain => None,
-                Driver::Golang => Some(self.context.expand(&file.target, &value.bytes, &by_target)?),
+                Driver::Golang => Some(self.context.expand(&file.target, &value.bytes, &by_target, &budget)?),
                 Driver::Unknown(name) => return Err(ExpandError::Driver(name.clone()).into()),
             };
             let mut planned = Planned { target, value, expanded, stored: None };

@@ -117,8 +117,7 @@ impl Output {
         if let Format::Template { source, .. } = &self.format {
             let one = std::slice::from_ref(value);
             let documents = value.as_array().map_or(one, Vec::as_slice);
-            let texts = documents.iter().map(|document| go_template::render(source, document));
-            let texts = texts.collect::<Result<Vec<_>, _>>()?;
+            let texts = go_template::render(source, documents)?;
             return texts.iter().try_for_each(|text| self.lines(text));
         }
         if self.format == Format::Jsonl {
@@ -153,8 +152,7 @@ impl Output {
                 let aligned = table.through(source)?.render_after(printed);
                 return self.text(&aligned);
             }
-            let texts = table.documents().map(|row| go_template::render(source, &row));
-            let texts = texts.collect::<Result<Vec<_>, _>>()?;
+            let texts = go_template::render(source, table.documents())?;
             return texts.iter().try_for_each(|text| self.lines(text));
         }
         self.text(&table.render_after(printed))
@@ -298,13 +296,9 @@ impl Table {
     fn through(&self, source: &str) -> Result<Table, Report> {
         let mut headed = Table { rows: self.rows.iter().take(1).cloned().collect() };
         headed.rows.extend(self.rows.iter().take(1).cloned());
-        let of_headings = headed.documents().map(|row| go_template::render(source, &row));
-        let of_rows = self.documents().map(|row| go_template::render(source, &row));
-        let rows = of_headings.chain(of_rows).map(|text| {
-            let text = text?;
-            Ok(text.split('\t').map(|cell| sanitize(cell).into_owned()).collect())
-        });
-        Ok(Table { rows: rows.collect::<Result<_, Report>>()? })
+        let texts = go_template::render(source, headed.documents().chain(self.documents()))?;
+        let rows = texts.iter().map(|text| text.split('\t').map(|cell| sanitize(cell).into_owned()).collect());
+        Ok(Table { rows: rows.collect() })
     }
 
     /// Formats the table. Every column except the last is padded.

@@ -338,14 +338,13 @@ fn is_met(constraint: &str, node: &v1::Node) -> bool {
     glob(&value.trim().to_lowercase(), &actual.to_lowercase()) == (equal < unequal)
 }
 
-/// Matches text with a pattern, in which `*` stands for any text.
+/// Matches text with a pattern, in which `*` stands for any text. As on the managers, each part takes its first match
+/// from the left, so that no pattern takes long.
 fn glob(pattern: &str, text: &str) -> bool {
-    match pattern.split_once('*') {
-        None => pattern == text,
-        Some((start, rest)) => text.strip_prefix(start).is_some_and(|text| {
-            text.char_indices().map(|(at, _)| at).chain([text.len()]).any(|at| glob(rest, &text[at..]))
-        }),
-    }
+    let Some((first, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let between = text.strip_prefix(first).and_then(|text| text.strip_suffix(last));
+    between.and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1))).is_some()
 }
 
 #[cfg(test)]
@@ -389,6 +388,21 @@ mod tests {
             ["node.role!=worker", "node.hostname==host", "node.labels.zone==eu", "node.labels.none==x", "node.id==b"]
         {
             assert!(!is_met(unmet, &node), "{unmet}");
+        }
+    }
+
+    #[test]
+    fn a_star_stands_for_any_text_however_many_there_are() {
+        for (pattern, text, matches) in [
+            ("*", "", true),
+            ("a*a", "a", false),
+            ("a*b*c", "abbc", true),
+            ("*b*a*", "ab", false),
+            ("*ab*b", "ab", false),
+            (&("*".repeat(200) + "!"), &"a".repeat(100), false),
+            (&("*a".repeat(100) + "*!*"), &"a".repeat(200), false),
+        ] {
+            assert_eq!(glob(pattern, text), matches, "{pattern} {text}");
         }
     }
 

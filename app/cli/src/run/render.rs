@@ -4,11 +4,13 @@
 use std::fmt::Display;
 use std::fs::{File, Metadata, Permissions};
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
+use rustix::fs::{AtFlags, CWD, MemfdFlags, Timespec, Timestamps, UTIME_NOW, memfd_create, utimensat};
+use wardroom_agent::template_engine::SOURCE_BYTES_MAX;
 use wardroom_keys::saved_text;
 use wardroom_report::{Report, sanitize};
 use zeroize::Zeroizing;
@@ -19,7 +21,7 @@ use super::template::{expanded, names};
 use super::user::{self, User};
 use super::watch_secrets::{OnChange, SecretWatcher};
 use crate::arguments::{Render, Run};
-use crate::batch;
+use crate::{batch, password_prompt};
 
 /// The `statfs` types of file systems in memory: tmpfs and ramfs.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
@@ -34,6 +36,37 @@ struct Job {
     template: PathBuf,
     file: PathBuf,
     command: Option<String>,
+    /// The copy of a template that can be read only once. `template` is then the path of this copy.
+    _copy: Option<File>,
+}
+
+impl Job {
+    fn new(template: &Path, file: &Path, command: Option<&str>, on_disk: bool) -> Result<Self, Report> {
+        check_kind(file)?;
+        check_place(file, on_disk)?;
+        let is_stream = template == Path::new("-") || std::fs::metadata(template).is_ok_and(|found| !found.is_file());
+        let copy = is_stream.then(|| copy_to_memory(template)).transpose()?;
+        let template = match &copy {
+            Some(copy) => format!("/proc/self/fd/{}", copy.as_raw_fd()).into(),
+            None => template.to_owned(),
+        };
+        Ok(Self { template, file: file.to_owned(), command: command.map(str::to_owned), _copy: copy })
+    }
+
+    fn argument(&self) -> String {
+        let command = self.command.as_ref().map(|command| format!(":{command}")).unwrap_or_default();
+        format!("{}:{}{command}", self.template.display(), self.file.display())
+    }
+}
+
+/// Copies a template from a pipe into a file in memory, which child processes inherit.
+fn copy_to_memory(template: &Path) -> Result<File, Report> {
+    let text = text(template)?;
+    let copy = || {
+        let mut file = File::from(memfd_create("template", MemfdFlags::empty())?);
+        file.write_all(text.as_bytes()).map(|()| file)
+    };
+    copy().map_err(|error| Report::failure(format!("cannot keep the template {}: {error}", template.display())))
 }
 
 fn jobs(render: &Render) -> Result<Vec<Job>, Report> {
@@ -41,7 +74,7 @@ fn jobs(render: &Render) -> Result<Vec<Job>, Report> {
         let mut parts = text.splitn(3, ':');
         match (parts.next(), parts.next()) {
             (Some(template), Some(file)) if !template.is_empty() && !file.is_empty() => {
-                Ok(Job { template: template.into(), file: file.into(), command: parts.next().map(str::to_owned) })
+                Job::new(template.as_ref(), file.as_ref(), parts.next(), render.on_disk)
             }
             _ => Err(Report::usage(format!("'{}' has no output file", sanitize(text)))
                 .hint("write TEMPLATE:FILE, e.g. app.conf.tmpl:/run/app/app.conf")),
@@ -67,8 +100,8 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
     let mut secrets = render.secrets.clone();
     let is_given =
         |name: &str| render.secrets.iter().any(|given| given == name || given.ends_with(&format!("target={name}")));
-    for job in jobs(render)? {
-        check_place(&job.file, render.on_disk)?;
+    let jobs = jobs(render)?;
+    for job in &jobs {
         let text = text(&job.template)?;
         for name in names(&text).into_iter().filter(|name| !is_given(name)) {
             if name.contains('/') {
@@ -90,7 +123,7 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
     command.extend(render.watch.then(|| "--watch".to_owned()));
     command.extend(render.on_disk.then(|| "--on-disk".to_owned()));
     command.push("--".to_owned());
-    command.extend(render.files.iter().cloned());
+    command.extend(jobs.iter().map(Job::argument));
     let run = Run { secrets, command, ..Run::default() };
     Box::pin(super::run(&run, lender)).await
 }
@@ -98,9 +131,6 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
 /// Renders the templates with the files in a directory, without a cluster.
 pub async fn from_files(render: &Render, dir: &Path) -> Result<(), Report> {
     let jobs = jobs(render)?;
-    for job in &jobs {
-        check_place(&job.file, render.on_disk)?;
-    }
     let access = access(render)?;
     if !render.watch {
         return batch::combine_errors(write_all(&jobs, &access, dir).await);
@@ -144,6 +174,8 @@ async fn keep(jobs: &[Job], access: &Access, dir: &Path, mut changes: SecretWatc
 /// Writes the file if its contents, owner or mode differ. Its modification time is 1970 until its command has
 /// succeeded, so that the command is also run after a crash.
 fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
+    // Again, because the path can change during a watch.
+    check_kind(&job.file)?;
     tidy(folder(&job.file));
     let file = job.file.display();
     let text = expanded(&text(&job.template)?, dir)
@@ -153,15 +185,15 @@ fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
         let is_theirs = owner.as_ref().is_none_or(|owner| (owner.uid, owner.gid) == (there.uid(), there.gid()));
         is_theirs && there.mode() & 0o777 == *mode
     };
-    let there = std::fs::read(&job.file).map(Zeroizing::new);
-    if there.is_ok_and(|there| *there == text.as_bytes()) && std::fs::metadata(&job.file).is_ok_and(|it| is_right(&it))
+    let is_same = || std::fs::read(&job.file).map(Zeroizing::new).is_ok_and(|there| there == text);
+    if std::fs::metadata(&job.file).is_ok_and(|there| is_right(&there) && there.len() == text.len() as u64) && is_same()
     {
         return Ok(());
     }
     let replace = || {
         let mut new = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(folder(&job.file))?;
         new.as_file().lock()?;
-        new.write_all(text.as_bytes())?;
+        new.write_all(&text)?;
         if let Some(owner) = owner {
             std::os::unix::fs::chown(new.path(), Some(owner.uid), Some(owner.gid))?;
         }
@@ -184,7 +216,8 @@ fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
 fn tidy(folder: &Path) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let is_unfinished = entry.file_name().as_encoded_bytes().starts_with(UNFINISHED.as_bytes());
-        if is_unfinished && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok()) {
+        let is_file = || entry.file_type().is_ok_and(|kind| kind.is_file());
+        if is_unfinished && is_file() && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok()) {
             // Ignore errors: another process may have removed the file.
             let _ = std::fs::remove_file(entry.path());
         }
@@ -227,6 +260,26 @@ fn folder(file: &Path) -> &Path {
     }
 }
 
+/// Refuses a path at which there is something else than a file, because the new file would replace it. A link is not
+/// followed, because another user can put one into a folder such as `/dev/shm`.
+fn check_kind(file: &Path) -> Result<(), Report> {
+    let kind = match std::fs::symlink_metadata(file).map(|found| found.file_type()) {
+        Ok(kind) if kind.is_symlink() => "a link",
+        Ok(kind) if kind.is_dir() => "a folder",
+        Ok(kind) if kind.is_fifo() => "a pipe",
+        Ok(kind) if kind.is_socket() => "a socket",
+        Ok(kind) if !kind.is_file() => "a device",
+        _ => return Ok(()),
+    };
+    let report = Report::usage(format!("{} is {kind}, and render writes only regular files", file.display()));
+    match std::fs::canonicalize(file) {
+        Ok(target) if target.is_file() && !file.starts_with("/dev/stdout") => {
+            Err(report.hint(format!("name the file that it points to: {}", target.display())))
+        }
+        _ => Err(report.hint("name a file in memory, e.g. /dev/shm/app.conf")),
+    }
+}
+
 /// Refuses files on a disk unless `--on-disk` is set, because deleted values can remain on a disk.
 fn check_place(file: &Path, on_disk: bool) -> Result<(), Report> {
     let found = rustix::fs::statfs(folder(file));
@@ -243,7 +296,10 @@ fn check_place(file: &Path, on_disk: bool) -> Result<(), Report> {
 
 fn text(path: &Path) -> Result<String, Report> {
     let failed = |why: &dyn Display| Report::failure(format!("cannot read the template {}: {why}", path.display()));
-    let bytes = std::fs::read(path).map_err(|error| failed(&error))?;
+    let bytes = password_prompt::read(path, SOURCE_BYTES_MAX).map_err(|error| failed(&error))?;
+    if bytes.len() > SOURCE_BYTES_MAX {
+        return Err(failed(&"it is larger than 1 MiB").hint("check that it is the right file"));
+    }
     let text = saved_text(&bytes).and_then(|text| String::from_utf8(text.expose().to_vec()).ok());
     text.ok_or_else(|| failed(&"it is not UTF-8 text").hint("save the file as UTF-8"))
 }
@@ -288,6 +344,31 @@ mod tests {
             ended = from_files(&watching, dir.path()) => panic!("the watch ended: {ended:?}"),
             () = corrected => {}
         }
+    }
+
+    #[tokio::test]
+    async fn only_a_regular_file_is_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name);
+        std::fs::write(at("db"), "s3cret").unwrap();
+        std::fs::write(at("app.tmpl"), "{{ secret \"db\" }}").unwrap();
+        std::os::unix::fs::symlink("db", at("link")).unwrap();
+        std::os::unix::fs::symlink("gone", at("dangling link")).unwrap();
+        std::fs::create_dir(at("folder")).unwrap();
+        rustix::fs::mkfifoat(CWD, at("pipe"), rustix::fs::Mode::RWXU).unwrap();
+        let _listener = std::os::unix::net::UnixListener::bind(at("socket")).unwrap();
+        for name in ["link", "dangling link", "folder", "pipe", "socket"] {
+            let files = ["first", name].map(|name| format!("{}:{}", at("app.tmpl").display(), at(name).display()));
+            let report = from_files(&render(files.to_vec(), "0400"), dir.path()).await.unwrap_err();
+            assert!(report.message.contains(&format!("is a {}", name.replace("dangling ", ""))), "{report:?}");
+            assert!(!at(name).symlink_metadata().unwrap().is_file() && !at("first").exists(), "{name}");
+        }
+        assert!(check_kind(Path::new("/dev/null")).unwrap_err().message.contains("is a device"));
+    }
+
+    #[test]
+    fn an_endless_template_is_refused() {
+        assert!(text(Path::new("/dev/zero")).unwrap_err().message.ends_with("it is larger than 1 MiB"));
     }
 
     #[test]

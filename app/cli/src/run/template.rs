@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine;
@@ -10,10 +10,11 @@ use base64::engine::general_purpose::STANDARD;
 use gotmpl::{MissingKey, Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
+use wardroom_agent::template_engine::{Budget, LimitedTemplate, SOURCE_BYTES_MAX, binary, name_in_error};
 use wardroom_report::sanitize;
 use zeroize::Zeroizing;
 
-use crate::go_template;
+use crate::{go_template, password_prompt};
 
 /// The template function that returns a secret, and the suffix of its variant that returns the fields of a JSON value.
 const SECRET: &str = "secret";
@@ -83,31 +84,40 @@ fn typed(template: &str) -> String {
 
 /// The end positions of all calls of `split` in consul-template's order: `TEXT | split ","` and `split "," TEXT`.
 fn separator_first(action: &str) -> impl Iterator<Item = usize> {
-    action.match_indices(SPLIT).filter_map(|(at, _)| {
+    // The quotes are counted once, because an action can have very many calls.
+    let mut quotes = 0;
+    let mut counted_to = 0;
+    action.match_indices(SPLIT).filter_map(move |(at, _)| {
+        quotes += action[counted_to..at].matches('"').count();
+        counted_to = at;
         let (before, after) = (action[..at].trim_end(), &action[at + SPLIT.len()..]);
         let is_literal_first = || {
             let (_, text) = literal(after)?;
-            Some(!text.trim().is_empty() && literal(text).is_none())
+            Some(!text.trim_start().is_empty() && literal(text).is_none())
         };
-        let is_call = after.starts_with(char::is_whitespace) && before.matches('"').count() % 2 == 0;
+        let is_call = after.starts_with(char::is_whitespace) && quotes % 2 == 0;
         let is_first = before.ends_with('|') || is_literal_first() == Some(true);
         (is_call && is_first).then_some(at + SPLIT.len())
     })
 }
 
-pub fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<String>, String> {
+pub fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     // Only the first line of an error is shown, because the following ones can quote the template.
     let words = |error: TemplateError| sanitize(error.to_string().lines().next().unwrap_or_default()).into_owned();
-    let template = prepared(dir).parse(&typed(source)).map_err(words)?;
+    let execute = |missing_key, result: &mut dyn fmt::Write| {
+        let budget = Budget::default();
+        let functions = prepared(source, dir, &budget).missing_key(missing_key);
+        LimitedTemplate::parse(functions, typed(source).as_bytes(), &budget)?.execute(&Value::Nil, result)
+    };
     let mut result = Written::default();
-    let outcome = template.execute_fmt(&mut result, &Value::Nil);
+    // A condition can ask for a field that does not exist, as in consul-template.
+    let outcome = execute(MissingKey::ZeroValue, &mut result);
     if !result.lacks_a_value {
-        return outcome.map(|()| result.text).map_err(words);
+        return outcome.map(|()| Zeroizing::new(binary::decode(&result.text).into_owned())).map_err(words);
     }
     let line = result.text.matches('\n').count() + 1;
     // Fails at the first missing field, whose name is in the error.
-    let strict = prepared(dir).missing_key(MissingKey::Error).parse(&typed(source));
-    let why = strict.and_then(|strict| strict.execute_to_string(&Value::Nil).map(Zeroizing::new)).err().map(words);
+    let why = execute(MissingKey::Error, &mut *Zeroizing::new(String::new())).err().map(words);
     Err(format!(
         "a field in line {line} of the result has no value: {}",
         why.unwrap_or_else(|| "it is null".to_owned())
@@ -133,27 +143,24 @@ impl fmt::Write for Written {
     }
 }
 
-fn prepared(dir: &Path) -> Template {
-    let dir = dir.to_owned();
-    let value =
-        move |name: &str| value(&dir, name).map_err(|why| TemplateError::Exec(format!("secret \"{name}\" {why}")));
-    let with_fields = value.clone();
+fn prepared(source: &str, dir: &Path, budget: &Budget) -> Template {
+    let files = Arc::new(SecretReader { dir: dir.to_owned(), source: source.to_owned(), budget: budget.clone() });
+    let with_fields = Arc::clone(&files);
     let (raw, of_json, of_pretty) = {
         let raw = RawTexts::default();
         (raw.clone(), raw.clone(), raw)
     };
-    let template = go_template::prepared()
-        // A condition can ask for a field that does not exist, as in consul-template.
-        .missing_key(MissingKey::ZeroValue)
-        .func(SECRET, move |args| Ok(value(&texts::<1>(SECRET, args)?[0])?.as_str().to_value()))
-        .func(&format!("{SECRET}{FIELDS}"), move |args| Ok(fields(&with_fields(&texts::<1>(SECRET, args)?[0])?, &raw)))
+    let template = go_template::prepared(budget)
+        .func(SECRET, move |args| Ok(files.value(args)?.as_str().to_value()))
+        .func(&format!("{SECRET}{FIELDS}"), move |args| Ok(fields(&with_fields.value(args)?, &raw)))
         .func("toJSON", move |args| Ok(of_json.json(one("toJSON", args)?).to_string().to_value()))
         .func("toJSONPretty", move |args| Ok(format!("{:#}", of_pretty.json(one("toJSONPretty", args)?)).to_value()));
-    with_text_functions(template)
+    with_text_functions(template, budget)
 }
 
 /// Adds the functions of consul-template that change a text. The text is their last argument.
-fn with_text_functions(template: Template) -> Template {
+fn with_text_functions(template: Template, budget: &Budget) -> Template {
+    let [for_replace, for_indent, for_split] = std::array::from_fn(|_| budget.clone());
     template
         .func("env", |args| Ok(std::env::var(&texts::<1>("env", args)?[0]).unwrap_or_default().to_value()))
         .func("trimSpace", |args| Ok(texts::<1>("trimSpace", args)?[0].trim().to_value()))
@@ -161,35 +168,42 @@ fn with_text_functions(template: Template) -> Template {
         .func("shell", |args| Ok(format!("'{}'", texts::<1>("shell", args)?[0].replace('\'', "'\\''")).to_value()))
         .func("toUpper", |args| Ok(texts::<1>("toUpper", args)?[0].to_uppercase().to_value()))
         .func("toLower", |args| Ok(texts::<1>("toLower", args)?[0].to_lowercase().to_value()))
-        .func("base64Encode", |args| Ok(STANDARD.encode(&texts::<1>("base64Encode", args)?[0]).to_value()))
-        .func("base64Decode", |args| {
-            let decoded = STANDARD.decode(&texts::<1>("base64Decode", args)?[0]).ok();
-            let text = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
-            text.map(|text| text.to_value())
-                .ok_or_else(|| TemplateError::Exec("base64Decode: the value is not text in base64".to_owned()))
+        .func("base64Encode", |args| {
+            let [text] = texts("base64Encode", args)?;
+            Ok(STANDARD.encode(binary::decode(&text)).to_value())
         })
-        .func("replaceAll", |args| {
+        .func("base64Decode", |args| {
+            let [text] = texts("base64Decode", args)?;
+            // Go skips line ends, which `base64` writes.
+            let decoded = STANDARD.decode(text.replace(['\r', '\n'], ""));
+            let bytes = decoded.map_err(|_| TemplateError::Exec("base64Decode: the value is not base64".to_owned()))?;
+            Ok(binary::encode(&bytes).to_value())
+        })
+        .func("replaceAll", move |args| {
             let [from, to, text] = texts("replaceAll", args)?;
+            for_replace.check_room(text.matches(&from).count(), to.len())?;
             Ok(text.replace(&from, &to).to_value())
         })
-        .func("indent", |args| {
+        .func("indent", move |args| {
             let [spaces, text] = texts("indent", args)?;
             let spaces: usize = spaces
                 .parse()
                 .ok()
                 .filter(|spaces| *spaces <= 1_000)
                 .ok_or_else(|| TemplateError::Exec("indent takes a number of spaces and a text".to_owned()))?;
+            for_indent.check_room(text.lines().count(), spaces)?;
             let indented = text.split_inclusive('\n').map(|line| match line {
                 "\n" => line.to_owned(),
                 line => " ".repeat(spaces) + line,
             });
             Ok(indented.collect::<String>().to_value())
         })
-        .func(&format!("{SPLIT}{BY}"), |args| {
+        .func(&format!("{SPLIT}{BY}"), move |args| {
             let [separator, text] = texts(SPLIT, args)?;
-            let text = text.trim();
-            let parts = text.split(&separator).filter(|_| !text.is_empty());
-            Ok(Value::List(parts.map(ToValue::to_value).collect()))
+            match text.trim() {
+                "" => Ok(Value::List([].into())),
+                text => go_template::split(text, &separator, &for_split),
+            }
         })
 }
 
@@ -211,31 +225,47 @@ fn texts<const COUNT: usize>(function: &str, args: &[Value]) -> Result<[String; 
         .map_err(|_| TemplateError::Exec(format!("wrong number of arguments of {function}: {COUNT} expected")))
 }
 
-fn value(dir: &Path, name: &str) -> Result<Zeroizing<String>, String> {
-    if name.split('/').any(|part| part.is_empty() || part == "..") {
-        return Err("is not a valid name of a secret file".to_owned());
+/// Reads the secrets of one template.
+struct SecretReader {
+    dir: PathBuf,
+    source: String,
+    budget: Budget,
+}
+
+impl SecretReader {
+    fn value(&self, args: &[Value]) -> Result<Zeroizing<String>, TemplateError> {
+        let [name] = texts(SECRET, args)?;
+        let failed = |why: &str| TemplateError::Exec(format!("secret {} {why}", name_in_error(&self.source, &name)));
+        if name.split('/').any(|part| part.is_empty() || part == "..") {
+            return Err(failed("is not a valid name of a secret file"));
+        }
+        let bytes = password_prompt::read(&self.dir.join(&name), SOURCE_BYTES_MAX);
+        let bytes = bytes.map_err(|error| failed(&format!("cannot be read: {error}")))?;
+        if bytes.len() > SOURCE_BYTES_MAX {
+            return Err(failed("is larger than 1 MiB"));
+        }
+        // The result of the function can be a small part of what was read.
+        self.budget.charge_bytes(bytes.len())?;
+        Ok(Zeroizing::new(binary::encode(&bytes).into_owned()))
     }
-    let text = std::fs::read_to_string(dir.join(name)).map(Zeroizing::new);
-    text.map_err(|error| format!("cannot be read: {error}"))
 }
 
 /// The numbers, lists and objects of JSON values. Templates get them as text, which keeps the spelling of numbers, and
 /// `toJSON` recognises them by their address.
 #[derive(Clone, Default)]
-struct RawTexts(Arc<Mutex<Vec<Arc<str>>>>);
+struct RawTexts(Arc<Mutex<BTreeMap<usize, Arc<str>>>>);
 
 impl RawTexts {
     fn add(&self, text: &str) -> Value {
         let text: Arc<str> = text.into();
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&text));
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(text.as_ptr().addr(), Arc::clone(&text));
         Value::String(text)
     }
 
     fn json(&self, value: &Value) -> Json {
         match value {
             Value::String(text) => {
-                let is_raw =
-                    self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|raw| Arc::ptr_eq(raw, text));
+                let is_raw = self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&text.as_ptr().addr());
                 let raw = is_raw.then(|| serde_json::from_str(text).ok()).flatten();
                 raw.unwrap_or_else(|| Json::String(text.to_string()))
             }
@@ -282,7 +312,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("app"), app).unwrap();
         let template = format!("{{{{ with secret \"app\" }}}}{template}{{{{ end }}}}");
-        expanded(&template, dir.path()).map(|text| text.as_str().to_owned())
+        expanded(&template, dir.path()).map(|bytes| String::from_utf8(bytes.to_vec()).unwrap())
     }
 
     #[test]
@@ -291,7 +321,8 @@ mod tests {
         std::fs::write(dir.path().join("db"), "it's\"s3cret").unwrap();
         std::fs::create_dir_all(dir.path().join("kv/data")).unwrap();
         std::fs::write(dir.path().join("kv/data/app"), r#"{"pw":"x","ttl":2592000,"ratio":1.10}"#).unwrap();
-        let of = |template: &str| expanded(template, dir.path()).map(|text| text.as_str().to_owned());
+        let of =
+            |template: &str| expanded(template, dir.path()).map(|bytes| String::from_utf8(bytes.to_vec()).unwrap());
         assert_eq!(of("pw={{ secret \"db\" }}"), Ok("pw=it's\"s3cret".into()));
         assert_eq!(
             of("{{ secret \"db\" | json }} {{ secret `db` | shell }}"),
@@ -348,6 +379,49 @@ mod tests {
         for function in ["toUpper", "upper", "split \",\"", "shell"] {
             let outcome = of(app, &format!("{{{{ .Data.data.gone | {function} }}}}"));
             assert!(outcome.is_err(), "{function}: {outcome:?}");
+        }
+    }
+
+    #[test]
+    fn bytes_pass_through_and_base64_can_have_line_ends() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("store"), b"\xfe\xed\0a").unwrap();
+        std::fs::write(dir.path().join("wrapped"), "/u0A\r\nYQ==\n").unwrap();
+        for (template, expected) in [
+            ("{{ secret `store` }}", &b"\xfe\xed\0a"[..]),
+            ("{{ secret `store` | base64Encode }}", b"/u0AYQ=="),
+            ("{{ secret `wrapped` | base64Decode }}", b"\xfe\xed\0a"),
+            ("{{ with secret `store` }}{{ .Data.value }}{{ end }}", b"\xfe\xed\0a"),
+        ] {
+            assert_eq!(*expanded(template, dir.path()).unwrap(), expected, "{template}");
+        }
+        assert!(expanded("{{ secret `store` | json }}", dir.path()).unwrap_err().contains("not UTF-8"));
+    }
+
+    #[test]
+    fn no_error_contains_a_value() {
+        for action in [
+            "secret .Data.pw",
+            "secret (.Data.pw | toLower)",
+            "secret (print `../` .Data.pw)",
+            "printf .Data",
+            "printf (split .Data.pw `,`)",
+            ".Data.pw | base64Decode",
+            "indent .Data.pw `a`",
+            "range .Data.pw }}{{ end",
+            "call .Data.pw",
+        ] {
+            let error = of(r#"{"pw":"Kq7Z!"}"#, &format!("{{{{ {action} }}}}")).unwrap_err();
+            assert!(!error.to_lowercase().contains("kq7"), "{action}: {error}");
+        }
+    }
+
+    #[test]
+    fn no_function_builds_a_result_beyond_the_limit() {
+        let app = "a\n".repeat(200_000);
+        for action in ["replaceAll `a` .Data.value .Data.value", "indent 1000 .Data.value"] {
+            let error = of(&app, &format!("{{{{ {action} }}}}")).unwrap_err();
+            assert!(error.contains("64 MiB"), "{action}: {error}");
         }
     }
 
