@@ -43,9 +43,9 @@ pub async fn import(import: &EnvImport, session: &mut Session) -> Result<(), Rep
             .refuse(&at.place, "this line has no value; write NAME=value, or put a value of several lines in quotes");
     }
     check_secrets(&import.name, &variables, &mut problems);
-    for (number, (name, at)) in variables.iter().enumerate() {
-        let mut before = variables[..number].iter();
-        if let Some((other, _)) = before.find(|(other, _)| other.eq_ignore_ascii_case(name)) {
+    let mut spellings = BTreeMap::new();
+    for (name, at) in &variables {
+        if let Some(other) = spellings.insert(name.to_ascii_lowercase(), name) {
             problems.refuse(
                 &at.place,
                 format!("{name} and {other} would be the same secret, because names ignore case; remove one"),
@@ -223,15 +223,16 @@ pub fn check(template_file: &Path, files: &[PathBuf], output: &mut Output) -> Re
 }
 
 fn findings(template: &[Variable], file: &[Variable]) -> Vec<(String, String)> {
-    let of = |variables: &'_ [Variable], wanted: &str| variables.iter().position(|(name, _)| name == wanted);
+    let in_template: BTreeSet<&String> = template.iter().map(|(name, _)| name).collect();
+    let in_file: BTreeMap<_, _> = file.iter().map(|(name, at)| (name, at)).collect();
     let mut found = Vec::new();
     for (name, asked) in template {
-        let Some(at) = of(file, name) else {
+        let Some(at) = in_file.get(name) else {
             found.push((name.clone(), "missing".to_owned()));
             continue;
         };
-        let line = file[at].1.place.line;
-        let value = file[at].1.value.as_ref().filter(|value| !value.is_empty());
+        let line = at.place.line;
+        let value = at.value.as_ref().filter(|value| !value.is_empty());
         match value {
             None => found.push((name.clone(), format!("empty, in line {line}"))),
             Some(value) => {
@@ -240,7 +241,7 @@ fn findings(template: &[Variable], file: &[Variable]) -> Vec<(String, String)> {
             }
         }
     }
-    let unknown = file.iter().filter(|(name, _)| of(template, name).is_none());
+    let unknown = file.iter().filter(|(name, _)| !in_template.contains(name));
     found.extend(unknown.map(|(name, at)| {
         // A line without a value can be a part of a key.
         let name = if at.value.is_some() { name.as_str() } else { "-" };

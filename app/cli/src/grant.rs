@@ -10,6 +10,8 @@ use wardroom_report::Report;
 
 use crate::{csv_option, did_you_mean};
 
+/// The limit of the managers.
+const GRANTS_MAX: usize = 1_000;
 const GRAMMAR: &str = "--secret NAME, or --secret source=NAME,target=FILE,uid=0,gid=0,mode=0444,on-change=auto";
 
 /// Parses one `--secret` value into a grant that refers to its secret by name.
@@ -51,10 +53,17 @@ pub fn config_target(target: &str, is_container: bool) -> String {
     format!("{}{target}", if is_container { "/" } else { "" })
 }
 
-/// Refuses a grant whose file has the same path as that of another grant.
+/// Refuses a grant beyond the limit, or one whose file has the same path as that of another grant.
 pub fn check_target(grants: &[v1::Grant], grant: &v1::Grant) -> Result<(), Report> {
+    if grants.len() >= GRANTS_MAX {
+        return Err(Report::usage("a service or a run can have at most 1,000 secrets and configs")
+            .hint("put several values into one secret"));
+    }
     let place = normal_target(&grant.target);
-    let Some(other) = grants.iter().find(|other| normal_target(&other.target) == place) else {
+    // Compares the file's name first, which is much faster.
+    let name = place.rsplit('/').next().unwrap_or_default();
+    let Some(other) = grants.iter().find(|other| other.target.contains(name) && normal_target(&other.target) == place)
+    else {
         return Ok(());
     };
     let (one, two, target) = (&other.secret_name, &grant.secret_name, &grant.target);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
-use std::io;
+use std::io::{self, Read};
 use std::path::Path;
 
 use clap::ValueEnum;
@@ -54,7 +54,13 @@ pub fn load(variable: &dyn Fn(&str) -> Option<OsString>) -> Result<Settings, Rep
 
 /// Reads the file in the encodings that editors write: UTF-8 or UTF-16, with or without a byte order mark.
 pub fn text(path: &Path) -> Result<String, String> {
-    let bytes = fs::read(path).map_err(|error| error.to_string())?;
+    const BYTES_MAX: usize = 1024 * 1024;
+    let mut bytes = Vec::new();
+    let read = fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    read.map_err(|error| error.to_string())?;
+    if bytes.len() > BYTES_MAX {
+        return Err("it is larger than 1 MiB".to_owned());
+    }
     let text = saved_text(&bytes).ok_or("it is not a text file")?;
     let text = std::str::from_utf8(text.expose()).map_err(|_| "save it as UTF-8")?;
     Ok(text.to_owned())

@@ -2,12 +2,14 @@
 //! `export`, and values of several lines. Warns about lines that other programs read differently. The simpler format of
 //! Docker's `env_file` has one `NAME=value` per line, whose quotes are part of the value.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use wardroom_keys::saved_text;
 use zeroize::Zeroizing;
 
 use super::fields::At;
+use super::inserted::Inserted;
 use super::interpolate::{Lookup, expand};
 use super::problem::Problems;
 use super::yaml_tree::SourceLocation;
@@ -37,7 +39,8 @@ pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Proble
     // Old programs end a line with CR alone.
     let ending = if text.contains('\n') { "\r\n" } else { "\r" };
     let text = Zeroizing::new(text.replace(ending, "\n"));
-    let mut variables: Vec<Variable> = Vec::new();
+    let mut variables = Known::new();
+    let inserted = Inserted::default();
     let (mut rest, mut line) = (text.as_str(), 1);
     while !rest.is_empty() {
         let place = SourceLocation { file: Arc::clone(&file), line, column: 1 };
@@ -54,16 +57,20 @@ pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Proble
                 continue;
             }
         };
-        let value = value.map(|value| with_dollars(&name, value, dollar, &variables, &place, problems));
-        if let Some(at) = variables.iter().position(|(known, _)| *known == name) {
-            let (_, first) = variables.remove(at);
+        let value = value.map(|value| with_dollars(&name, value, dollar, &variables, &inserted, &place, problems));
+        if let Some(first) = variables.get(&name) {
             let first = first.place.line;
             problems.remark(&place, format!("{name} is set in line {first} too; this one counts"));
         }
-        variables.push((name, At { place, value }));
+        variables.insert(name, At { place, value });
     }
+    let mut variables: Vec<Variable> = variables.into_iter().collect();
+    variables.sort_by_key(|(_, at)| at.place.line);
     variables
 }
+
+/// The variables of the lines so far, by name.
+type Known = BTreeMap<String, At<Option<Zeroizing<String>>>>;
 
 /// A value, and whether its dollar signs are literal.
 struct Value {
@@ -75,7 +82,8 @@ fn with_dollars(
     name: &str,
     value: Value,
     dollar: Dollar<'_>,
-    before: &[Variable],
+    before: &Known,
+    inserted: &Inserted,
     place: &SourceLocation,
     problems: &mut Problems,
 ) -> Zeroizing<String> {
@@ -87,11 +95,10 @@ fn with_dollars(
         Dollar::Literal => {}
         Dollar::Expand(lookup) => {
             let set = |wanted: &str| {
-                let found = || before.iter().rev().find(|(name, _)| name == wanted);
-                let value = || found()?.1.value.as_ref().map(|value| value.as_str().to_owned());
+                let value = || before.get(wanted)?.value.as_ref().map(|value| value.as_str().to_owned());
                 lookup(wanted).or_else(value)
             };
-            text = Zeroizing::new(expand(std::mem::take(&mut *text), place, &set, problems));
+            text = Zeroizing::new(expand(std::mem::take(&mut *text), place, &set, inserted, problems));
         }
         Dollar::Unclear => problems.refuse(
             place,
@@ -145,7 +152,7 @@ fn variable<'t>(rest: &mut &'t str, dollar: &str) -> Result<Option<(&'t str, Opt
 
 /// The text up to the closing quote, and its length including the quote.
 fn quoted(text: &str, quote: char, dollar: &str) -> Option<(Zeroizing<String>, usize)> {
-    let mut value = Zeroizing::new(String::with_capacity(text.len()));
+    let mut value = Zeroizing::new(String::with_capacity(text.find(quote)?));
     let mut letters = text.char_indices();
     while let Some((at, letter)) = letters.next() {
         if letter == quote {
@@ -275,6 +282,22 @@ mod tests {
         assert_eq!(read("\n# x\nA\n", Dollar::Unclear).0, [("A".to_owned(), None)]);
         let both = [("A".to_owned(), Some("1".to_owned())), ("B".to_owned(), Some("2".to_owned()))];
         assert_eq!(read("A=1\rB=2\r", Dollar::Literal).0, both);
+    }
+
+    #[test]
+    fn a_file_that_expands_to_too_much_is_refused_once() {
+        let long = format!("A={}\n", "a".repeat(200_000));
+        let lines = (0..20_000).map(|number| format!("B{number}=$A\n")).collect::<Vec<_>>().concat();
+        for (uses, line) in [(lines, 85), (format!("B={}", "$A".repeat(20_000)), 2)] {
+            let (_, told) = read(&(long.clone() + &uses), Dollar::Expand(&|_| None));
+            assert_eq!(told, [format!(".env:{line}:1: {}", Inserted::TOO_MUCH)]);
+        }
+    }
+
+    #[test]
+    fn a_quoted_value_keeps_no_room_for_the_rest_of_the_file() {
+        let (value, _) = quoted(&format!("a'\n{}", "B=1\n".repeat(1_000)), '\'', "$").unwrap_or_default();
+        assert_eq!((value.as_str(), value.capacity()), ("a", 1));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! reads no `.env` file. Keys, and everything below keys with `x-`, stay unchanged.
 
 use super::fields::EXTENSIONS;
+use super::inserted::Inserted;
 use super::problem::Problems;
 use super::yaml_number::as_docker_writes;
 use super::yaml_tree::{Node, Scalar, SourceLocation, Value};
@@ -14,11 +15,19 @@ const DEEPEST: usize = 16;
 const LONGEST: usize = 256 * 1024;
 
 pub fn interpolate(node: Node, lookup: Lookup<'_>, problems: &mut Problems) -> Node {
-    words(node, &mut |scalar, place| scalar_value(scalar, place, lookup, problems))
+    let inserted = Inserted::default();
+    words(node, &mut |scalar, place| scalar_value(scalar, place, lookup, &inserted, problems))
 }
 
-pub fn expand(text: String, place: &SourceLocation, lookup: Lookup<'_>, problems: &mut Problems) -> String {
-    scalar_value(Scalar { text, plain: false }, place, lookup, problems).text
+/// `inserted` counts for the whole file.
+pub fn expand(
+    text: String,
+    place: &SourceLocation,
+    lookup: Lookup<'_>,
+    inserted: &Inserted,
+    problems: &mut Problems,
+) -> String {
+    scalar_value(Scalar { text, plain: false }, place, lookup, inserted, problems).text
 }
 
 /// Escapes dollar signs as `$$`, so that the written tree is read back unchanged.
@@ -45,12 +54,24 @@ fn words(node: Node, change: &mut dyn FnMut(Scalar, &SourceLocation) -> Scalar) 
     Node { place, value, directive }
 }
 
-fn scalar_value(scalar: Scalar, place: &SourceLocation, lookup: Lookup<'_>, problems: &mut Problems) -> Scalar {
-    if !scalar.text.contains('$') {
+fn scalar_value(
+    scalar: Scalar,
+    place: &SourceLocation,
+    lookup: Lookup<'_>,
+    inserted: &Inserted,
+    problems: &mut Problems,
+) -> Scalar {
+    // Only the value that has reached the limit reports it.
+    if !scalar.text.contains('$') || inserted.is_too_much() {
         return scalar;
     }
+    let lookup = &|name: &str| inserted.variable(name, lookup);
     let mut reader = Reader { rest: &scalar.text, place, lookup, problems };
     let text = match reader.words(0, false) {
+        _ if inserted.is_too_much() => {
+            problems.refuse(place, Inserted::TOO_MUCH);
+            return scalar;
+        }
         Ok(text) if text.len() > LONGEST => {
             problems.refuse(place, "with its variables, this is longer than 256 KiB; use a file instead");
             String::new()

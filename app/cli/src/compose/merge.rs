@@ -1,6 +1,8 @@
 //! Merges several compose files into one, by Compose's rules. Later files have priority. Maps are merged, lists are
 //! appended, and some keys have their own rule. `!reset` removes the earlier value, `!override` replaces it.
 
+use std::collections::BTreeMap;
+
 use super::problem::Problems;
 use super::yaml_tree::{Directive, Entry, Node, Scalar, Value};
 
@@ -92,7 +94,7 @@ fn combine(base: Node, over: Node, path: &[&str], problems: &mut Problems) -> No
 }
 
 fn entries(mut base: Vec<Entry>, over: Vec<Entry>, path: &[&str], problems: &mut Problems) -> Vec<Entry> {
-    let mut index: std::collections::BTreeMap<String, usize> =
+    let mut index: BTreeMap<String, usize> =
         base.iter().enumerate().map(|(at, entry)| (entry.key.clone(), at)).collect();
     for entry in over {
         match index.get(&entry.key) {
@@ -112,21 +114,31 @@ fn entries(mut base: Vec<Entry>, over: Vec<Entry>, path: &[&str], problems: &mut
 }
 
 fn elements(mut base: Vec<Node>, over: Vec<Node>, rule: Rule) -> Vec<Node> {
+    let key = |node: &Node| match rule {
+        Rule::Unique(key) => key(node),
+        _ => Some(contents(node)),
+    };
+    // In reverse, so that the first element with a key counts.
+    let mut index: BTreeMap<String, usize> =
+        base.iter().enumerate().rev().filter_map(|(at, node)| Some((key(node)?, at))).collect();
     for node in over {
-        let same = match rule {
-            Rule::Unique(key) => {
-                key(&node).and_then(|wanted| base.iter().position(|other| key(other).as_ref() == Some(&wanted)))
-            }
-            _ => base.iter().position(|other| *other == node),
-        };
-        let Some(at) = same else {
-            base.push(node);
-            continue;
-        };
-        // Replaces the whole element, because a replaced mount keeps none of its settings.
-        base[at] = node;
+        match key(&node).map(|key| *index.entry(key).or_insert(base.len())) {
+            // Replaces the whole element, because a replaced mount keeps none of its settings.
+            Some(at) if at < base.len() => base[at] = node,
+            _ => base.push(node),
+        }
     }
     base
+}
+
+/// A text that is the same exactly for equal nodes.
+fn contents(node: &Node) -> String {
+    let parts: Vec<String> = match &node.value {
+        Value::Scalar(scalar) => vec![format!("{scalar:?}")],
+        Value::List(nodes) => nodes.iter().map(contents).collect(),
+        Value::Map(entries) => entries.iter().map(|it| format!("{:?}{}", it.key, contents(&it.node))).collect(),
+    };
+    format!("{:?} {}({})", node.directive, node.noun(), parts.concat())
 }
 
 /// Removes reset values and all directives.

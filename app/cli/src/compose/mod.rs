@@ -12,6 +12,7 @@ mod absolute_paths;
 pub mod dotenv;
 mod fields;
 mod from_spec;
+mod inserted;
 mod interpolate;
 mod merge;
 mod override_file;

@@ -12,6 +12,10 @@ use super::yaml_tree::{Directive, Entry, Node, Scalar, SourceLocation, Value};
 const MOST_BYTES: usize = 1024 * 1024;
 /// Includes the content of aliases. With them, a file of a hundred lines can stand for billions of nodes.
 const MOST_NODES: usize = 100_000;
+/// The memory of all values, with the copies that anchors and aliases make.
+const MOST_EXPANDED_BYTES: usize = 16 * 1024 * 1024;
+/// What a value takes beside its text.
+const NODE_BYTES: usize = 32;
 /// Few enough levels for the program's stack.
 const DEEPEST: usize = 64;
 
@@ -21,7 +25,7 @@ pub fn read(file: &str, bytes: &[u8], problems: &mut Problems) -> Option<Node> {
     let saved = saved_text(bytes);
     let text = text(&file, saved.as_ref().map_or(bytes, |text| text.expose()), problems)?;
     let events = Parser::new_from_str(text);
-    Reader { file, text, events, problems, anchors: BTreeMap::new(), nodes: 0 }.document().ok()
+    Reader { file, text, events, problems, anchors: BTreeMap::new(), nodes: 0, bytes: 0 }.document().ok()
 }
 
 fn text<'a>(file: &Arc<str>, bytes: &'a [u8], problems: &mut Problems) -> Option<&'a str> {
@@ -51,6 +55,7 @@ fn text<'a>(file: &Arc<str>, bytes: &'a [u8], problems: &mut Problems) -> Option
 struct Size {
     nodes: usize,
     levels: usize,
+    bytes: usize,
 }
 
 /// The rest of the file cannot be read. The reason is among the problems.
@@ -64,6 +69,7 @@ struct Reader<'t, 'p> {
     /// Finished nodes by anchor.
     anchors: BTreeMap<usize, (Node, Size)>,
     nodes: usize,
+    bytes: usize,
 }
 
 impl<'t> Reader<'t, '_> {
@@ -112,10 +118,12 @@ impl<'t> Reader<'t, '_> {
     /// Reads the node that begins with this event. `level` is the number of lists and maps around it.
     fn node(&mut self, event: Event<'t>, place: SourceLocation, level: usize) -> Result<(Node, Size), Stopped> {
         const TOO_DEEP: &str = "this is nested too deeply; use fewer levels";
-        let mut size = Size { nodes: 1, levels: 1 };
+        let mut size = Size { nodes: 1, levels: 1, bytes: NODE_BYTES };
         let (anchor, node) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let (directive, as_text) = self.tag(tag.as_deref(), &place);
+                size.bytes += text.len();
+                self.bytes += text.len();
                 let plain = style == ScalarStyle::Plain && !as_text;
                 let value = Value::Scalar(Scalar { text: text.into_owned(), plain });
                 (anchor, Node { place, value, directive })
@@ -142,17 +150,22 @@ impl<'t> Reader<'t, '_> {
                     return self.stop(&place, "this alias refers to a value that contains it; write the value out");
                 };
                 self.nodes += known.nodes - 1;
+                self.bytes += known.bytes - NODE_BYTES;
                 size = known;
                 (0, node)
             }
             _ => return Err(Stopped),
         };
         self.nodes += 1;
+        self.bytes += NODE_BYTES + if anchor > 0 { size.bytes } else { 0 };
         if level + size.levels > DEEPEST {
             return self.stop(&node.place, TOO_DEEP);
         }
         if self.nodes > MOST_NODES {
             return self.stop(&node.place, "the file grows beyond 100000 values here; use fewer aliases");
+        }
+        if self.bytes > MOST_EXPANDED_BYTES {
+            return self.stop(&node.place, "the file grows beyond 16 MiB with this value; use fewer aliases of it");
         }
         if anchor > 0 {
             self.anchors.insert(anchor, (node.clone(), size));
@@ -167,7 +180,9 @@ impl<'t> Reader<'t, '_> {
             return Ok(None);
         }
         let (node, own) = self.node(event, place, level + 1)?;
-        *size = Size { nodes: size.nodes + own.nodes, levels: size.levels.max(own.levels + 1) };
+        size.nodes += own.nodes;
+        size.bytes += own.bytes;
+        size.levels = size.levels.max(own.levels + 1);
         Ok(Some(node))
     }
 

@@ -135,3 +135,15 @@ fn an_alias_without_an_anchor_is_refused_by_the_parser() {
     assert!(read("c.yml", b"a: *nobody\n", &mut problems).is_none());
     assert!(problems.lines()[0].starts_with("c.yml:1:4: "), "{:?}", problems.lines());
 }
+
+#[test]
+fn copies_of_a_long_value_are_limited() {
+    let long = "a".repeat(500_000);
+    let aliases = format!("x-a: &a {long}\nx-b: [{}]", "*a,".repeat(20_000));
+    let anchors = format!("x-a: {}{long}{}", "&a [".repeat(60), "]".repeat(60));
+    for text in [aliases, anchors] {
+        let mut problems = Problems::default();
+        assert!(read("c.yml", text.as_bytes(), &mut problems).is_none());
+        assert!(problems.lines().concat().contains("grows beyond 16 MiB"), "{:?}", problems.lines());
+    }
+}

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use wardroom_api::v1::{self, Executor};
 
 use super::fields::At;
+use super::inserted::Inserted;
 use super::interpolate::Lookup;
 use super::problem::Problems;
 use super::schema::{Compose, Kind, Origin, Secret, Service};
@@ -69,8 +70,20 @@ pub fn convert(compose: &Compose, around: &DeployContext<'_>, problems: &mut Pro
     let mut stack =
         Stack { secrets: secrets(&compose.secrets, Kind::Secret, around.stack, problems), services: Vec::new() };
     stack.secrets.extend(secrets(&compose.configs, Kind::Config, around.stack, problems));
+    let inserted = Inserted::default();
+    let lookup = &|name: &str| inserted.variable(name, around.lookup);
+    let file = &|path: &str| {
+        let bytes = if inserted.is_too_much() { Vec::new() } else { (around.file)(path)? };
+        inserted.add(bytes.len());
+        Ok(bytes)
+    };
+    let around = &DeployContext { lookup, file, ..*around };
     for service in compose.services.values() {
         let spec = spec(service, compose, around, problems);
+        if inserted.is_too_much() {
+            problems.refuse(&service.place, Inserted::TOO_MUCH);
+            break;
+        }
         let place = service.place.clone();
         stack.services.push(At { place, value: spec });
     }

@@ -181,3 +181,19 @@ fn a_config_is_mounted_at_the_root_and_a_job_ends() {
     assert_eq!(grants, [("config/shop_c", "/c"), ("config/shop_c", "/etc/d")]);
     assert_eq!(spec.restart.unwrap().condition(), v1::RestartCondition::OnFailure);
 }
+
+#[test]
+fn what_variables_and_files_insert_into_all_services_is_limited() {
+    let long = "a".repeat(200_000);
+    let lookup = &|_: &str| Some(long.clone());
+    let around = DeployContext { stack: "s", folder: "/", lookup, file: &|_| Ok(format!("A={long}").into_bytes()) };
+    for setting in ["env_file: a.env", "environment: [A]", "environment: [A=$A]"] {
+        let services = (0..100).map(|number| format!("  s{number}: {{image: a, {setting}}}\n")).collect::<Vec<_>>();
+        let mut problems = Problems::default();
+        let tree = crate::compose::read("c.yml", format!("services:\n{}", services.concat()).as_bytes(), &mut problems);
+        let tree = crate::compose::interpolate(tree.unwrap(), lookup, &mut problems);
+        convert(&crate::compose::shape(&tree, &mut problems), &around, &mut problems);
+        let lines = problems.lines();
+        assert!(lines.len() == 1 && lines[0].ends_with(Inserted::TOO_MUCH), "{setting}: {lines:?}");
+    }
+}

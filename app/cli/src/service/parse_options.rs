@@ -2,8 +2,6 @@
 //! and suggest the most similar valid one. Omitted options change nothing.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
 use std::path::PathBuf;
 
 use wardroom_api::Word;
@@ -206,6 +204,8 @@ pub fn variable(text: &str, here: &dyn Fn(&str) -> Option<String>) -> Result<Opt
     Ok(value.map(|value| format!("{name}={value}")))
 }
 
+const ENV_FILES_BYTES_MAX: usize = 1024 * 1024;
+
 /// Reads the files of `--env-file`, with the same format as in stacks. Variables without a value take it from `here`.
 pub fn env_files(
     paths: &[PathBuf],
@@ -213,16 +213,16 @@ pub fn env_files(
     problems: &mut Problems,
 ) -> Result<Vec<String>, Report> {
     let mut variables = Vec::new();
+    let mut bytes_left = ENV_FILES_BYTES_MAX;
     for path in paths {
         let name = path.display().to_string();
-        let mut bytes = Vec::new();
-        let read = match name.as_str() {
-            "-" => std::io::stdin().lock().read_to_end(&mut bytes),
-            _ => File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)),
-        };
-        read.map_err(|error| {
+        let bytes = crate::password_prompt::read(path, bytes_left).map_err(|error| {
             Report::failure(format!("cannot read {name}: {error}"))
                 .hint("--env-file expects a file with lines NAME=value")
+        })?;
+        bytes_left = bytes_left.checked_sub(bytes.len()).ok_or_else(|| {
+            Report::usage(format!("with {name}, the files of --env-file are larger than 1 MiB"))
+                .hint("check that it is the right file; store long values in secrets or configs")
         })?;
         let read = dotenv::parse_env_file(&name.into(), &bytes, problems).into_iter();
         variables.extend(read.filter_map(|(name, at)| Some(format!("{name}={}", at.value.or_else(|| here(&name))?))));

@@ -88,7 +88,8 @@ const IN_GOAL: [&str; 6] = ["task", "keys", "until", "show", "hint", "notice"];
 
 /// Reads a lesson, or returns every mistake in it.
 pub fn read(text: &str) -> Result<Lesson, Vec<Mistake>> {
-    let mut reader = Reader { text, mistakes: Vec::new() };
+    let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
+    let mut reader = Reader { text, line_ends, mistakes: Vec::new() };
     let document = match Document::parse(text) {
         Ok(document) => document,
         Err(error) => {
@@ -106,6 +107,7 @@ pub fn read(text: &str) -> Result<Lesson, Vec<Mistake>> {
 
 struct Reader<'a> {
     text: &'a str,
+    line_ends: Vec<usize>,
     mistakes: Vec<Mistake>,
 }
 
@@ -114,7 +116,7 @@ type Place = Option<Range<usize>>;
 impl Reader<'_> {
     fn wrong(&mut self, at: Place, text: impl Into<String>) {
         let before = at.and_then(|at| self.text.get(..at.start)).unwrap_or_default();
-        let line = before.matches('\n').count() + 1;
+        let line = self.line_ends.partition_point(|end| *end < before.len()) + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         self.mistakes.push(Mistake { line, column, text: text.into() });
     }
