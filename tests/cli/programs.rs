@@ -61,6 +61,11 @@ fn a_rendered_configuration_follows_a_rotation() {
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(&out).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o400);
 
+    let piped = in_memory.path().join("piped");
+    let from_pipe = format!(r#""$0" "$@" render <(echo '{{{{ secret "db" }}}}'):{}"#, piped.display());
+    assert!(super::run::script(&demo, &from_pipe).status().unwrap().success());
+    assert_eq!(std::fs::read_to_string(&piped).unwrap(), "one\n");
+
     let again = to(&in_memory, &format!(":echo >> {}/reloads", in_memory.path().display()));
     let mut watching = demo.command(&["render", "--watch", &again]).spawn().unwrap();
     until("the secret is delivered to the running command", || {
@@ -78,6 +83,21 @@ fn a_rendered_configuration_follows_a_rotation() {
     let pid = rustix::process::Pid::from_child(&watching);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     watching.wait().unwrap();
+}
+
+#[test]
+fn a_worker_refuses_a_template_beyond_the_limits_and_goes_on() {
+    let demo = Demo::reused(&binary());
+    demo.feed(&["secret", "create", "db", "-"], b"one").ok();
+    for (name, template, cause) in [
+        ("deep", format!("{{{{if 0}}}}{}{{{{end}}}}", "{{else if 0}}".repeat(5_000)), "200 levels"),
+        ("large", "{{$x := `a`}}{{range 40}}{{$x = print $x $x}}{{end}}".to_owned(), "64 MiB"),
+        ("endless", "{{range 99999}}{{range 99999}}{{end}}{{end}}".to_owned(), "1,000,000 steps"),
+    ] {
+        demo.feed(&["secret", "create", "--template-driver", "golang", name, "-"], template.as_bytes()).ok();
+        demo.run(&["run", "--secret", name, "--", "true"]).refused(1, &[cause]);
+    }
+    demo.run(&["run", "--secret", "db", "--", "true"]).ok();
 }
 
 #[test]

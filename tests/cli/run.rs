@@ -1,7 +1,9 @@
 //! Checks `wardroom run`: the program gets its secrets, its status and signals pass through, and no file is left.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -43,7 +45,10 @@ fn a_program_gets_its_secret_and_its_exit_status_is_returned() {
     assert_eq!((said.out.as_bytes(), said.err.as_str(), said.code), (VALUE, "", 0));
     nothing_left(&demo);
     assert_eq!(demo.run(&["run", "--secret", "db", "--", "sh", "-c", "exit 42"]).code, 42);
-    assert_eq!(demo.run(&["run", "--secret", "db", "--", "sh", "-c", "kill -9 $$"]).code, 137);
+    for signal in [Signal::KILL, Signal::INT, Signal::TERM, Signal::PIPE].map(Signal::as_raw) {
+        let status = demo.command(&["run", "--secret", "db", "--", "sh", "-c", &format!("kill -{signal} $$")]).status();
+        assert_eq!(status.unwrap().signal(), Some(signal));
+    }
     let renamed = demo
         .run(&[
             "run",
@@ -65,6 +70,49 @@ fn standard_input_and_output_are_passed_to_the_program() {
     let demo = demo();
     let said = demo.feed(&["run", "--secret", "db", "--", "tr", "a-z", "A-Z"], b"through the pipe");
     assert_eq!(said.ok(), "THROUGH THE PIPE");
+}
+
+/// A bash script in which `$0` is the program, connected to the demo.
+pub(super) fn script(demo: &Demo, text: &str) -> Command {
+    let wardroom = demo.command(&[]);
+    let mut bash = Command::new("bash");
+    bash.args(["-c", text]).arg(wardroom.get_program()).args(wardroom.get_args());
+    for (name, value) in wardroom.get_envs() {
+        match value {
+            Some(value) => bash.env(name, value),
+            None => bash.env_remove(name),
+        };
+    }
+    bash
+}
+
+#[test]
+fn a_program_inherits_the_same_descriptors_and_ignored_signals_as_without_run() {
+    let demo = demo();
+    for program in ["ls /proc/self/fd", "grep SigIgn /proc/self/status", "cat <(echo hi)"] {
+        let output = |before: &str| {
+            let text = format!("trap '' HUP USR2 TSTP; exec 7</dev/null; {before} {program}");
+            CommandOutput::from(script(&demo, &text).output().unwrap()).ok()
+        };
+        assert_eq!(output(r#""$0" "$@" run --secret db --"#), output(""), "{program}");
+    }
+    let hangup = r#"trap '' HUP; exec "$0" "$@" run --secret db -- sh -c 'kill -HUP $PPID $$; exit 5'"#;
+    assert_eq!(script(&demo, hangup).status().unwrap().code(), Some(5));
+    nothing_left(&demo);
+}
+
+#[test]
+fn a_program_of_another_user_gets_that_users_variables_and_not_the_callers_files() {
+    if !root_or_skip("a program of another user") {
+        return;
+    }
+    let demo = demo();
+    let output = tempfile::NamedTempFile::new().unwrap();
+    let mut run = demo.command(&["run", "--secret", "db", "-u", "nobody", "--", "printenv", "USER", "LOGNAME", "HOME"]);
+    assert!(run.env("HOME", "/of-root").stdout(output.reopen().unwrap()).status().unwrap().success());
+    let text = std::fs::read_to_string(&output).unwrap();
+    assert!(text.starts_with("nobody\nnobody\n/") && !text.contains("of-root"), "{text}");
+    assert_eq!(output.as_file().metadata().unwrap().uid(), 0);
 }
 
 /// busybox's `cat` gives the pipe the memory of the file, which must not be erased before it was read.
@@ -97,7 +145,14 @@ fn a_missing_program_returns_the_exit_code_of_a_shell() {
         .env("PATH", "/usr/bin:/bin")
         .output()
         .unwrap();
-    CommandOutput::from(missing).refused(127, &["cannot run no-such-program"]);
+    CommandOutput::from(missing).refused(127, &["cannot run no-such-program", "--image no-such-program"]);
+    let folder = tempfile::tempdir().unwrap();
+    for (name, text, cause) in [("a", "#!/bin/sh\r\n", "ends with CR"), ("b", "#!/no/sh\n", "names /no/sh")] {
+        let script = folder.path().join(name);
+        std::fs::write(&script, text).unwrap();
+        std::fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).unwrap();
+        demo.run(&["run", "--secret", "db", "--", script.to_str().unwrap()]).refused(127, &[cause]);
+    }
     demo.run(&["run", "--secret", "db", "--", "/etc/passwd"]).refused(126, &["cannot run /etc/passwd"]);
     demo.run(&["run", "--secret", "nope", "--", "true"]).refused(3, &["secret not found: nope"]);
     demo.run(&["run", "--secret", "db"]).refused(2, &["a command is required"]);

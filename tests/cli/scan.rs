@@ -70,6 +70,27 @@ fn only_the_password_of_a_login_is_searched_for() {
     let harmless = "host=db-1.example.org port=5432 dbname=postgres user=app_2024\n";
     demo.feed(&["scan", "-"], harmless.as_bytes()).ok();
     assert_eq!(demo.feed(&["scan", "-"], VALUE.as_bytes()).code, 1);
+    // The name of a secret decides nothing.
+    demo.feed(&["secret", "create", "db_user", "-"], b"Wq81&xZm4Lk9").ok();
+    demo.feed(&["scan", "-"], b"<pw>Wq81&amp;xZm4Lk9</pw>").refused(1, &["found values of db_user"]);
+}
+
+#[test]
+fn what_was_left_out_is_named() {
+    let demo = demo();
+    let folder = tempfile::tempdir().unwrap();
+    let at = |name: &str| folder.path().join(name).display().to_string();
+    git(folder.path(), &["init", "-q", "origin"]);
+    for message in [VALUE, "Later"] {
+        git(folder.path(), &["-C", "origin", "commit", "-q", "--allow-empty", "-m", message]);
+    }
+    git(folder.path(), &["clone", "-q", "--depth=1", &format!("file://{}", at("origin")), "clone"]);
+    std::os::unix::fs::symlink("../origin", at("clone/outside")).unwrap();
+    std::os::unix::fs::symlink(".git", at("clone/inside")).unwrap();
+    let said = demo.run(&["scan", &at("clone")]);
+    assert!(said.code == 0 && said.err.contains("a shallow clone"), "{}", said.err);
+    assert!(said.err.contains("outside: it is a link") && !said.err.contains("inside"), "{}", said.err);
+    demo.run(&["scan", &at("clnoe")]).refused(1, &["clnoe: no such file or folder", "check the name"]);
 }
 
 #[test]

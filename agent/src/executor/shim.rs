@@ -64,8 +64,11 @@ pub struct Request {
     pub groups: Vec<u32>,
     pub dir: Option<PathBuf>,
     /// The handle from which the command reads its input. Tasks have no input, but a command that was started at a
-    /// terminal or in a pipeline does.
+    /// terminal or in a pipeline does. Such a command also inherits the other handles of its caller.
     pub stdin: Option<i32>,
+    /// The signals that such a command ignores, because its caller did, for example after `nohup`.
+    #[serde(default)]
+    pub ignored_signals: Vec<i32>,
 }
 
 impl Request {
@@ -113,6 +116,13 @@ fn reset_signals() {
     }
 }
 
+fn ignore_signals(numbers: &[i32]) {
+    for signal in numbers.iter().filter_map(|number| nix::sys::signal::Signal::try_from(*number).ok()) {
+        // SAFETY: an ignored signal runs no code of this process.
+        let _ = unsafe { nix::sys::signal::signal(signal, nix::sys::signal::SigHandler::SigIgn) };
+    }
+}
+
 /// Moves the worker's pipe from standard input to a handle that closes when the command replaces the shim.
 fn take_answer() -> Option<OwnedFd> {
     let answer = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 3).ok()?;
@@ -123,26 +133,29 @@ fn take_answer() -> Option<OwnedFd> {
 
 fn take_stdin(number: i32) {
     if number > 2 {
-        // SAFETY: borrowed for one call that only duplicates the handle. The caller of this program left it open. If it
-        // is not open, the call fails with EBADF, and the command has no input.
+        // SAFETY: borrowed for calls that only duplicate the handle and set a flag. The caller of this program left it
+        // open. If it is not open, the calls fail with EBADF, and the command has no input.
         let handle = unsafe { BorrowedFd::borrow_raw(number) };
         let _ = rustix::stdio::dup2_stdin(handle);
+        let _ = rustix::io::fcntl_setfd(handle, FdFlags::CLOEXEC);
     }
 }
 
 fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -> Result<Infallible, String> {
     match request.stdin {
-        // Such a command keeps ignoring the same signals as its caller, for example after `nohup`.
         Some(number) => take_stdin(number),
         None => reset_signals(),
     }
+    ignore_signals(&request.ignored_signals);
     end_with_parent(request.parent)?;
     let mut seen = request.secrets_dir.as_path();
     if request.mount {
         own_mounts(request).map_err(|(doing, errno)| format!("cannot {doing}: {errno}"))?;
         seen = Path::new(MOUNTED_AT);
     }
-    close_at_exec().map_err(|error| format!("cannot list its open files: {error}"))?;
+    if request.stdin.is_none() {
+        close_at_exec().map_err(|error| format!("cannot list its open files: {error}"))?;
+    }
     if let Some((uid, gid)) = request.user {
         switch_user(uid, gid, &request.groups).map_err(|(doing, errno)| format!("cannot {doing}: {errno}"))?;
         // Do this after the change of user, which resets the setting.
@@ -158,8 +171,12 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
 fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Step<()> {
     let step = |doing: &'static str| move |errno| (doing, errno);
     let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
-    // Give the output streams to the new user, because a program that opens /dev/stdout again must own them.
-    for stream in [rustix::stdio::stdout(), rustix::stdio::stderr()] {
+    // Give the output streams to the new user, because a program that opens /dev/stdout again must own them. Only
+    // pipes: a file, a terminal or /dev/null would stay that user's after the command.
+    let is_pipe = |stream: &BorrowedFd<'_>| {
+        rustix::fs::fstat(stream).is_ok_and(|found| rustix::fs::FileType::from_raw_mode(found.st_mode).is_fifo())
+    };
+    for stream in [rustix::stdio::stdout(), rustix::stdio::stderr()].into_iter().filter(is_pipe) {
         match rustix::fs::fchown(stream, Some(uid), None) {
             Ok(()) | Err(rustix::io::Errno::PERM | rustix::io::Errno::ROFS) => {}
             Err(errno) => return Err(("change the owner of its output", errno)),

@@ -64,6 +64,7 @@ fn show(
             "leaks": rows.iter().map(leak).collect::<Value>(),
             "bytes": seen.bytes,
             "not_opened": seen.missed,
+            "left_out": seen.left_out,
             "not_looked_for": too_plain,
         }))?;
     } else {
@@ -74,7 +75,7 @@ fn show(
             }
             session.output.table(&table)?;
         }
-        for missed in &seen.missed {
+        for missed in seen.missed.iter().chain(&seen.left_out) {
             session.output.note(&format!("note: not searched: {missed}"));
         }
         if !too_plain.is_empty() {
@@ -96,6 +97,9 @@ fn verdict(rows: &BTreeSet<(String, u32, &str, String)>, seen: &Found) -> Result
     let size = seen.bytes.div_ceil(1_000_000);
     match seen.missed.as_slice() {
         [] => Ok(format!("note: no secret value found in {size} MB: {}", seen.named.join(", "))),
+        [missed] if missed.contains(": no such file or folder") => {
+            Err(Report::failure(format!("cannot search {missed}")).hint("check the name"))
+        }
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
             .hint("unpack the file or make it readable, then search again; the rest contains no value")),
         missed => Err(Report::failure(format!("cannot search {} places completely", missed.len())).hint(
@@ -114,7 +118,13 @@ mod tests {
     fn the_result_is_clean_only_if_every_place_was_searched() {
         let verdict = |missed: &[&str]| {
             let missed = missed.iter().map(|&missed| missed.to_owned()).collect();
-            let seen = Found { places: Vec::new(), bytes: 1, missed, named: vec!["folder x".to_owned()] };
+            let seen = Found {
+                places: Vec::new(),
+                bytes: 1,
+                missed,
+                left_out: Vec::new(),
+                named: vec!["folder x".to_owned()],
+            };
             super::verdict(&BTreeSet::new(), &seen).map_err(|report| report.message)
         };
         assert_eq!(verdict(&[]).unwrap(), "note: no secret value found in 1 MB: folder x");

@@ -1,4 +1,4 @@
-//! Decodes base64, hex, URL and JSON escapes in scanned text.
+//! Decodes base64, hex, URL, JSON and XML escapes in scanned text.
 
 /// Shorter runs of digits cannot contain a value.
 const SHORTEST: usize = 11;
@@ -29,6 +29,40 @@ pub(crate) fn each(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
     if text.contains(&b'\\') {
         look("escaped", &unescaped(text, b'\\'));
     }
+    if let Some(plain) = without_entities(text) {
+        look("XML-escaped", &plain);
+    }
+}
+
+/// Decodes `&amp;`, `&#38;` and `&#x26;` in XML and HTML. Returns `None` if the text has none.
+fn without_entities(text: &[u8]) -> Option<Vec<u8>> {
+    let mut parts = text.split(|byte| *byte == b'&');
+    let mut bytes = parts.next()?.to_vec();
+    for part in parts {
+        let (letter, rest) = entity(part).unwrap_or(('&', part));
+        bytes.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        bytes.extend_from_slice(rest);
+    }
+    // Every entity is longer than its character.
+    (bytes.len() < text.len()).then_some(bytes)
+}
+
+/// The character of the entity that follows an `&`, and the text after it.
+fn entity(text: &[u8]) -> Option<(char, &[u8])> {
+    let end = text.iter().take("#x0010ffff;".len()).position(|byte| *byte == b';')?;
+    let letter = match std::str::from_utf8(&text[..end]).ok()? {
+        "amp" => '&',
+        "lt" => '<',
+        "gt" => '>',
+        "quot" => '"',
+        "apos" => '\'',
+        name => {
+            let digits = name.strip_prefix('#')?;
+            let (digits, radix) = digits.strip_prefix(['x', 'X']).map_or((digits, 10), |digits| (digits, 16));
+            char::from_u32(u32::from_str_radix(digits, radix).ok()?)?
+        }
+    };
+    Some((letter, &text[end + 1..]))
 }
 
 fn runs(text: &[u8], fits: impl Fn(u8) -> bool) -> impl Iterator<Item = &[u8]> {
@@ -84,6 +118,7 @@ fn unescaped(text: &[u8], mark: u8) -> Vec<u8> {
         }
         match text.get(at) {
             Some(b'n') => bytes.push(b'\n'),
+            Some(b'r') => bytes.push(b'\r'),
             Some(b't') => bytes.push(b'\t'),
             Some(b'u') => {
                 let letter = number(text.get(at + 1..at + 5)).and_then(char::from_u32);
@@ -133,7 +168,10 @@ mod tests {
         assert_eq!(forms(&format!("://u:{percent}@h")), ["percent-encoded"]);
         let json = serde_json::to_string(VALUE).unwrap_or_default().replace('&', "\\u0026");
         assert_eq!(forms(&json), ["escaped"]);
-        assert_eq!(forms("%zz \\"), [""; 0]);
+        for xml in ["pä&quot;ss&amp;w0rd/Zq8vT2mB", "a & b; p&#228;&#034;ss&#x26;w0rd&#x2F;Zq8vT2mB&"] {
+            assert_eq!(forms(xml), ["XML-escaped"], "{xml}");
+        }
+        assert_eq!(forms("%zz \\ &; &#; &#xd800;"), [""; 0]);
         let wide = "Zq8vT2mB".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
         let mut found = Vec::new();
         each(&wide, &mut |form, text| {

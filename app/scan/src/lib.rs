@@ -2,6 +2,8 @@
 //! crate of its own because it computes for every byte, so it is fully optimised in every release.
 
 mod encodings;
+mod expansion;
+mod git;
 mod passages;
 mod walk;
 
@@ -9,8 +11,8 @@ use std::io;
 
 use aho_corasick::AhoCorasick;
 
+pub use git::in_history;
 pub use passages::{Found, Marks, find_passages};
-pub use walk::in_history;
 
 pub struct ImageSearch {
     /// The number of the first text that was found. The search ends there.

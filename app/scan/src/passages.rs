@@ -108,6 +108,8 @@ pub struct Found {
     pub bytes: u64,
     /// The places that were not searched completely, each with the reason.
     pub missed: Vec<String>,
+    /// The places that were left out on purpose or are not on this machine, each with the reason.
+    pub left_out: Vec<String>,
     /// The searched places with their type, because a folder and an image can have the same name.
     pub named: Vec<String>,
 }
@@ -121,17 +123,35 @@ pub fn find_passages<'a>(marks: Marks, places: &[String], send: &'a mut Send<'a>
     let mut named = Vec::new();
     for place in places {
         let (kind, found) = match Path::new(place) {
-            _ if place == "-" => ("", search.stream("standard input", &mut io::stdin().lock(), 0)),
+            _ if place == "-" => ("", search.input("standard input", &mut io::stdin().lock())),
             // Includes paths that exist but cannot be read.
             path if path.try_exists().unwrap_or(true) => {
                 (if path.is_dir() { "folder " } else { "file " }, search.path(path))
             }
-            _ => ("image ", search.image(&["docker".to_owned()], place)),
+            path if is_path(path) => ("", Err(io::Error::other("no such file or folder"))),
+            _ => {
+                let bytes_before = search.bytes;
+                let found = search.image(&["docker".to_owned()], place).map_err(|error| {
+                    if search.bytes > bytes_before {
+                        return error;
+                    }
+                    io::Error::other(format!("no such file or folder, and no such image ({error})"))
+                });
+                ("image ", found)
+            }
         };
         named.push(format!("{kind}{place}"));
         search.skip_on_error(place, found)?;
     }
+    let left_out = search.left_out(places);
     let (bytes, missed) = (search.bytes, search.missed);
     passages.send_waiting()?;
-    Ok(Found { places: passages.places, bytes, missed, named })
+    Ok(Found { places: passages.places, bytes, missed, left_out, named })
+}
+
+/// Whether a name cannot be that of an image.
+fn is_path(path: &Path) -> bool {
+    let name = path.to_string_lossy();
+    let fits = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@[]".contains(letter);
+    name.starts_with(['/', '.', '-']) || name.ends_with('/') || !name.chars().all(fits)
 }

@@ -1,19 +1,28 @@
 //! Reads files, folders, archives, git history and image layers in overlapping pieces. Because of the overlap, a value
 //! across two pieces is found, too.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Cursor, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use flate2::read::MultiGzDecoder;
 use tar::Archive;
+
+use crate::expansion::{Expansion, HEADER_BYTES_MAX, with_header_limit};
+use crate::git;
 
 const PIECE: usize = 1024 * 1024;
 /// Longer than the longest encoded passage.
 const OVERLAP: usize = 1024;
 /// The limit for nested archives.
 const DEEPEST: usize = 8;
+/// The longest name of an entry in a place.
+const NAME_BYTES_MAX: usize = 512;
+/// The most places that are named as not searched.
+const MISSED_MAX: usize = 10_000;
 /// The position and text that identify a tar file.
 const TAR: (usize, &[u8]) = (257, b"ustar");
 /// The first bytes of file formats that are not searched.
@@ -23,6 +32,10 @@ const CLOSED: &[(&[u8], &str)] = &[
     (b"\xfd7zXZ\0", "xz"),
     (b"BZh", "bzip2"),
     (b"7z\xbc\xaf", "7z"),
+    (b"\x04\x22\x4d\x18", "lz4"),
+    (b"Rar!\x1a\x07", "rar"),
+    (b"!<arch>\ndebian-binary", "deb"),
+    (b"\xed\xab\xee\xdb", "rpm"),
 ];
 
 /// The `statfs` types of procfs and sysfs.
@@ -36,11 +49,27 @@ pub(crate) struct Search<'a> {
     pub(crate) bytes: u64,
     /// The places that were not searched completely, each with the reason.
     pub(crate) missed: Vec<String>,
+    /// The repositories that were searched. Submodules and worktrees lead to the same one in several ways.
+    repositories: BTreeSet<PathBuf>,
+    /// The links in folders, which are not followed: one to a program's secrets is no leak.
+    links: Vec<PathBuf>,
 }
 
 impl<'a> Search<'a> {
     pub(crate) fn new(look: &'a mut Look<'a>) -> Self {
-        Self { look, bytes: 0, missed: Vec::new() }
+        Self { look, bytes: 0, missed: Vec::new(), repositories: BTreeSet::new(), links: Vec::new() }
+    }
+
+    /// What belongs to these places and was not searched, though nothing has failed.
+    pub(crate) fn left_out(&self, places: &[String]) -> Vec<String> {
+        let searched: Vec<PathBuf> = places.iter().filter_map(|place| fs::canonicalize(place).ok()).collect();
+        let links = self.links.iter().filter_map(|link| {
+            let target = fs::canonicalize(link).ok().filter(|target| target.is_file() || target.is_dir())?;
+            let is_outside = !searched.iter().any(|place| target.starts_with(place));
+            is_outside.then(|| format!("{}: it is a link; to search it, name {}", link.display(), target.display()))
+        });
+        let lacking = |path: &PathBuf| Some(format!("{}: {}", path.display(), git::not_fetched(path)?));
+        self.repositories.iter().filter_map(lacking).chain(links).collect()
     }
 
     /// Searches a file, or a folder with everything in it. Links are not followed.
@@ -48,7 +77,8 @@ impl<'a> Search<'a> {
         if path.is_dir() {
             return self.folder(path);
         }
-        self.stream(&path.display().to_string(), &mut File::open(path)?, 0)
+        self.input(&path.display().to_string(), &mut File::open(path)?)?;
+        git::named_repository(path).map_or(Ok(()), |repository| self.folder(&repository?))
     }
 
     fn folder(&mut self, path: &Path) -> io::Result<()> {
@@ -59,19 +89,20 @@ impl<'a> Search<'a> {
         }
         let mut entries: Vec<_> = fs::read_dir(path)?.collect::<Result<_, _>>()?;
         entries.sort_by_key(fs::DirEntry::file_name);
-        let is_repository = path.join("objects").is_dir() && path.join("HEAD").is_file();
+        let is_repository = git::is_repository(path);
+        if is_repository && !self.repositories.insert(fs::canonicalize(path)?) {
+            return Ok(());
+        }
         for entry in entries {
             let (kind, inner) = (entry.file_type()?, entry.path());
-            if kind.is_file() && entry.file_name() == ".git" {
-                let shown = inner.display();
-                self.missed.push(format!("{shown}: its history is in another folder, which the file names"));
-            }
             if is_repository && entry.file_name() == "objects" {
                 let found = self.history(path);
                 self.skip_on_error(&inner.display().to_string(), found)?;
             } else if kind.is_dir() || kind.is_file() {
                 let found = self.path(&inner);
                 self.skip_on_error(&inner.display().to_string(), found)?;
+            } else if kind.is_symlink() {
+                self.links.push(inner);
             }
         }
         Ok(())
@@ -92,7 +123,7 @@ impl<'a> Search<'a> {
             let mut object = (&mut out).take(size);
             if kind != "tree" {
                 let place = format!("{} {kind} {id}", path.display());
-                let found = self.stream(&place, &mut object, 1);
+                let found = self.input(&place, &mut object);
                 self.skip_on_error(&place, found)?;
             }
             io::copy(&mut object, &mut io::sink())?;
@@ -109,14 +140,19 @@ impl<'a> Search<'a> {
         let (docker, options) = engine.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut saving = started(Command::new(docker).args(options).args(["save", image]))?;
         let mut out = saving.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        let found = self.stream(image, &mut out, 0);
+        let found = self.input(image, &mut out);
         // Closes the pipe, because the program would otherwise wait for a reader.
         drop(out);
         found.and_then(|()| ended(saving, docker))
     }
 
     /// Searches a stream. Fails if the text has a format that cannot be opened.
-    pub(crate) fn stream(&mut self, place: &str, reader: &mut dyn Read, depth: usize) -> io::Result<()> {
+    pub(crate) fn input(&mut self, place: &str, reader: &mut dyn Read) -> io::Result<()> {
+        let expansion = Expansion::new();
+        self.stream(place, &mut expansion.input(reader), 0, &expansion)
+    }
+
+    fn stream(&mut self, place: &str, reader: &mut dyn Read, depth: usize, expansion: &Expansion) -> io::Result<()> {
         let mut head = Vec::with_capacity(512);
         if let Err(error) = reader.take(512).read_to_end(&mut head) {
             self.pieces(place, &mut Cursor::new(head))?;
@@ -130,24 +166,38 @@ impl<'a> Search<'a> {
         if depth >= DEEPEST && (is_tar || is_gzip) {
             closed = Some("too many nested archives".to_owned());
         } else if is_gzip {
-            return self.stream(place, &mut MultiGzDecoder::new(whole), depth + 1);
+            return self.stream(place, &mut expansion.unpacked(MultiGzDecoder::new(whole)), depth + 1, expansion);
         } else if is_tar {
-            for entry in Archive::new(&mut whole).entries()? {
-                let mut entry = entry?;
-                let inner = format!("{place}: {}", String::from_utf8_lossy(&entry.path_bytes()));
-                let found = self.stream(&inner, &mut entry, depth + 1);
-                self.skip_on_error(&inner, found)?;
-            }
-            // Reads to the end of the file, because more text can follow the last entry.
-            io::copy(&mut whole, &mut io::sink())?;
-            return Ok(());
+            self.entries(place, &mut whole, depth + 1, expansion)?;
+            // More can follow the last entry: text, or another archive.
+            let mut rest = BufReader::new(whole);
+            skip_zeros(&mut rest)?;
+            return self.stream(place, &mut rest, depth + 1, expansion);
         }
         self.pieces(place, &mut whole)?;
         closed.map_or(Ok(()), |why| Err(io::Error::other(why)))
     }
 
+    fn entries(&mut self, place: &str, tar: &mut dyn Read, depth: usize, expansion: &Expansion) -> io::Result<()> {
+        let header_bytes = Cell::new(Some(HEADER_BYTES_MAX));
+        for entry in Archive::new(with_header_limit(tar, &header_bytes)).entries()? {
+            let entry = entry?;
+            header_bytes.set(None);
+            let name = entry.path_bytes();
+            let inner = format!("{place}: {}", String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_MAX)]));
+            let mut content = expansion.unpacked(entry);
+            let found = self.stream(&inner, &mut content, depth, expansion);
+            expansion.check()?;
+            self.skip_on_error(&inner, found)?;
+            // What an error has left unread must not count as the next header.
+            io::copy(&mut content, &mut io::sink())?;
+            header_bytes.set(Some(HEADER_BYTES_MAX));
+        }
+        Ok(())
+    }
+
     fn pieces(&mut self, place: &str, reader: &mut dyn Read) -> io::Result<()> {
-        let mut piece = Vec::with_capacity(PIECE);
+        let mut piece = Vec::new();
         loop {
             let kept = piece.len();
             let outcome = reader.take((PIECE - kept) as u64).read_to_end(&mut piece);
@@ -168,11 +218,25 @@ impl<'a> Search<'a> {
     pub(crate) fn skip_on_error(&mut self, place: &str, found: io::Result<()>) -> io::Result<()> {
         match found {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => {
-                self.missed.push(format!("{place}: {error}"));
+                match self.missed.len() {
+                    ..MISSED_MAX => self.missed.push(format!("{place}: {error}")),
+                    MISSED_MAX => self.missed.push("further places, which are too many to name".to_owned()),
+                    _ => {}
+                }
                 Ok(())
             }
             found => found,
         }
+    }
+}
+
+fn skip_zeros(reader: &mut impl BufRead) -> io::Result<()> {
+    loop {
+        let zeros = reader.fill_buf()?.iter().take_while(|byte| **byte == 0).count();
+        if zeros == 0 {
+            return Ok(());
+        }
+        reader.consume(zeros);
     }
 }
 
@@ -191,28 +255,6 @@ fn ended(program: Child, name: &str) -> io::Result<()> {
         Some(line) => Err(io::Error::other(format!("{name}: {line}"))),
         None => Err(io::Error::other(format!("{name} ended with {}", output.status))),
     }
-}
-
-/// Finds the commit and file of a git object: `commit 1a2b3c4, app.env`.
-pub fn in_history(place: &str) -> Option<String> {
-    let (path, rest) = place.split_once(" blob ")?;
-    let end = rest.find(|letter: char| !letter.is_ascii_hexdigit());
-    // The encoding of the value follows, if it is encoded.
-    let (id, form) = rest.split_at(end.unwrap_or(rest.len()));
-    if id.len() < 40 {
-        return None;
-    }
-    let object = format!("--find-object={id}");
-    let search = "log --all --reflog -m --no-show-signature --reverse --format=commit%x20%h --name-only".split(' ');
-    let output = Command::new("git").arg("--git-dir").arg(path).args(search).arg(object).output().ok()?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let mut lines = text.lines().filter(|line| !line.is_empty());
-    Some(match (lines.next(), lines.next()) {
-        (Some(commit), Some(file)) => format!("{path} {commit}, {file}{form}"),
-        _ => format!(
-            "{path} blob {id}{form}, which is in no commit; `git gc --prune=now` removes it unless it is staged"
-        ),
-    })
 }
 
 #[cfg(test)]
@@ -280,6 +322,73 @@ mod tests {
             let (is_found, missed) = searched(folder.path());
             assert!(is_found && missed.len() == 1 && missed[0].contains("dump.gz"), "{what}: {missed:?}");
         }
+    }
+
+    fn tar_of(name: &str, content: &[u8]) -> Vec<u8> {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        let mut builder = tar::Builder::new(Vec::new());
+        builder.append_data(&mut header, name, content).unwrap();
+        builder.into_inner().unwrap()
+    }
+
+    fn searched_file(bytes: &[u8]) -> (bool, Vec<String>) {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("file"), bytes).unwrap();
+        searched(folder.path())
+    }
+
+    #[test]
+    fn long_names_large_entries_and_what_follows_an_archive_are_searched() {
+        let large = [&vec![0; 3 * PIECE], VALUE].concat();
+        let clean = tar_of("a", b"nothing");
+        for archive in [
+            tar_of(&"a".repeat(5_000), VALUE),
+            tar_of("a", &large),
+            [&clean, VALUE].concat(),
+            [clean.clone(), tar_of("b", &gzipped(VALUE))].concat(),
+        ] {
+            assert_eq!(searched_file(&archive), (true, Vec::new()));
+        }
+    }
+
+    #[test]
+    fn an_archive_that_would_fill_the_memory_or_never_end_is_refused() {
+        let (_, missed) = searched_file(&tar_of(&"a".repeat(2 * PIECE), VALUE));
+        assert!(missed.len() == 1 && missed[0].ends_with("larger than 1 MiB"), "{missed:?}");
+        // A sparse file that is one hole of a petabyte.
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(tar::EntryType::GNUSparse);
+        header.set_size(0);
+        let gnu = header.as_gnu_mut().unwrap();
+        gnu.set_real_size(1 << 50);
+        gnu.sparse[0].set_offset(1 << 50);
+        gnu.sparse[0].set_length(0);
+        header.set_cksum();
+        let mut look = |_: &str, _: &[u8]| Ok(());
+        let error = Search::new(&mut look).input("sparse", &mut &header.as_bytes()[..]).unwrap_err();
+        assert_eq!(error.to_string(), "it expands to more than 1,000 times its size");
+    }
+
+    #[test]
+    fn the_history_of_a_submodule_or_worktree_is_searched_where_it_is() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        git(folder.path(), &["init", "-q", "lib"]);
+        git(folder.path(), &["init", "-q", "app"]);
+        git(&at("lib"), &["commit", "-q", "--allow-empty", "-m", "First"]);
+        git(&at("lib"), &["worktree", "add", "-q", "../tree"]);
+        git(&at("app"), &["-c", "protocol.file.allow=always", "submodule", "-q", "add", "../lib"]);
+        let places = ["app", "app/lib", "tree"];
+        assert_eq!(places.map(|place| searched(&at(place))), [const { (false, Vec::new()) }; 3]);
+        for repository in ["lib", "app/lib"] {
+            let message = String::from_utf8_lossy(VALUE);
+            git(&at(repository), &["commit", "-q", "--allow-empty", "-m", &message]);
+            git(&at(repository), &["commit", "-q", "--allow-empty", "-m", "Later"]);
+        }
+        assert_eq!(places.map(|place| searched(&at(place))), [const { (true, Vec::new()) }; 3]);
+        std::fs::remove_dir_all(at("lib")).unwrap();
+        assert!(searched(&at("tree")).1.concat().ends_with("which is no repository"));
     }
 
     #[test]

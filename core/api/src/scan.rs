@@ -75,12 +75,13 @@ pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
 }
 
 /// Returns each password, key and long line of a secret's value separately, because a leak often contains only one of
-/// them. Skips hosts, users and certificates, which are not secret.
-pub fn pieces(name: &str, value: &[u8]) -> Vec<Piece> {
+/// them. Skips hosts, users and certificates, which are not secret. Only names inside the value decide that: the name of
+/// a secret says nothing reliable about its value.
+pub fn pieces(value: &[u8]) -> Vec<Piece> {
     let mut found = Vec::new();
     match (serde_json::from_slice(value), std::str::from_utf8(value)) {
-        (Ok(json @ (Value::Object(_) | Value::Array(_))), _) => in_json(name, json, &mut found),
-        (_, Ok(text)) => in_text(name, text, &mut found),
+        (Ok(json @ (Value::Object(_) | Value::Array(_))), _) => in_json("", json, &mut found),
+        (_, Ok(text)) => in_text("", text, &mut found),
         _ => found.extend(value.split(|byte| *byte == b'\n').filter_map(piece)),
     }
     found
@@ -182,18 +183,23 @@ fn setting(text: &str) -> Option<(&str, &str)> {
     is_setting.then_some((name, value.trim_matches(['"', '\''])))
 }
 
-fn in_setting(name: &str, value: &str, found: &mut Vec<Piece>) {
+/// Whether the name of a setting says that its value is not secret.
+fn is_public(name: &str) -> bool {
     let name = name.to_lowercase();
     let last = name.rsplit(['_', '-', '.', ' ']).next().unwrap_or_default();
+    // `db_password_user` is a password, and `secret_name` a name.
+    let names_secret = last != "name" && ["pass", "pwd", "secret", "token"].iter().any(|word| name.contains(word));
     // `kid`, `n`, `x` and `y` are the public parts of a JSON Web Key.
-    if PUBLIC_SETTINGS.contains(&name.as_str())
-        || PUBLIC_SETTINGS.contains(&last)
+    PUBLIC_SETTINGS.contains(&name.as_str())
+        || PUBLIC_SETTINGS.contains(&last) && !names_secret
         || ["kid", "n", "x", "y"].contains(&name.as_str())
-    {
-        return;
-    }
+}
+
+fn in_setting(name: &str, value: &str, found: &mut Vec<Piece>) {
+    let is_public = is_public(name);
+    // The password in a URL is secret under every name.
     let Some((scheme, address)) = value.split_once("://") else {
-        found.extend(piece(value.as_bytes()));
+        found.extend(piece(value.as_bytes()).filter(|_| !is_public));
         return;
     };
     let (place, path) = address.split_at(address.find(['/', '?', '#']).unwrap_or(address.len()));
@@ -214,7 +220,7 @@ fn in_setting(name: &str, value: &str, found: &mut Vec<Piece>) {
         match setting(part) {
             Some((name, value)) => in_setting(name, value, found),
             // The token of a webhook.
-            None if is_web && part.contains(|letter: char| letter.is_ascii_digit()) => {
+            None if is_web && !is_public && part.contains(|letter: char| letter.is_ascii_digit()) => {
                 found.extend(piece(part.as_bytes()));
             }
             None => {}
@@ -249,8 +255,8 @@ mod tests {
 
     use super::*;
 
-    fn texts(name: &str, value: &str) -> Vec<String> {
-        let pieces = pieces(name, value.as_bytes());
+    fn texts(value: &str) -> Vec<String> {
+        let pieces = pieces(value.as_bytes());
         pieces.iter().map(|piece| String::from_utf8(piece.text.to_vec()).unwrap()).collect()
     }
 
@@ -270,10 +276,13 @@ mod tests {
             ("postgresql://app_7Kx2:Zq8vT2mB@db-1.internal:5432/postgres", &["Zq8vT2mB"]),
             ("URL=amqp://app:Zq8%2FvT2mB@db-1.internal/", &["Zq8%2FvT2mB", "Zq8/vT2mB"]),
             ("jdbc:postgresql://db-1.internal/app?user=app_7Kx2&password=Zq8vT2mB", &["Zq8vT2mB"]),
+            (r#"{"database":"postgres://app:Zq8vT2mB@db-1.internal/app"}"#, &["Zq8vT2mB"]),
+            ("DB_SERVER=jdbc:mysql://db-1.internal/app?password=Zq8vT2mB", &["Zq8vT2mB"]),
+            ("db_password_user=Zq8vT2mB\nK3S_TOKEN_SERVER=Pk38dVn5\n", &["Zq8vT2mB", "Pk38dVn5"]),
             ("https://hooks.example.org/services/T0/Zq8vT2mB", &["Zq8vT2mB"]),
             ("https://ghp_Zq8vT2mB@git.example.org/x.git", &["ghp_Zq8vT2mB"]),
         ] {
-            assert_eq!(texts("app", value), expected, "{value}");
+            assert_eq!(texts(value), expected, "{value}");
         }
     }
 
@@ -281,7 +290,7 @@ mod tests {
     fn common_words_hosts_and_certificates_are_not_searched_for() {
         let pem = |label: &str, line: &str| format!("-----BEGIN {label}-----\n{line}\n-----END {label}-----\n");
         let both = pem("CERTIFICATE", "MIIBszCCAVmgAwIBAgIU") + &pem("PRIVATE KEY", "MIGHAgEAMBMGByqGSM49");
-        assert_eq!(texts("tls", &both), ["MIGHAgEAMBMGByqGSM49"]);
+        assert_eq!(texts(&both), ["MIGHAgEAMBMGByqGSM49"]);
         for plain in [
             "docker",
             "postgres",
@@ -291,10 +300,10 @@ mod tests {
             "postgres://app_7Kx2@db-1.internal/db_2024_main",
             r#"{"type":"service_account","auth_uri":"https://accounts.example.org/o/oauth2/auth"}"#,
         ] {
-            assert_eq!(texts("app", plain), [""; 0], "{plain}");
+            assert_eq!(texts(plain), [""; 0], "{plain}");
         }
-        assert_eq!(texts("prod.DB_HOST", "db-1.internal"), [""; 0]);
-        assert_eq!(texts("db", "db-1.internal"), ["db-1.internal"]);
+        assert_eq!(texts("DB_HOST=db-1.internal\nsecret_name=app-2024\nserver=https://db/k8s/c-m7x2p9q4"), [""; 0]);
+        assert_eq!(texts("db-1.internal"), ["db-1.internal"]);
     }
 
     #[test]
@@ -307,17 +316,17 @@ mod tests {
             "databases:\n  - primaryDatabase:\n      password: Zq8vT2mB\n",
             "DB_PASSWORD=Zq8vT2mB\nOTHER_PASSWORD=\n",
         ] {
-            assert_eq!(texts("app", file), ["Zq8vT2mB"], "{file}");
+            assert_eq!(texts(file), ["Zq8vT2mB"], "{file}");
         }
         for passwords in ["correct-horse-battery-staple\nZq8vT2mB", "Zq8vT2mBxKdPwTr=\n#Zq8vT2mB", "[Zq8vT2mB]"] {
-            assert_eq!(texts("app", passwords), passwords.split('\n').collect::<Vec<_>>(), "{passwords}");
+            assert_eq!(texts(passwords), passwords.split('\n').collect::<Vec<_>>(), "{passwords}");
         }
     }
 
     #[test]
     fn a_passage_contains_the_whole_piece() {
         let long = "x".repeat(500) + "Zq8vT2mB" + &"y".repeat(500);
-        let piece = &pieces("app", long.as_bytes())[0];
+        let piece = &pieces(long.as_bytes())[0];
         let window = std::str::from_utf8(&piece.window).unwrap();
         assert_eq!(window, "q8vT2mBy", "the part that looks least like a word");
         let at = long.find(window).unwrap();

@@ -30,6 +30,9 @@ pub struct Run {
     /// Set if the program builds an image: see [`Build`].
     #[arg(skip)]
     pub builds: Option<Ssh>,
+    /// See [`Build`].
+    #[arg(skip)]
+    pub allow_unsearched: bool,
     /// Set the user and group of the program and files: user or user:group
     #[arg(short, long, value_name = "USER")]
     pub user: Option<String>,
@@ -61,6 +64,9 @@ pub struct Build {
     /// Provide a secret as SSH key to RUN --mount=type=ssh
     #[arg(long, value_name = "NAME")]
     pub ssh: Option<String>,
+    /// Succeed even if parts of the image cannot be searched
+    #[arg(long)]
+    pub allow_unsearched: bool,
     /// Get the secrets with the runner's token in this file
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,

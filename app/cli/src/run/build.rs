@@ -28,7 +28,13 @@ pub async fn run(build: &Build, lender: Lender<'_>) -> Result<u8, Report> {
     let mut secrets = build.secrets.clone();
     let ssh = build.ssh.as_ref().map(|name| format!("ssh-{name}"));
     secrets.extend(build.ssh.iter().map(|name| format!("source={name},target=ssh-{name}")));
-    let run = Run { secrets, command: build.command.clone(), builds: Some(ssh), ..Run::default() };
+    let run = Run {
+        secrets,
+        command: build.command.clone(),
+        builds: Some(ssh),
+        allow_unsearched: build.allow_unsearched,
+        ..Run::default()
+    };
     Box::pin(super::run(&run, lender)).await
 }
 
@@ -105,14 +111,20 @@ pub fn variable() -> Option<Filled> {
 
 impl Building {
     /// Searches all layers of the image and its history for the values.
-    pub fn check(&self, command: &[String], grants: &[v1::Grant], files: &SecretFiles) -> Result<(), Report> {
+    pub fn check(
+        &self,
+        command: &[String],
+        grants: &[v1::Grant],
+        files: &SecretFiles,
+        allow_unsearched: bool,
+    ) -> Result<(), Report> {
         let id = std::fs::read_to_string(&self.image_id).unwrap_or_default();
         let id = id.trim();
         let mut names = Vec::new();
         let mut sought = Vec::new();
         for grant in grants {
             let value = std::fs::read(files.path(&grant.target)).map(Zeroizing::new);
-            let pieces = pieces(&grant.secret_name, &value.unwrap_or_default());
+            let pieces = pieces(&value.unwrap_or_default());
             if pieces.is_empty() {
                 note(&format!(
                     "{} cannot be searched for in the image: the value is too short, too simple or not readable",
@@ -125,21 +137,25 @@ impl Building {
         if sought.is_empty() {
             return Ok(());
         }
-        if id.is_empty() {
-            note("the image was not searched: its id is unknown");
-            return Ok(());
-        }
+        let unsearched = |why: String, is_allowed: bool, next: &str| {
+            if is_allowed {
+                note(&why);
+                return Ok(());
+            }
+            Err(Report::failure(why)
+                .hint(format!("the image was built; {next}, or accept this with --allow-unsearched")))
+        };
         let texts: Vec<&[u8]> = sought.iter().map(|piece| piece.text.as_slice()).collect();
-        let searched = match wardroom_scan::find_in_image(engine(command), id, &texts) {
+        let searched = match id {
+            "" => Err(io::Error::other("its id is unknown")),
+            id => wardroom_scan::find_in_image(engine(command), id, &texts),
+        };
+        let searched = match searched {
             Ok(searched) => searched,
             Err(error) => {
                 let why = format!("the image was not searched: {}", sanitize(&error.to_string()));
-                if is_image_exported(command) {
-                    note(&why);
-                    return Ok(());
-                }
-                return Err(Report::failure(why)
-                    .hint("the image was built; add --load to `docker buildx build` to keep it on this machine"));
+                let next = "add --load to `docker buildx build` to keep it on this machine";
+                return unsearched(why, allow_unsearched || is_image_exported(command), next);
             }
         };
         if let Some(leaked) = searched.leaked {
@@ -149,14 +165,17 @@ impl Building {
                  rotate it",
             ));
         }
-        match searched.missed.first() {
-            None => {
-                names.dedup();
-                let (names, size) = (names.join(", "), searched.bytes / 1_000_000);
-                note(&format!("no layer contains a value of {names}; searched {size} MB"));
-            }
-            Some(missed) => note(&format!("parts of the image were not searched: {}", sanitize(missed))),
+        if let Some(first) = searched.missed.first() {
+            let why = format!("parts of the image were not searched, first {}", sanitize(first));
+            return unsearched(
+                why,
+                allow_unsearched,
+                "the rest contains no value; `wardroom scan` lists these parts: check them",
+            );
         }
+        names.dedup();
+        let (names, size) = (names.join(", "), searched.bytes / 1_000_000);
+        note(&format!("no layer contains a value of {names}; searched {size} MB"));
         Ok(())
     }
 }
@@ -164,6 +183,29 @@ impl Building {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_image_that_was_not_searched_completely_fails_unless_that_is_allowed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, bytes: &[u8]| std::fs::write(folder.path().join(name), bytes).expect("a file");
+        write("db", b"Zq8vT2mBx4Kd");
+        let files = SecretFiles { dir: folder.path().to_owned(), is_mounted: false };
+        let grants = [v1::Grant { target: "db".into(), ..v1::Grant::default() }];
+        // An engine that prints the file `image` for `save ID`.
+        let command = ["sh", "-c", "cat \"$0\"/image", &folder.path().to_string_lossy(), "build"].map(str::to_owned);
+        let (_, building) = begin(&command, &grants, None, &files).expect("a build");
+        let passes = |allow_unsearched| building.check(&command, &grants, &files, allow_unsearched).is_ok();
+        assert_eq!([passes(false), passes(true)], [false, true], "without an id");
+        std::fs::write(&building.image_id, "id").expect("a file");
+        for (image, expected) in [
+            (&b"clean"[..], [true, true]),
+            (b"\x28\xb5\x2f\xfd zstd", [false, true]),
+            (b"Zq8vT2mBx4Kd", [false, false]),
+        ] {
+            write("image", image);
+            assert_eq!([passes(false), passes(true)], expected, "{image:?}");
+        }
+    }
 
     #[test]
     fn the_image_is_read_from_the_engine_that_built_it() {

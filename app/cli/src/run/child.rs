@@ -12,7 +12,7 @@ use rustix::termios::{tcgetpgrp, tcsetpgrp};
 use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant};
 
-use super::signals::{self, Signals};
+use super::signals::{Caught, Signals, Status};
 use super::start_program::ProgramLaunch;
 use super::watch_secrets::{OnChange, SecretWatcher};
 
@@ -28,8 +28,8 @@ pub struct Child {
 }
 
 pub enum Ended {
-    /// The program exited or was killed by another process, with this exit code.
-    Itself(u8),
+    /// The program exited or was killed by another process.
+    Itself(Status),
     /// This process ended the program, to restart it with newer secrets.
     ToRestart,
 }
@@ -41,15 +41,17 @@ enum Place {
     Front,
     /// In its own process group without terminal input.
     Apart,
-    /// In the process group of this process, which can be a whole pipeline: the terminal sends signals to the whole
-    /// group.
+    /// In the process group of this process, which can be a whole pipeline or script: the terminal sends signals to the
+    /// whole group.
     Shared,
 }
 
 impl Place {
     fn here() -> Self {
         let both = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-        if both && in_front(getpgrp()) {
+        // A script that has started this process must receive ctrl-c and ctrl-z, too.
+        let leads_group = getpgrp() == rustix::process::getpid();
+        if both && leads_group && in_front(getpgrp()) {
             Self::Front
         } else if std::fs::File::open("/dev/tty").is_err() {
             Self::Apart
@@ -61,8 +63,7 @@ impl Place {
 
 enum News {
     Stopped(Signal),
-    Exited(u8),
-    Killed(i32),
+    Ended(Status),
 }
 
 impl Child {
@@ -83,13 +84,9 @@ impl Child {
             };
             tokio::select! {
                 came = news.recv() => match came {
-                    Some(News::Exited(status)) => {
+                    Some(News::Ended(status)) => {
                         self.take_back();
                         return Ok(ended(status));
-                    }
-                    Some(News::Killed(number)) => {
-                        self.take_back();
-                        return Ok(ended(signals::exit_code(number)));
                     }
                     Some(News::Stopped(signal)) => self.stop_with_program(signal),
                     None => {
@@ -97,8 +94,14 @@ impl Child {
                         return Err(Report::failure("the state of the program is unknown"));
                     }
                 },
-                number = signals.any() => {
-                    self.pass_on(number);
+                caught = signals.any() => {
+                    if !self.has_received(caught) {
+                        self.pass_on(caught.number);
+                    }
+                    let number = caught.number;
+                    if signals.ignored.contains(&number) {
+                        continue;
+                    }
                     // After a signal that ends the program, the program is not restarted, however long it takes to
                     // exit.
                     is_to_end |= ENDS.contains(&number);
@@ -123,13 +126,17 @@ impl Child {
         }
     }
 
-    fn pass_on(&self, number: i32) {
-        let Some(signal) = Signal::from_named_raw(number) else {
-            return;
+    /// Whether the terminal or the shell has sent this signal to the whole process group, with the program in it.
+    fn has_received(&self, caught: Caught) -> bool {
+        let is_for_group = match Signal::from_named_raw(caught.number) {
+            Some(Signal::INT | Signal::QUIT | Signal::WINCH) => caught.is_from_terminal,
+            signal => signal == Some(Signal::CONT),
         };
-        // The terminal has sent these signals to the whole group already.
-        let told = matches!(signal, Signal::INT | Signal::QUIT | Signal::WINCH | Signal::CONT);
-        if self.place != Place::Shared || !told {
+        self.place == Place::Shared && is_for_group
+    }
+
+    fn pass_on(&self, number: i32) {
+        if let Some(signal) = Signal::from_named_raw(number) {
             // Ignore errors: the program may have just exited, which is reported next.
             let _ = kill_process(self.pid, signal);
         }
@@ -189,10 +196,10 @@ fn of_status(status: &WaitIdStatus) -> News {
         return News::Stopped(Signal::from_named_raw(signal).unwrap_or(Signal::STOP));
     }
     if let Some(number) = status.terminating_signal() {
-        return News::Killed(number);
+        return News::Ended(Status::Signalled(number));
     }
     let status = status.exit_status().unwrap_or_default();
-    News::Exited(u8::try_from(status & 0xff).unwrap_or(u8::MAX))
+    News::Ended(Status::Exited(u8::try_from(status & 0xff).unwrap_or(u8::MAX)))
 }
 
 /// Whether standard input is a terminal with this process group in the foreground.

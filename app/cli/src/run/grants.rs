@@ -67,12 +67,24 @@ pub fn wanted(arguments: &Run, user: &User, there: &[String]) -> Result<Wanted, 
             ))
             .hint("set each variable only once"));
         }
-        let is_set = std::env::var_os(&variable.name).is_some();
-        if !(arguments.keep_env && is_set) {
-            wanted.variables.push(variable);
+        wanted.variables.push(variable);
+    }
+    if let Some(prefix) = &arguments.env_prefix {
+        add_as_spelt(&mut wanted, prefix, there);
+    }
+    wanted.variables.retain(|variable| !arguments.keep_env || std::env::var_os(&variable.name).is_none());
+    Ok(wanted)
+}
+
+/// Adds each variable of `--env-prefix` in the spelling of its secret, because programs tell `TF_VAR_db` from
+/// `TF_VAR_DB`.
+fn add_as_spelt(wanted: &mut Wanted, prefix: &str, there: &[String]) {
+    for spelt in there.iter().filter_map(|name| name.strip_prefix(prefix)) {
+        let named = |name: &str| wanted.variables.iter().find(|variable| variable.name == name);
+        if let (None, Some(in_capitals)) = (named(spelt), named(&capitals(spelt))) {
+            wanted.variables.push(Variable { name: spelt.to_owned(), ..in_capitals.clone() });
         }
     }
-    Ok(wanted)
 }
 
 /// `DB_PASSWORD` for `db-password`.

@@ -9,7 +9,7 @@ use wardroom_agent::manager_client::CallFailure;
 use wardroom_agent::runner::{Runner, RunnerError};
 use wardroom_api::{CallError, NO_LEADER, v1};
 use wardroom_ca::RunnerToken;
-use wardroom_keys::SecretBytes;
+use wardroom_keys::{SecretBytes, saved_text};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report, sanitize};
 
@@ -29,6 +29,8 @@ pub const TOKEN_FILE: &str = "WARDROOM_TOKEN_FILE";
 pub const ID_TOKEN: &str = "WARDROOM_ID_TOKEN";
 /// The variable with the audience of a GitHub job's identity token, if it is not `wardroom`.
 const AUDIENCE: &str = "WARDROOM_AUDIENCE";
+/// Far more than any token has.
+const TOKEN_BYTES_MAX: usize = 64 * 1024;
 /// How long the managers may take to provide the files, an election included.
 const PATIENCE: Duration = Duration::from_secs(30);
 const NEW_TOKEN: &str =
@@ -65,9 +67,10 @@ pub fn token(
     let named_file = || set(TOKEN_FILE).filter(|path| !path.is_empty()).map(PathBuf::from);
     let (source, text) = match file.map(Path::to_owned).or_else(named_file) {
         Some(path) => {
-            let text = std::fs::read(&path).map(SecretBytes::new).map_err(|error| {
+            let bytes = crate::password_prompt::read(&path, TOKEN_BYTES_MAX).map_err(|error| {
                 Report::usage(format!("cannot read the token in {}: {error}", sanitize(&path.display().to_string())))
             })?;
+            let text = saved_text(&bytes).unwrap_or_else(|| SecretBytes::new(bytes.to_vec()));
             (sanitize(&path.display().to_string()).into_owned(), text)
         }
         // An empty variable is an error: a job that lacks its token must not use the cluster of its machine instead.

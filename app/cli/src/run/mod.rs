@@ -25,7 +25,7 @@ use child::{Child, Ended};
 use grants::{Filled, Wanted};
 use lender::{Lender, Lent, SecretFiles};
 use rustix::stdio::{stderr, stdout};
-use signals::Signals;
+use signals::{Signals, Status};
 use start_program::ProgramLaunch;
 use wardroom_agent::executor::Engine;
 use wardroom_agent::one_off::{fetch_image, run_attached};
@@ -36,7 +36,8 @@ use watch_secrets::SecretWatcher;
 
 use crate::arguments::Run;
 
-/// Returns the exit code: that of the program, or 128 plus the number of the signal that ended it.
+/// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
+/// are erased.
 pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
     let command: Vec<String> = arguments.words.iter().chain(&arguments.command).cloned().collect();
     check(arguments, &command)?;
@@ -49,11 +50,11 @@ pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
     let what = arguments.image.as_ref().or(command.first()).map_or("", String::as_str);
     let (wanted, mut lent) = tokio::select! {
         lent = lender.lend(arguments, &user, what) => lent?,
-        number = signals.next() => return Ok(signals::exit_code(number)),
+        number = signals.next() => return Ok(Status::Signalled(number).pass_to_caller()),
     };
     let ended = with_secrets(arguments, &command, &wanted, user, &mut lent, &mut signals).await;
     lent.remove().await;
-    ended
+    ended.map(Status::pass_to_caller)
 }
 
 async fn with_secrets(
@@ -63,10 +64,10 @@ async fn with_secrets(
     user: user::User,
     lent: &mut Lent<'_>,
     signals: &mut Signals,
-) -> Result<u8, Report> {
+) -> Result<Status, Report> {
     let files = tokio::select! {
         files = lent.files() => files?,
-        number = signals.next() => return Ok(signals::exit_code(number)),
+        number = signals.next() => return Ok(Status::Signalled(number)),
     };
     if wanted.exposes_env() {
         warn(wanted);
@@ -88,6 +89,7 @@ async fn with_secrets(
         user,
         dir: arguments.workdir.clone(),
         variables: Vec::new(),
+        ignored_signals: signals.ignored.clone(),
     };
     loop {
         changes.seen();
@@ -99,8 +101,8 @@ async fn with_secrets(
             Ended::Itself(status) => {
                 let secrets: Vec<PathBuf> = wanted.grants.iter().map(|grant| files.path(&grant.target)).collect();
                 unread_output::wait(&[stdout(), stderr()], &secrets, signals).await;
-                if let Some(building) = building.filter(|_| status == 0) {
-                    building.check(command, &wanted.grants, &files)?;
+                if let Some(building) = building.filter(|_| status == Status::Exited(0)) {
+                    building.check(command, &wanted.grants, &files, arguments.allow_unsearched)?;
                 }
                 return Ok(status);
             }
@@ -114,8 +116,9 @@ fn check(arguments: &Run, command: &[String]) -> Result<(), Report> {
         return Err(Report::usage("a command is required").hint("usage: wardroom run --secret NAME -- CMD [ARG...]"));
     }
     if let Some(word) = arguments.words.first().filter(|word| word.starts_with('-')) {
-        return Err(Report::usage(format!("unexpected argument '{word}' found"))
-            .hint("`wardroom run --help` lists the options; write the command after two dashes"));
+        return Err(Report::usage(format!("unexpected argument '{word}' found")).hint(
+            "write the command after two dashes, or name an image with --image; a container needs no --rm or -it",
+        ));
     }
     if arguments.on_change.is_some() && arguments.image.is_some() {
         return Err(Report::usage("--on-change applies only to programs, not to containers")
@@ -166,7 +169,7 @@ async fn attend(
     secrets_dir: PathBuf,
     variables: Vec<Filled>,
     signals: &mut Signals,
-) -> Result<u8, Report> {
+) -> Result<Status, Report> {
     let run = v1::RunSpec {
         image: image.to_owned(),
         command: args.to_vec(),
@@ -180,11 +183,17 @@ async fn attend(
     let fetched = tokio::select! {
         biased;
         // A request to stop counts even if the image has just arrived.
-        number = signals.next() => return Ok(signals::exit_code(number)),
+        number = signals.next() => return Ok(Status::Signalled(number)),
         fetched = fetch_image(&engine, image) => fetched,
     };
+    let (sender, mut for_container) = tokio::sync::mpsc::unbounded_channel();
+    // A container cannot inherit that a signal is ignored, so it does not get that signal.
+    let forward = async { while sender.send(signals.not_ignored().await).is_ok() {} };
     let ended = match fetched {
-        Ok(()) => run_attached(&engine, run, secrets_dir, &mut signals.incoming).await,
+        Ok(()) => tokio::select! {
+            ended = run_attached(&engine, run, secrets_dir, &mut for_container) => ended,
+            () = forward => Err("signals can no longer be forwarded to the container".to_owned()),
+        },
         Err(why) => Err(why),
     };
     let code = ended.map_err(|why| {
@@ -194,7 +203,7 @@ async fn attend(
         }
         report(Exit::CannotRun).hint("check `docker images`, or select another engine with DOCKER_HOST")
     })?;
-    Ok(u8::try_from(code & 0xff).unwrap_or(u8::MAX))
+    Ok(Status::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
 }
 
 /// Converts a variable to text, because the engine's API accepts only text.

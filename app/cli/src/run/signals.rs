@@ -1,14 +1,14 @@
 //! Catches the signals that `wardroom run` forwards to its program. Signals that the kernel sends because of this
 //! process's own children or pipes are not forwarded.
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use signal_hook::consts::{SIGCHLD, SIGCONT, SIGPIPE, SIGWINCH};
+use signal_hook::iterator::SignalsInfo;
+use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use tokio::sync::mpsc;
 use wardroom_report::Report;
 
 /// HUP, INT, QUIT, USR1, USR2, ALRM, TERM, CONT, WINCH.
 const PASSED_ON: [i32; 9] = [1, 2, 3, 10, 12, 14, 15, 18, 28];
-const CONT: i32 = 18;
-const WINCH: i32 = 28;
 
 /// The number of a forwarded signal, from a name such as `HUP` or `sighup`.
 pub fn number(name: &str) -> Option<i32> {
@@ -18,45 +18,94 @@ pub fn number(name: &str) -> Option<i32> {
     PASSED_ON.contains(&(signal as i32)).then_some(signal as i32)
 }
 
+#[derive(Clone, Copy)]
+pub struct Caught {
+    pub number: i32,
+    /// Whether the terminal has sent it, and not a process.
+    pub is_from_terminal: bool,
+}
+
 pub struct Signals {
-    pub incoming: mpsc::UnboundedReceiver<i32>,
+    pub incoming: mpsc::UnboundedReceiver<Caught>,
+    /// The signals that were ignored when this process started, for example by `nohup`. They end neither this process
+    /// nor its program. They are still forwarded, because the program can set a handler.
+    pub ignored: Vec<i32>,
 }
 
 impl Signals {
     /// Starts to catch the signals, so that they no longer end this process.
     pub fn begin() -> Result<Self, Report> {
+        let ignored = ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default());
+        // While SIGCHLD is ignored, the kernel discards the status of the program.
+        let mut listener = SignalsInfo::<WithRawSiginfo>::new(PASSED_ON.into_iter().chain([SIGCHLD]))
+            .map_err(|error| Report::failure(format!("cannot listen for signals: {error}")))?;
         let (sender, incoming) = mpsc::unbounded_channel();
-        for number in PASSED_ON {
-            let listener = signal(SignalKind::from_raw(number))
-                .map_err(|error| Report::failure(format!("cannot listen for signal {number}: {error}")))?;
-            tokio::spawn(listen(listener, number, sender.clone()));
-        }
-        Ok(Self { incoming })
+        std::thread::spawn(move || {
+            for info in listener.forever().filter(|info| info.si_signo != SIGCHLD) {
+                let caught = Caught { number: info.si_signo, is_from_terminal: info.si_code == nix::libc::SI_KERNEL };
+                if sender.send(caught).is_err() {
+                    return;
+                }
+            }
+        });
+        Ok(Self { incoming, ignored })
     }
 
     /// Waits for the next signal that ends a program. Used while no program is running.
     pub async fn next(&mut self) -> i32 {
         loop {
-            let number = self.any().await;
-            if number != CONT && number != WINCH {
+            let number = self.not_ignored().await;
+            if number != SIGCONT && number != SIGWINCH {
                 return number;
             }
         }
     }
 
-    pub async fn any(&mut self) -> i32 {
+    pub async fn not_ignored(&mut self) -> i32 {
+        loop {
+            let number = self.any().await.number;
+            if !self.ignored.contains(&number) {
+                return number;
+            }
+        }
+    }
+
+    pub async fn any(&mut self) -> Caught {
         match self.incoming.recv().await {
-            Some(number) => number,
+            Some(caught) => caught,
             None => std::future::pending().await,
         }
     }
 }
 
-async fn listen(mut signal: Signal, number: i32, sender: mpsc::UnboundedSender<i32>) {
-    while signal.recv().await.is_some() && sender.send(number).is_ok() {}
+/// The ignored signals in a text of `/proc/PID/status`. Rust's runtime ignores SIGPIPE before `main`, so it says nothing
+/// about the caller.
+fn ignored(status: &str) -> Vec<i32> {
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    (1..=64).filter(|number| *number != SIGPIPE && mask.unwrap_or(0) >> (number - 1) & 1 == 1).collect()
 }
 
-/// The exit code after a signal, as in a shell.
-pub fn exit_code(signal: i32) -> u8 {
-    u8::try_from(128 + signal).unwrap_or(u8::MAX)
+/// How a program has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    Exited(u8),
+    Signalled(i32),
+}
+
+impl Status {
+    /// Returns the exit code, or ends this process by the same signal. A shell stops a script after ctrl-c only if the
+    /// command has ended by that signal, not if it has exited with 130.
+    pub fn pass_to_caller(self) -> u8 {
+        match self {
+            Self::Exited(code) => code,
+            Self::Signalled(number) => {
+                // The first process of a container cannot end by a signal of its own.
+                if std::process::id() != 1 {
+                    // Fails for a signal that the library does not know. The exit code names it then.
+                    let _ = signal_hook::low_level::emulate_default_handler(number);
+                }
+                u8::try_from(128 + number).unwrap_or(u8::MAX)
+            }
+        }
+    }
 }

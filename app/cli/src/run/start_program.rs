@@ -27,6 +27,8 @@ pub struct ProgramLaunch {
     pub user: User,
     pub dir: Option<String>,
     pub variables: Vec<Filled>,
+    /// The signals that the caller of this process has ignored.
+    pub ignored_signals: Vec<i32>,
 }
 
 impl ProgramLaunch {
@@ -42,6 +44,7 @@ impl ProgramLaunch {
             .env_remove(lender::TOKEN)
             .env_remove(lender::TOKEN_FILE)
             .env_remove(lender::ID_TOKEN)
+            .envs(self.user.variables.iter().cloned())
             .envs(self.variables.iter().map(|variable| (&variable.name, &variable.value)))
             .stdin(Stdio::from(question));
         if own_group {
@@ -51,7 +54,7 @@ impl ProgramLaunch {
         // Closes the ends of the pipe in this process, so that only the child has them.
         drop(command);
         drop(stdin);
-        check(answer, child, &program[0])
+        check(answer, child).map_err(|reason| not_started(&program[0], self.dir.as_deref(), &reason))
     }
 
     fn request(&self, stdin: &impl AsRawFd) -> shim::Request {
@@ -67,12 +70,13 @@ impl ProgramLaunch {
             groups: self.user.becomes.clone().unwrap_or_default(),
             dir: self.dir.as_ref().map(PathBuf::from),
             stdin: Some(stdin.as_raw_fd()),
+            ignored_signals: self.ignored_signals.clone(),
         }
     }
 }
 
 /// Waits for the answer of the helper process. An empty answer means that the program has started.
-fn check(mut answer: io::PipeReader, mut child: Child, program: &str) -> Result<Child, Report> {
+fn check(mut answer: io::PipeReader, mut child: Child) -> Result<Child, String> {
     let mut reason = String::new();
     let read = answer.read_to_string(&mut reason);
     if read.is_ok() && reason.is_empty() {
@@ -80,10 +84,44 @@ fn check(mut answer: io::PipeReader, mut child: Child, program: &str) -> Result<
     }
     // The child has ended or is about to. No other code waits for it.
     let _ = child.wait();
-    let missing = reason.contains("No such file or directory");
-    let exit = if missing { Exit::NoProgram } else { Exit::CannotRun };
-    Err(Report::new(exit, format!("cannot run {}: {}", sanitize(program), sanitize(&reason)))
-        .hint("check the path of the program, or its name in PATH"))
+    Err(reason)
+}
+
+fn not_started(program: &str, dir: Option<&str>, reason: &str) -> Report {
+    let shown = sanitize(program);
+    let report = |exit, why: &str| Report::new(exit, format!("cannot run {shown}: {}", sanitize(why)));
+    if !reason.contains("No such file or directory") {
+        return report(Exit::CannotRun, reason).hint("check the path of the program, and that it is executable");
+    }
+    if reason.starts_with("cannot enter") {
+        return report(Exit::NoProgram, reason).hint("check the folder after --workdir");
+    }
+    // The kernel gives the same error if the program exists and its interpreter does not.
+    match interpreter(program, dir) {
+        Some(line) if line.ends_with('\r') => {
+            report(Exit::NoProgram, "its first line ends with CR, as Windows writes it")
+                .hint("save the script with LF line ends")
+        }
+        Some(line) => report(Exit::NoProgram, &format!("its first line names {}, which does not exist", line.trim()))
+            .hint("install that interpreter, or correct the line"),
+        None => report(Exit::NoProgram, reason).hint(format!(
+            "check the path of the program, or its name in PATH; if it is an image, write --image {shown}"
+        )),
+    }
+}
+
+/// What follows `#!` in the first line of a script.
+fn interpreter(program: &str, dir: Option<&str>) -> Option<String> {
+    /// The kernel reads no more of that line.
+    const LINE_BYTES_MAX: usize = 256;
+    let path = if program.contains('/') {
+        Path::new(dir.unwrap_or(".")).join(program)
+    } else {
+        std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(program)).find(|path| path.is_file())?
+    };
+    let start = crate::password_prompt::read(&path, LINE_BYTES_MAX).ok()?;
+    let line = start.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
+    Some(String::from_utf8_lossy(line).into_owned())
 }
 
 fn cannot(what: &str, error: &io::Error) -> Report {

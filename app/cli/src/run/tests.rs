@@ -7,7 +7,7 @@ use super::grants::{Variable, wanted};
 use super::user::User;
 use super::*;
 
-const CALLER: User = User { uid: 1000, gid: 100, becomes: None };
+const CALLER: User = User { uid: 1000, gid: 100, becomes: None, variables: Vec::new() };
 
 fn arguments(secrets: &[&str], env: &[&str]) -> Run {
     let owned = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
@@ -41,7 +41,7 @@ fn a_secret_with_several_variables_is_granted_once() {
 
 #[test]
 fn a_prefix_sets_a_variable_for_every_matching_secret() {
-    let there = ["app.db-password", "app.token", "other"].map(str::to_owned);
+    let there = ["app.db-password", "app.token", "app.TF_VAR_db", "app.KEY", "other"].map(str::to_owned);
     let prefix = |prefix: &str, env: &[&str]| {
         let asked = Run {
             env_prefix: Some(prefix.into()),
@@ -55,11 +55,27 @@ fn a_prefix_sets_a_variable_for_every_matching_secret() {
     let variables: Vec<_> = variables.map(|it| (it.name.as_str(), it.target.as_str(), it.is_path)).collect();
     assert_eq!(
         variables,
-        [("TOKEN_FILE", "app.token", true), ("DB_PASSWORD", "app.db-password", false), ("TOKEN", "app.token", false)]
+        [
+            ("TOKEN_FILE", "app.token", true),
+            ("DB_PASSWORD", "app.db-password", false),
+            ("TOKEN", "app.token", false),
+            ("TF_VAR_DB", "app.TF_VAR_db", false),
+            ("KEY", "app.KEY", false),
+            ("db-password", "app.db-password", false),
+            ("token", "app.token", false),
+            ("TF_VAR_db", "app.TF_VAR_db", false),
+        ]
     );
     let twice = prefix("app.", &["TOKEN=other"]).unwrap_err();
     assert_eq!(twice.message, "variable TOKEN is set twice, by other and app.token");
     assert_eq!(prefix("shop.", &[]).unwrap_err().exit, Exit::NotFound);
+}
+
+#[test]
+fn more_secrets_than_the_managers_accept_are_refused() {
+    let run = |count| Run { secrets: (0..count).map(|number| format!("s{number}")).collect(), ..Run::default() };
+    assert!(wanted(&run(1_000), &CALLER, &[]).is_ok());
+    assert!(wanted(&run(1_001), &CALLER, &[]).unwrap_err().message.contains("at most 1,000"));
 }
 
 #[test]

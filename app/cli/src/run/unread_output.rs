@@ -89,7 +89,7 @@ mod tests {
         fs::write(&secret, "correct horse\n").unwrap();
         let (mut reader, mut writer) = io::pipe().unwrap();
         let (signal, incoming) = mpsc::unbounded_channel();
-        let mut signals = Signals { incoming };
+        let mut signals = Signals { incoming, ignored: Vec::new() };
         let mut waits = async |writer: &io::PipeWriter| {
             let begun = Instant::now();
             wait(&[writer.as_fd()], &[secret.path().to_owned()], &mut signals).await;
@@ -99,7 +99,7 @@ mod tests {
         assert!(!waits(&writer).await, "erasing the secret does not change this output");
         writer.write_all(b"correct horse\n").unwrap();
         assert!(waits(&writer).await);
-        signal.send(2).unwrap();
+        signal.send(crate::run::signals::Caught { number: 2, is_from_terminal: true }).unwrap();
         assert!(!waits(&writer).await);
         reader.read_exact(&mut [0; 20]).unwrap();
         assert!(waits(&writer).await, "half of the secret is unread");

@@ -82,7 +82,7 @@ fn searched_values(context: &Context) -> Result<Vec<SearchedValue>, Failure> {
     let opened = sealed.into_iter().map(|(id, secret, version, sealed)| {
         let value = secrets::open(context, &id, &version.id, &sealed)?;
         Ok(SearchedValue {
-            pieces: pieces(&secret, value.expose()),
+            pieces: pieces(value.expose()),
             secret,
             version: version.number,
             state: version.state.wire(),
