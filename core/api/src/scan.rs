@@ -3,8 +3,6 @@
 //! A mark is a few bits of the hash of eight bytes of a value. The manager sends the marks to the client, the client
 //! sends back the passages of its text that match one, and the manager checks whether they contain a value.
 
-use std::collections::BTreeSet;
-
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -165,11 +163,18 @@ fn without_comment_mark(line: &str) -> &str {
 fn settings<'t>(name: &'t str, line: &'t str) -> Vec<(&'t str, &'t str)> {
     let between = if line.contains(';') { ';' } else { ' ' };
     let others = line.match_indices(between).map(|(at, _)| at + 1);
-    let others = others.filter(|at| setting(&line[*at..]).is_some_and(|(name, _)| !name.contains(between)));
+    let others = others.filter(|at| setting(start_of(&line[*at..])).is_some_and(|(name, _)| !name.contains(between)));
     let begins: Vec<usize> = std::iter::once(0).chain(others).collect();
     let ends = begins.iter().skip(1).map(|at| at - 1).chain([line.len()]);
     let parts = begins.iter().zip(ends).map(|(from, to)| line[*from..to].trim_end_matches(between));
     parts.map(|part| setting(part).unwrap_or((name, part))).collect()
+}
+
+/// Enough of a text to tell whether it begins with a setting. Reading a long line to its end for each of its words would
+/// take minutes.
+fn start_of(text: &str) -> &str {
+    const BYTES_MAX: usize = 128;
+    (0..=BYTES_MAX).rev().find_map(|end| text.get(..end.min(text.len()))).unwrap_or_default()
 }
 
 fn setting(text: &str) -> Option<(&str, &str)> {
@@ -231,7 +236,7 @@ fn in_setting(name: &str, value: &str, found: &mut Vec<Piece>) {
 /// Cuts the text around its window that looks least like a word. Returns `None` for plain words.
 fn piece(text: &[u8]) -> Option<Piece> {
     let text = text.trim_ascii();
-    let different = |window: &[u8]| window.iter().collect::<BTreeSet<_>>().len();
+    let different = |window: &[u8]| (0..window.len()).filter(|at| !window[..*at].contains(&window[*at])).count();
     let is_of_word = |byte: &u8| byte.is_ascii_lowercase() || b"-_. ".contains(byte);
     let is_path = text.starts_with(b"/") && text.iter().all(|byte| is_of_word(byte) || *byte == b'/');
     if is_path || text.len() < SECRET_LETTERS_MIN && text.iter().all(is_of_word) {
@@ -321,6 +326,11 @@ mod tests {
         for passwords in ["correct-horse-battery-staple\nZq8vT2mB", "Zq8vT2mBxKdPwTr=\n#Zq8vT2mB", "[Zq8vT2mB]"] {
             assert_eq!(texts(passwords), passwords.split('\n').collect::<Vec<_>>(), "{passwords}");
         }
+    }
+
+    #[test]
+    fn a_setting_is_found_at_the_end_of_the_longest_line() {
+        assert_eq!(texts(&("ä ".repeat(170_000) + "password=Zq8vT2mB")), ["Zq8vT2mB"]);
     }
 
     #[test]
