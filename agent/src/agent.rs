@@ -116,6 +116,7 @@ impl Agent {
         let told = Arc::clone(&outbox);
         let tell = move |file, reading| told.change(|ledger| ledger.reading(&file, reading));
         let shared = Shared {
+            templates: Arc::default(),
             files: seams.files,
             executors: seams.executors,
             values: Arc::default(),

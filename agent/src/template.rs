@@ -79,7 +79,7 @@ impl Context {
     }
 
     /// Expands the templates in a container's variables, hostname and mounts.
-    pub(crate) fn expand_run(&self, run: &Arc<RunSpec>) -> Result<Arc<RunSpec>, ExpandError> {
+    pub(crate) fn expand_run(&self, run: &Arc<RunSpec>, budget: &Budget) -> Result<Arc<RunSpec>, ExpandError> {
         if run.executor() != Executor::Container {
             return Ok(Arc::clone(run));
         }
@@ -96,9 +96,8 @@ impl Context {
             texts.extend(mount.driver_options.iter_mut().map(named("the volume option")));
             texts.extend(mount.volume_labels.iter_mut().map(named("the volume label")));
         }
-        let budget = Budget::default();
         for (target, text) in texts.into_iter().filter(|(_, text)| text.contains("{{")) {
-            let expanded = self.execute(text.as_bytes(), &BTreeMap::new(), &budget);
+            let expanded = self.execute(text.as_bytes(), &BTreeMap::new(), budget);
             let expanded = expanded.map_err(|reason| ExpandError::Template { target, reason })?;
             *text = String::from_utf8_lossy(&expanded).into_owned();
         }
@@ -285,11 +284,11 @@ mod tests {
         spec.set_executor(Executor::Container);
         let mut expected = run(mount("3"));
         expected.set_executor(Executor::Container);
-        assert_eq!(*context().expand_run(&Arc::new(spec)).unwrap(), expected);
+        assert_eq!(*context().expand_run(&Arc::new(spec), &Budget::default()).unwrap(), expected);
         // One template is enough, wherever it is.
         let mut spec = run(Mount { volume_labels: text("{{.Task.Slot}}"), ..Mount::default() });
         spec.set_executor(Executor::Container);
-        let expanded = context().expand_run(&Arc::new(spec)).unwrap();
+        let expanded = context().expand_run(&Arc::new(spec), &Budget::default()).unwrap();
         assert_eq!(expanded.mounts[0].volume_labels["a"], "3");
     }
 

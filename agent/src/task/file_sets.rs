@@ -143,7 +143,7 @@ impl FileSets {
         wanted: &[AssignedFile],
         shared: &Shared,
     ) -> Result<Vec<[u8; 32]>, Refused> {
-        let mut files = self.plan(reach, wanted, shared)?;
+        let mut files = shared.templates.spend(|budget| self.plan(reach, wanted, shared, budget))?;
         let new = wanted.iter().zip(&files).map(|(file, planned)| NewFile {
             target: &planned.target,
             uid: file.uid.saturating_add(self.owners_from.0),
@@ -179,13 +179,18 @@ impl FileSets {
     }
 
     /// Finds the value of each file, expands templates, and finds the visible files that stay as they are.
-    fn plan(&self, reach: Reach, wanted: &[AssignedFile], shared: &Shared) -> Result<Vec<Planned>, Refused> {
+    fn plan(
+        &self,
+        reach: Reach,
+        wanted: &[AssignedFile],
+        shared: &Shared,
+        budget: &Budget,
+    ) -> Result<Vec<Planned>, Refused> {
         let find = |file: &AssignedFile| {
             let value = shared.values.find(&file.version_id).ok_or(Refused::Missing)?;
             Ok((file.target.clone(), value))
         };
         let by_target: BTreeMap<String, Arc<Value>> = wanted.iter().map(find).collect::<Result<_, Refused>>()?;
-        let budget = Budget::default();
         let mut files = Vec::new();
         for file in wanted {
             let target = Target::parse(&file.target).map_err(FilesError::from)?;
@@ -193,7 +198,7 @@ impl FileSets {
             let value = Arc::clone(&by_target[&file.target]);
             let expanded = match &value.driver {
                 Driver::Plain => None,
-                Driver::Golang => Some(self.context.expand(&file.target, &value.bytes, &by_target, &budget)?),
+                Driver::Golang => Some(self.context.expand(&file.target, &value.bytes, &by_target, budget)?),
                 Driver::Unknown(name) => return Err(ExpandError::Driver(name.clone()).into()),
             };
             let mut planned = Planned { target, value, expanded, stored: None };

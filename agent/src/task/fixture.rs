@@ -72,6 +72,7 @@ pub(super) fn test_worker_on(executor: impl FnOnce(Arc<Simulated>) -> Arc<dyn Ex
     let logs = Arc::new(Logs::default());
     let executors = Executors { process: executor(workloads.clone()), files: workloads.clone(), container: None };
     let shared = Shared {
+        templates: Arc::default(),
         files: files.clone(),
         executors,
         values: values.clone(),

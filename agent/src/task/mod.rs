@@ -31,6 +31,7 @@ use crate::output::Logs;
 use crate::reads::Reads;
 use crate::report::Outbox;
 use crate::template::Node;
+use crate::template_engine::Reserve;
 use crate::values::Values;
 
 /// The grace periods and retry interval of this worker's tasks.
@@ -62,6 +63,7 @@ pub(crate) struct Shared {
     pub logs: Arc<Logs>,
     pub reads: Arc<Reads>,
     pub node: Arc<Node>,
+    pub templates: Arc<Reserve>,
     pub pace: TaskTimings,
 }
 

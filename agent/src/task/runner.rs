@@ -112,11 +112,12 @@ impl Runner {
         self.say(TaskState::Accepted, "accepted");
         let AssignedTask { id, name, service, run, login, .. } = &self.task;
         let executor = self.shared.executors.of(run).map_err(End::rejected)?;
+        let run = self.shared.templates.spend(|budget| self.file_sets.context.expand_run(run, budget));
         let job = Job {
             task: id.clone(),
             name: name.clone(),
             service: Arc::clone(service),
-            run: self.file_sets.context.expand_run(run).map_err(|error| End::rejected(error.to_string()))?,
+            run: run.map_err(|error| End::rejected(error.to_string()))?,
             login: Login(login.as_ref().and_then(|login| self.shared.values.find(login))),
             progress: Arc::default(),
             secrets_dir: self.shared.files.directory(id),

@@ -8,10 +8,18 @@ use parking_lot::Mutex;
 const STEPS_MAX: usize = 1_000_000;
 /// The sum of the source, of all arguments and results of functions, and of the result.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The limits while a worker's reserve is empty.
+const SMALL_STEPS: usize = 10_000;
+const SMALL_BYTES: usize = 4 * 1024 * 1024;
 /// What a value costs beside its text, for example as an element of a list.
 pub const VALUE_BYTES: usize = 32;
 /// The bytes that each byte of a row adds to the budget: enough to pass the whole row through several functions.
 const BYTES_PER_ROW_BYTE: usize = 16;
+
+const TOO_MANY_STEPS: &str = "it takes more than 1,000,000 steps; use fewer loops and calls of templates";
+const TOO_MANY_BYTES: &str = "it handles more than 64 MiB of text in all; build shorter texts";
+const RESERVE_IS_EMPTY: &str = "it takes more than 10,000 steps or 4 MiB, and such templates have used up this \
+                                worker's reserve for the next seconds; make it simpler";
 
 /// Clones share what is left, so that all templates of one task or command together stay within the limits.
 #[derive(Clone)]
@@ -20,15 +28,31 @@ pub struct Budget(Arc<Mutex<Left>>);
 struct Left {
     steps: usize,
     bytes: usize,
+    is_small: bool,
 }
 
 impl Default for Budget {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(Left { steps: STEPS_MAX, bytes: BYTES_MAX })))
+        Self(Arc::new(Mutex::new(Left { steps: STEPS_MAX, bytes: BYTES_MAX, is_small: false })))
     }
 }
 
 impl Budget {
+    pub(super) fn small() -> Self {
+        Self(Arc::new(Mutex::new(Left { steps: SMALL_STEPS, bytes: SMALL_BYTES, is_small: true })))
+    }
+
+    /// How much of a whole budget was used. `None` if a small one was enough.
+    pub(super) fn percent_used_beyond_small(&self) -> Option<u32> {
+        let left = self.0.lock();
+        let steps = STEPS_MAX.saturating_sub(left.steps);
+        let bytes = BYTES_MAX.saturating_sub(left.bytes);
+        if left.is_small || steps <= SMALL_STEPS && bytes <= SMALL_BYTES {
+            return None;
+        }
+        u32::try_from((steps / (STEPS_MAX / 100)).max(bytes / (BYTES_MAX / 100))).ok()
+    }
+
     /// Allows more work in proportion to a row of a list, so that a list of any length can be formatted.
     pub fn add_for_row(&self, row: &Value) {
         let size = size(row);
@@ -39,28 +63,29 @@ impl Budget {
 
     /// Refuses a result of `count` times `each` bytes that would not fit, before it is computed.
     pub fn check_room(&self, count: usize, each: usize) -> Result<(), TemplateError> {
-        if count.saturating_mul(each) > self.0.lock().bytes { Err(too_many_bytes()) } else { Ok(()) }
+        let left = self.0.lock();
+        if count.saturating_mul(each) > left.bytes { Err(left.refusal(TOO_MANY_BYTES)) } else { Ok(()) }
     }
 
     pub fn charge_bytes(&self, bytes: usize) -> Result<(), TemplateError> {
         let mut left = self.0.lock();
-        left.bytes = left.bytes.checked_sub(bytes).ok_or_else(too_many_bytes)?;
-        Ok(())
+        let fits = bytes <= left.bytes;
+        left.bytes = left.bytes.saturating_sub(bytes);
+        if fits { Ok(()) } else { Err(left.refusal(TOO_MANY_BYTES)) }
     }
 
     pub(super) fn charge_steps(&self, steps: usize) -> Result<(), TemplateError> {
         let mut left = self.0.lock();
-        left.steps = left.steps.checked_sub(steps).ok_or_else(too_many_steps)?;
-        Ok(())
+        let fits = steps <= left.steps;
+        left.steps = left.steps.saturating_sub(steps);
+        if fits { Ok(()) } else { Err(left.refusal(TOO_MANY_STEPS)) }
     }
 }
 
-fn too_many_steps() -> TemplateError {
-    TemplateError::Exec("it takes more than 1,000,000 steps; use fewer loops and calls of templates".to_owned())
-}
-
-fn too_many_bytes() -> TemplateError {
-    TemplateError::Exec("it handles more than 64 MiB of text in all; build shorter texts".to_owned())
+impl Left {
+    fn refusal(&self, limit: &str) -> TemplateError {
+        TemplateError::Exec(if self.is_small { RESERVE_IS_EMPTY } else { limit }.to_owned())
+    }
 }
 
 /// The bytes of a value, with everything in it.

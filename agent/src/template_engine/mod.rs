@@ -4,7 +4,7 @@
 //! source -> nesting (depth) -> gotmpl's parser -> metering (adds charges to the tree) -> gotmpl -> bytes
 //! ```
 //!
-//! The limits count work and not time, so a template is accepted or refused alike on every machine. The expansion runs
+//! The limits count work and not time, so they are the same on every machine. The expansion runs
 //! in the caller's process, so it needs no privileges and no value leaves that process.
 
 pub mod binary;
@@ -12,6 +12,7 @@ mod budget;
 mod metering;
 mod nesting;
 mod printf;
+mod reserve;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ use gotmpl::parse::{DefineNode, ListNode, Parser};
 use gotmpl::{Template, TemplateError, Value};
 
 pub use budget::{Budget, VALUE_BYTES};
+pub(crate) use reserve::Reserve;
 
 /// More than the largest config.
 pub const SOURCE_BYTES_MAX: usize = 1024 * 1024;

@@ -194,7 +194,8 @@ fn stdin_kept(deploy: &StackDeploy) -> Result<Option<File>, Report> {
     }
     let mut text = String::new();
     let failed = |error: io::Error| Report::failure(format!("cannot read standard input: {error}"));
-    io::stdin().read_to_string(&mut text).map_err(failed)?;
+    // More than the largest compose file, so that the parser refuses it.
+    io::stdin().take(2 * 1024 * 1024).read_to_string(&mut text).map_err(failed)?;
     let mut file = in_memory(&text)?;
     file.rewind().map_err(failed)?;
     rustix::stdio::dup2_stdin(&file).map_err(|error| failed(error.into()))?;
