@@ -10,8 +10,8 @@ use super::budget::Budget;
 
 /// The time in which the reserve regains one whole budget.
 const REFILL: Duration = Duration::from_secs(2);
-/// The number of whole budgets in a full reserve.
-const BUDGETS: u32 = 5;
+/// The number of whole budgets in a full reserve. All can be spent without a pause, which must not cost an election.
+const BUDGETS: u32 = 2;
 
 /// The time at which the reserve is full again.
 #[derive(Default)]
