@@ -37,6 +37,7 @@ mod session;
 pub mod simulated;
 mod task;
 mod template;
+pub mod template_engine;
 mod values;
 mod wire;
 mod worker;

@@ -21,6 +21,7 @@ use crate::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target
 use crate::ids::TaskId;
 use crate::reads::TaskReads;
 use crate::template::{Context, ExpandError};
+use crate::template_engine::Budget;
 use crate::values::{Driver, Value};
 
 /// A file whose bytes exist.
@@ -142,7 +143,7 @@ impl FileSets {
         wanted: &[AssignedFile],
         shared: &Shared,
     ) -> Result<Vec<[u8; 32]>, Refused> {
-        let mut files = self.plan(reach, wanted, shared)?;
+        let mut files = shared.templates.spend(|budget| self.plan(reach, wanted, shared, budget))?;
         let new = wanted.iter().zip(&files).map(|(file, planned)| NewFile {
             target: &planned.target,
             uid: file.uid.saturating_add(self.owners_from.0),
@@ -178,7 +179,13 @@ impl FileSets {
     }
 
     /// Finds the value of each file, expands templates, and finds the visible files that stay as they are.
-    fn plan(&self, reach: Reach, wanted: &[AssignedFile], shared: &Shared) -> Result<Vec<Planned>, Refused> {
+    fn plan(
+        &self,
+        reach: Reach,
+        wanted: &[AssignedFile],
+        shared: &Shared,
+        budget: &Budget,
+    ) -> Result<Vec<Planned>, Refused> {
         let find = |file: &AssignedFile| {
             let value = shared.values.find(&file.version_id).ok_or(Refused::Missing)?;
             Ok((file.target.clone(), value))
@@ -191,7 +198,7 @@ impl FileSets {
             let value = Arc::clone(&by_target[&file.target]);
             let expanded = match &value.driver {
                 Driver::Plain => None,
-                Driver::Golang => Some(self.context.expand(&file.target, &value.bytes, &by_target)?),
+                Driver::Golang => Some(self.context.expand(&file.target, &value.bytes, &by_target, budget)?),
                 Driver::Unknown(name) => return Err(ExpandError::Driver(name.clone()).into()),
             };
             let mut planned = Planned { target, value, expanded, stored: None };
