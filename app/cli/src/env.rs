@@ -13,7 +13,7 @@ use crate::compose::dotenv::{self, Dollar, Variable};
 use crate::compose::{Problems, is_name};
 use crate::output::{Output, Table};
 use crate::secret_value::TOO_LONG;
-use crate::{Session, batch, password_prompt, plan};
+use crate::{Session, batch, env_mistakes, password_prompt, plan};
 
 /// The label with the name of the environment that a secret belongs to.
 const LABEL: &str = "env";
@@ -42,6 +42,8 @@ pub async fn import(import: &EnvImport, session: &mut Session) -> Result<(), Rep
         problems
             .refuse(&at.place, "this line has no value; write NAME=value, or put a value of several lines in quotes");
     }
+    env_mistakes::check_broken_values(&variables, &mut problems);
+    env_mistakes::check_decrypted(&variables, &mut problems);
     check_secrets(&import.name, &variables, &mut problems);
     for (number, (name, at)) in variables.iter().enumerate() {
         let mut before = variables[..number].iter();
@@ -54,8 +56,13 @@ pub async fn import(import: &EnvImport, session: &mut Session) -> Result<(), Rep
     }
     problems.remarks().for_each(|remark| session.output.note(&format!("note: {remark}")));
     problems.check_as("cannot import the file")?;
+    if variables.is_empty() {
+        return Err(Report::usage(format!("{file} contains no variables"))
+            .hint("check that it is the right file, and that the command that writes it has not failed"));
+    }
 
     let there = session.secrets_below(&format!("{}.", import.name)).await?;
+    let kept = kept(&import.name, &variables, &there);
     let there: BTreeSet<String> = there.into_iter().map(|secret| secret.name).collect();
     let secrets = variables.iter().map(|(name, _)| format!("{}.{name}", import.name));
     for secret in secrets.filter(|secret| !there.contains(secret)) {
@@ -79,11 +86,13 @@ pub async fn import(import: &EnvImport, session: &mut Session) -> Result<(), Rep
             Step::Create => "new",
             Step::Rotate => "another value",
             Step::Stays => "unchanged",
+            Step::Empty if kept.contains_key(&secret) => "keeps its value: it is empty in the file",
             Step::Empty => "skipped: the value is empty",
         };
         table.row([&name, &secret, &value.len().to_string(), state]);
         steps.push((secret, value, step));
     }
+    note_kept(&import.name, &kept, &mut table, &mut session.output);
     if !plan::confirm_list(import.asking, &table, &import.name, "import", session)? {
         return Ok(());
     }
@@ -93,6 +102,7 @@ pub async fn import(import: &EnvImport, session: &mut Session) -> Result<(), Rep
             Step::Create => create(&import.name, &secret, &value, session).await,
             Step::Rotate => rotate(&secret, &value, false, session).await.map(|answer| answer.index),
             Step::Stays => continue,
+            Step::Empty if kept.contains_key(&secret) => continue,
             Step::Empty => {
                 session.output.note(&format!("note: {secret} was not created, because the value is empty"));
                 continue;
@@ -104,6 +114,45 @@ pub async fn import(import: &EnvImport, session: &mut Session) -> Result<(), Rep
         }
     }
     batch::combine_errors(missed)
+}
+
+/// Why the file has no value for a secret.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Absence {
+    Empty,
+    Missing,
+}
+
+/// The secrets of the environment that keep a value which the file no longer has. An import removes nothing.
+fn kept(env: &str, variables: &[Variable], there: &[v1::Secret]) -> BTreeMap<String, Absence> {
+    let has_value =
+        |(name, at): &Variable| (format!("{env}.{name}"), at.value.as_ref().is_some_and(|it| !it.is_empty()));
+    let in_file: BTreeMap<String, bool> = variables.iter().map(has_value).collect();
+    let kept = there.iter().filter(|secret| secret.current > 0).filter_map(|secret| {
+        let is_of_other = secret.labels.get(LABEL).is_some_and(|other| !other.eq_ignore_ascii_case(env));
+        match in_file.get(&secret.name) {
+            Some(false) => Some((secret.name.clone(), Absence::Empty)),
+            None if !is_of_other => Some((secret.name.clone(), Absence::Missing)),
+            _ => None,
+        }
+    });
+    kept.collect()
+}
+
+fn note_kept(env: &str, kept: &BTreeMap<String, Absence>, table: &mut Table, output: &mut Output) {
+    for (secret, absence) in kept {
+        let why = match absence {
+            Absence::Empty => "empty in the file",
+            Absence::Missing => {
+                let variable = secret.get(env.len() + 1..).unwrap_or(secret);
+                table.row([variable, secret, "-", "keeps its value: it is not in the file"]);
+                "not in the file"
+            }
+        };
+        output.note(&format!(
+            "note: {secret} is {why}, and keeps its value; remove it with `wardroom secret rm {secret}`"
+        ));
+    }
 }
 
 /// Refuses what the managers would refuse, before any secret is created.
@@ -192,7 +241,9 @@ pub fn check(template_file: &Path, files: &[PathBuf], output: &mut Output) -> Re
     let mut problems = Problems::default();
     let mut read = |path: &Path| {
         let (name, bytes) = file_bytes(path)?;
-        Ok::<_, Report>(dotenv::parse(&name, &bytes, Dollar::Literal, &mut problems))
+        let variables = dotenv::parse(&name, &bytes, Dollar::Literal, &mut problems);
+        env_mistakes::check_broken_values(&variables, &mut problems);
+        Ok::<_, Report>(variables)
     };
     let template = read(template_file)?;
     let files = files.iter().map(|path| Ok((path, read(path)?)));
@@ -291,6 +342,20 @@ fn file_bytes(path: &Path) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn secrets_without_a_value_in_the_file_are_kept() {
+        let variables = dotenv::parse("f", b"A=1\nB=\nNEW=\n", Dollar::Literal, &mut Problems::default());
+        let secret = |(name, env, current): (&str, &str, u32)| v1::Secret {
+            name: name.into(),
+            current,
+            labels: [(LABEL.to_owned(), env.to_owned())].into(),
+            ..Default::default()
+        };
+        let there = [("m.A", "m", 1), ("m.B", "m", 1), ("m.C", "m", 2), ("m.REVOKED", "m", 0), ("m.eu.D", "m.eu", 1)];
+        let expected = [("m.B".to_owned(), Absence::Empty), ("m.C".to_owned(), Absence::Missing)];
+        assert_eq!(kept("m", &variables, &there.map(secret)), expected.into());
+    }
 
     #[test]
     fn what_no_secret_can_be_is_refused_with_its_line() {

@@ -25,6 +25,7 @@ mod doctor;
 pub mod duration;
 pub mod enum_names;
 mod env;
+mod env_mistakes;
 mod extract_key;
 mod filter;
 mod follow_keys;
