@@ -69,6 +69,7 @@ fn passphrase(create: &BackupCreate) -> Result<Option<v1::Confidential>, Report>
     if passphrase.is_empty() {
         return Err(Report::usage("the passphrase is empty").hint("write a long passphrase into the file"));
     }
+    crate::backup_key::check_new_passphrase(passphrase.expose())?;
     Ok(Some(v1::Confidential::new(passphrase.expose().to_vec())))
 }
 

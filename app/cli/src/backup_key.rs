@@ -62,6 +62,24 @@ pub fn read(opening: &Opening, backup: &Path) -> Result<BackupCredential, Report
     }
 }
 
+/// Refuses a passphrase that its words alone would not repeat, because that would show only at the restore.
+pub fn check_new_passphrase(passphrase: &[u8]) -> Result<(), Report> {
+    let Ok(text) = std::str::from_utf8(passphrase) else {
+        return Err(Report::usage("the passphrase is not UTF-8 text").hint("save it as UTF-8"));
+    };
+    let mistake = if text.contains(['\r', '\n']) {
+        "has several lines, or an empty line"
+    } else if text.trim() != text {
+        "begins or ends with a blank"
+    } else if text.contains(|character: char| character.is_control() || character.is_whitespace() && character != ' ') {
+        "contains a tab, a no-break space or a control character"
+    } else {
+        return Ok(());
+    };
+    Err(Report::usage(format!("the passphrase {mistake}, so its words alone would not open the backup"))
+        .hint("write it as one line, with nothing before or after it"))
+}
+
 fn to_recipients() -> Report {
     Report::usage("this backup is encrypted for age recipients")
         .hint("use the identity of a recipient with --identity-file FILE")
@@ -140,6 +158,21 @@ mod tests {
     fn a_file_that_is_not_a_backup_is_refused() {
         for text in ["", "PK\u{3}\u{4}", "-----BEGIN AGE ENCRYPTED FILE-----\n", "age-encryption.org/v2\n"] {
             assert!(wants_passphrase(file(text).path()).unwrap_err().message.contains("is not a backup"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_new_passphrase_is_one_line_without_invisible_parts() {
+        assert!(check_new_passphrase("twelve wörds or so".as_bytes()).is_ok());
+        for (passphrase, cause) in [
+            (&b"twelve words\n"[..], "an empty line"),
+            (b"twelve\r\nwords", "several lines"),
+            (b"twelve words ", "a blank"),
+            (b" twelve words", "a blank"),
+            (b"twelve\xc2\xa0words", "no-break space"),
+            (b"w\xf6rds", "UTF-8"),
+        ] {
+            assert!(check_new_passphrase(passphrase).unwrap_err().message.contains(cause), "{cause}");
         }
     }
 }
