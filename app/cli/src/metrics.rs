@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener, UnixSocket, UnixStream};
 use tokio::sync::Mutex;
 use wardroom_api::BoxStream;
 use wardroom_api::v1::{HoldingState, NodeState, TaskState};
@@ -25,6 +25,10 @@ use wardroom_view::{members, rotations};
 use crate::Session;
 use crate::status::{self, Status};
 
+/// Only the owner of a unix socket and its group may read the metrics.
+const SOCKET_MODE: u32 = 0o660;
+/// How many connections may wait there.
+const BACKLOG: u32 = 128;
 /// The deadline of one connection.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The deadline for reading the cluster. Shorter than [`PATIENCE`], so that the client still receives the error of a
@@ -86,7 +90,11 @@ impl Listener {
         if is_socket && UnixStream::connect(place).await.is_err() {
             std::fs::remove_file(place)?;
         }
-        Ok(Self::Unix(UnixListener::bind(place)?, place.into()))
+        // The mode is set before the socket listens, so that no other user connects first, whatever the umask is.
+        let socket = UnixSocket::new_stream()?;
+        socket.bind(place)?;
+        std::fs::set_permissions(place, std::fs::Permissions::from_mode(SOCKET_MODE))?;
+        Ok(Self::Unix(socket.listen(BACKLOG)?, place.into()))
     }
 
     fn url(&self) -> String {
@@ -190,5 +198,14 @@ mod tests {
         assert!(empty.contains("\nwardroom_attention{severity=\"warning\"} 0\n"), "{empty}");
         assert!(empty.contains("\nwardroom_has_leader 0\n"), "{empty}");
         assert!(up(false).ends_with("\nwardroom_up 0\n"));
+    }
+
+    #[tokio::test]
+    async fn other_users_cannot_connect_to_the_socket() -> std::io::Result<()> {
+        let folder = tempfile::tempdir()?;
+        let path = folder.path().join("m.sock");
+        let _listener = Listener::bind(&path.display().to_string()).await?;
+        assert_eq!(std::fs::metadata(&path)?.permissions().mode() & 0o777, 0o660);
+        UnixStream::connect(&path).await.map(drop)
     }
 }
