@@ -71,6 +71,24 @@ fn a_unique_id_prefix_is_accepted_and_an_ambiguous_one_refused() {
         .find(|&c| ids.iter().filter(|id| id.starts_with(c)).count() > 1)
         .expect("some of 40 ids begin with the same character");
     demo.run(&["secret", "inspect", &shared.to_string()]).refused(2, &["is ambiguous"]);
+
+    // Five characters show a secret, but neither grant nor change it.
+    let (short, long) = (&ids[0][..5], &ids[0][..6]);
+    demo.run(&["secret", "inspect", short]).ok();
+    for line in [
+        format!("secret rm {short}"),
+        format!("secret revoke {short} --yes"),
+        format!("secret rotate {short} --generate 9 --yes"),
+        format!("secret update --keep 1 {short}"),
+        format!("secret prune --keep 0 --yes {short}"),
+        format!("service create -d --name web --secret {short} -- sleep 99"),
+    ] {
+        demo.line(&line).refused(3, &["not found"]);
+    }
+    let said = demo.run(&["secret", "revoke", long, "--yes"]);
+    assert!(said.out.starts_with("s0: revoked"), "{}{}", said.out, said.err);
+    let said = demo.run(&["secret", "rm", long]);
+    assert_eq!((said.code, said.err), (0, format!("note: {long} begins the id of secret s0\n")));
 }
 
 #[test]

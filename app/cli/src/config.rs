@@ -12,6 +12,7 @@ use wardroom_report::{Exit, Report};
 
 use crate::arguments::{ConfigCreate, ConfigRotate, Inspect, List, SecretRotate, Source};
 use crate::filter::{Filters, NAMED};
+use crate::id_prefix::{Explained, Selected};
 use crate::output::{Table, natural_order, object};
 use crate::{Session, batch, inspect, password_prompt, secret, secret_rotate, time};
 
@@ -74,6 +75,15 @@ async fn one(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
         _ => Err(Report::usage(format!("{reference} is the beginning of several ids"))
             .hint("write more characters of the id")),
     }
+}
+
+/// Like [`one`], for a change.
+async fn selected(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let config = one(reference, session).await?;
+    let selected = Selected { noun: "config", reference, id: &config.id, name: shown(&config.name) };
+    selected.check_for_change()?;
+    Explained::default().note(&selected);
+    Ok(config)
 }
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
@@ -163,7 +173,7 @@ fn page(to: &mut String, config: &v1::Secret, data: &[u8]) {
 }
 
 pub async fn rotate(rotate: &ConfigRotate, session: &mut Session) -> Result<(), Report> {
-    let config = one(&rotate.name, session).await?;
+    let config = selected(&rotate.name, session).await?;
     let arguments = SecretRotate {
         name: config.name,
         source: Source { file: Some(rotate.file.clone()), ..Source::default() },
@@ -175,9 +185,9 @@ pub async fn rotate(rotate: &ConfigRotate, session: &mut Session) -> Result<(), 
 
 pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        let config = one(reference, session).await?;
+        let config = selected(reference, session).await?;
         let message = v1::RemoveSecretRequest { reference: config.id };
-        session.call_about(message, Kind::Secret, reference).await.map(|answer| answer.id)
+        session.explained(session.call(message).await, Kind::Secret, reference).await.map(|answer| answer.id)
     })
     .await
 }

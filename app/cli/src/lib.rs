@@ -34,6 +34,7 @@ mod follow_service;
 mod go_template;
 pub mod grant;
 mod holders;
+mod id_prefix;
 pub mod inspect;
 pub mod inspect_service;
 pub mod labels;

@@ -100,13 +100,13 @@ pub async fn inspect(arguments: &NodeInspect, session: &mut Session) -> Result<(
     let status = session.status().await?;
     if arguments.pretty {
         return batch::each(&arguments.references, session, async |session, reference| {
-            let node = session.node(meant(reference, &status)).await?;
+            let node = session.look_up::<v1::Node>(meant(reference, &status)).await?;
             session.output.text(&page(&node, manager_status(&node, &status), time::now_ms()))
         })
         .await;
     }
     batch::inspect(&arguments.references, false, session, async |session, reference| {
-        let node = session.node(meant(reference, &status)).await?;
+        let node = session.look_up::<v1::Node>(meant(reference, &status)).await?;
         Ok(inspect::node(&node, &status.leader))
     })
     .await
@@ -162,7 +162,7 @@ pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut S
     let own = [SELF.to_owned()];
     let references = if references.is_empty() { &own[..] } else { references };
     tasks::of_each(references, listing, session, async |session, reference| {
-        let node = session.node(meant(reference, &status)).await?.id;
+        let node = session.look_up::<v1::Node>(meant(reference, &status)).await?.id;
         Ok(v1::ListRequest { node, ..Default::default() })
     })
     .await

@@ -30,6 +30,10 @@ async fn rotations(secret: Option<&str>, session: &Session) -> Result<Vec<v1::Ro
 /// The rotation with this id or unique id prefix, or the newest one of a secret.
 async fn one(reference: &str, session: &Session) -> Result<v1::Rotation, Report> {
     let mut by_id = rotations(None, session).await?;
+    // A name comes before the prefix of an id.
+    if let Some(at) = by_id.iter().position(|rotation| rotation.secret_name.eq_ignore_ascii_case(reference)) {
+        return Ok(by_id.remove(at));
+    }
     by_id.retain(|rotation| rotation.id.starts_with(reference));
     match by_id.len() {
         0 => {}

@@ -13,13 +13,14 @@ use wardroom_view::states::States;
 use crate::arguments::{Inspect, List, RotationSchedule, SecretCreate, SecretUpdate};
 use crate::config::CONFIG;
 use crate::filter::Filters;
+use crate::id_prefix::Selected;
 use crate::output::{PrintedPages, Table, natural_order, object};
 use crate::session::Pages;
 use crate::{Session, labels};
 use crate::{batch, duration, holders, inspect, secret_policy, secret_value, time};
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
-    let look = async |session: &Session, reference: &str| Ok(inspect::secret(&session.secret(reference).await?));
+    let look = async |session: &Session, reference: &str| Ok(inspect::secret(&session.look_up(reference).await?));
     batch::inspect(&arguments.of.references, arguments.pretty, session, look).await
 }
 
@@ -204,6 +205,11 @@ pub async fn whole_secret(reference: &str, session: &Session) -> Result<v1::Secr
     Ok(secret)
 }
 
+/// What an answer calls the secret that the reference has selected.
+pub fn shown<'a>(reference: &'a str, secret: &'a v1::Secret) -> &'a str {
+    Selected { noun: "secret", reference, id: &secret.id, name: &secret.name }.shown()
+}
+
 fn refuse_version_name(reference: &str, secret: &v1::Secret) -> Result<(), Report> {
     let is_secret = secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference);
     let version = secret.versions.iter().find(|version| version.name.eq_ignore_ascii_case(reference));
@@ -219,7 +225,7 @@ fn refuse_version_name(reference: &str, secret: &v1::Secret) -> Result<(), Repor
 }
 
 pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Report> {
-    let secret = session.secret(reference).await?;
+    let secret: v1::Secret = session.look_up(reference).await?;
     if session.output.is_json() {
         return session.output.json(&secret.versions.iter().map(version_json).collect());
     }
@@ -266,7 +272,7 @@ fn version_json(version: &v1::Version) -> Value {
 }
 
 pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Report> {
-    let secret = session.secret(reference).await?;
+    let secret: v1::Secret = session.look_up(reference).await?;
     let nodes = session.view(&[Kind::Node]).await?;
     let ask = v1::ListRequest { secret: secret.id.clone(), ..Default::default() };
     let rows = holders::sorted(session.list(ask).await?.1, &nodes);

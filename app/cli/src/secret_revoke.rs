@@ -23,11 +23,12 @@ pub async fn revoke(arguments: &SecretRevoke, session: &mut Session) -> Result<(
     let (name, version) = split_version(&arguments.name)?;
     let change = &arguments.change;
     let secret = if version == 0 { secret::whole_secret(name, session).await? } else { session.secret(name).await? };
+    let shown = arguments.name.replacen(name, secret::shown(name, &secret), 1);
     plan::check_confirmable(change.asking)?;
     let mut request =
         v1::RevokeSecretRequest { reference: secret.id.clone(), version, shred: arguments.shred, ..Default::default() };
     let verb = if arguments.shred { "revoke and shred" } else { "revoke" };
-    if !plan::approve(&mut request, change.asking, verb, (Kind::Secret, &arguments.name), session).await? {
+    if !plan::approve(&mut request, change.asking, verb, (Kind::Secret, &shown), session).await? {
         return Ok(());
     }
     let answer = session.call(request).await?;
@@ -36,15 +37,15 @@ pub async fn revoke(arguments: &SecretRevoke, session: &mut Session) -> Result<(
         if arguments.shred {
             document["order"] = answer.order.into();
         }
-        return session.output.tell(&arguments.name, &document);
+        return session.output.tell(&shown, &document);
     }
     let erasure = await_erasure(&secret, version, answer.index, session).await;
     if !arguments.shred {
-        return erasure.end(&arguments.name, session);
+        return erasure.end(&shown, session);
     }
     let aim = KeyTarget { index: answer.index, order: answer.order, ..KeyTarget::default() };
     let parts = follow_keys::follow(aim, true, session).await;
-    shredded(&arguments.name, erasure, answer.order, &parts, session)
+    shredded(&shown, erasure, answer.order, &parts, session)
 }
 
 /// Splits `NAME@N`. Version 0 means all versions.

@@ -10,12 +10,13 @@ use crate::arguments::SecretRotate;
 use crate::config::{self, CONFIG};
 use crate::follow_rotation::{self, ExpectedEnd, Followed};
 use crate::secret_policy::followed;
-use crate::{Session, holders, plan, secret_value, time};
+use crate::{Session, holders, plan, secret, secret_value, time};
 
 pub async fn rotate(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
     let change = &arguments.change;
     // First, because the rotation of a missing secret needs no confirmation.
     let secret = session.secret(&arguments.name).await?;
+    let name = secret::shown(&arguments.name, &secret);
     plan::check_confirmable(change.asking)?;
     let mut request = request(arguments);
     let about = (Kind::Secret, arguments.name.as_str());
@@ -28,17 +29,17 @@ pub async fn rotate(arguments: &SecretRotate, session: &mut Session) -> Result<(
     let followed = followed(&secret).filter(|_| !is_given).map(|follow| follow.from.clone());
     let value = match (&followed, &arguments.source.file) {
         (Some(from), _) => v1::Value::at_source(from),
-        (None, Some(file)) if arguments.name.starts_with(CONFIG) => config::data(file)?,
+        (None, Some(file)) if secret.name.starts_with(CONFIG) => config::data(file)?,
         _ => secret_value::read(&arguments.source)?,
     };
     if !change.asking.yes {
         let (plan, text) = plan_rotation(&request, about, &secret, session).await?;
-        plan::ask(&mut request, &plan, &text, &arguments.name, "rotate", session)?;
+        plan::ask(&mut request, &plan, &text, name, "rotate", session)?;
     }
     (request.value, request.if_changed) = (Some(value), followed.is_some());
     let answer = session.call_about(request, about.0, about.1).await?;
     if let Some(from) = followed.filter(|_| answer.version == 0) {
-        let text = format!("{}: the value in {from} has not changed", arguments.name);
+        let text = format!("{name}: the value in {from} has not changed");
         return session.output.tell(&text, &json!({ "version": 0, "index": answer.index }));
     }
     if change.detach {
@@ -52,7 +53,7 @@ pub async fn rotate(arguments: &SecretRotate, session: &mut Session) -> Result<(
             }),
         );
     }
-    await_rotation(&arguments.name, &answer, session).await
+    await_rotation(name, &answer, session).await
 }
 
 /// The request without the value.

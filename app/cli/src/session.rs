@@ -10,6 +10,7 @@ use wardroom_report::Report;
 use crate::connect::ClusterEndpoint;
 use crate::did_you_mean;
 use crate::follow_service::Followed;
+use crate::id_prefix::{self, Explained, Selected};
 use crate::output::Output;
 
 /// The most objects in one answer. Neither side then needs memory for a long list at once.
@@ -17,6 +18,13 @@ const PAGE: u32 = 5_000;
 
 /// The deadline of calls that create, join or leave a cluster.
 pub const LONG_DEADLINE: Duration = Duration::from_secs(60);
+
+/// What a command does with an object that it looks up.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Show,
+    Change,
+}
 
 pub struct Session {
     pub client: Client,
@@ -27,13 +35,14 @@ pub struct Session {
     pub read_only: bool,
     /// What a command knows of the services that it waits for.
     pub followed: Followed,
+    prefixes: Explained,
 }
 
 impl Session {
     /// Connects on first use.
     pub fn new(target: ClusterEndpoint, output: Output) -> Result<Self, Report> {
         let (client, followed) = (target.client()?, Followed::default());
-        Ok(Self { client, output, target, stale: false, read_only: false, followed })
+        Ok(Self { client, output, target, stale: false, read_only: false, followed, prefixes: Explained::default() })
     }
 
     pub fn call<M: Method>(&self, message: M) -> CallFuture<M::Answer> {
@@ -42,7 +51,30 @@ impl Session {
 
     /// Makes one call about an object. If the reference matches nothing, the error suggests the most similar name.
     pub async fn call_about<M: Method>(&self, message: M, kind: Kind, reference: &str) -> Result<M::Answer, Report> {
+        self.note_id_prefix(kind, reference).await;
         self.explained(self.call(message).await, kind, reference).await
+    }
+
+    /// Names the object that a change is about to select by a part of its id. The change itself reports every failure.
+    pub async fn note_id_prefix(&self, kind: Kind, reference: &str) {
+        if kind == Kind::Cluster || !id_prefix::is_possible(reference) || self.prefixes.has(noun(kind), reference) {
+            return;
+        }
+        let references = vec![reference.to_owned()];
+        let ask = v1::ListRequest { kind: kind.into(), references, stale: true, ..Default::default() };
+        if let Some(found) = self.call(ask).await.ok().and_then(|answer| answer.objects.into_iter().next()) {
+            let (id, name) = id_and_name(found);
+            self.prefixes.note(&Selected { noun: noun(kind), reference, id: &id, name: &name });
+        }
+    }
+
+    /// Names the secrets that new grants select by a part of their ids.
+    pub async fn note_granted(&self, grants: &[v1::Grant]) {
+        // Each look-up is a call, and the managers refuse a service with more grants.
+        const GRANTS_MAX: usize = 1_000;
+        for grant in grants.iter().take(GRANTS_MAX).filter(|grant| grant.secret_id.is_empty()) {
+            self.note_id_prefix(Kind::Secret, &grant.secret_name).await;
+        }
     }
 
     pub async fn ask_daemon<M: Method>(&self, message: M) -> Result<M::Answer, Report> {
@@ -92,9 +124,32 @@ impl Session {
         Ok(self.list(v1::ListRequest::default()).await?.1)
     }
 
-    /// The object that the reference names. If there is none, the error suggests the most similar name.
-    async fn one<T: ClusterObject>(&self, reference: &str) -> Result<T, Report> {
-        self.explained(self.find(reference).await, T::KIND, reference).await
+    /// The object that the reference names, for a command that only shows it.
+    pub async fn look_up<T: ClusterObject>(&self, reference: &str) -> Result<T, Report> {
+        self.one(reference, Purpose::Show).await
+    }
+
+    /// The object that the reference names, for a command that may change it.
+    async fn select<T: ClusterObject>(&self, reference: &str) -> Result<T, Report> {
+        self.one(reference, Purpose::Change).await
+    }
+
+    /// If there is no such object, the error suggests the most similar name.
+    async fn one<T: ClusterObject>(&self, reference: &str, purpose: Purpose) -> Result<T, Report> {
+        let references = vec![reference.to_owned()];
+        let ask = v1::ListRequest { kind: T::KIND.into(), references, ..Default::default() };
+        let found = self.objects(ask).await.and_then(|answer| {
+            let found = answer.objects.into_iter().next();
+            let found = found.and_then(|object| Some((id_and_name(object.clone()), T::of(object)?)));
+            found.ok_or_else(|| CallError::NotFound(format!("{} {reference} not found", noun(T::KIND))))
+        });
+        let ((id, name), object) = self.explained(found, T::KIND, reference).await?;
+        let selected = Selected { noun: noun(T::KIND), reference, id: &id, name: &name };
+        if purpose == Purpose::Change {
+            selected.check_for_change()?;
+        }
+        self.prefixes.note(&selected);
+        Ok(object)
     }
 
     async fn find<T: ClusterObject>(&self, reference: &str) -> Result<T, CallError> {
@@ -127,15 +182,15 @@ impl Session {
     }
 
     pub async fn secret(&self, reference: &str) -> Result<v1::Secret, Report> {
-        self.one(reference).await
+        self.select(reference).await
     }
 
     pub async fn service(&self, reference: &str) -> Result<v1::Service, Report> {
-        self.one(reference).await
+        self.select(reference).await
     }
 
     pub async fn node(&self, reference: &str) -> Result<v1::Node, Report> {
-        self.one(reference).await
+        self.select(reference).await
     }
 
     /// The cluster object, with its settings.
@@ -236,6 +291,10 @@ fn noun(kind: Kind) -> &'static str {
         Kind::Operator => "operator",
         _ => "secret",
     }
+}
+
+fn id_and_name(object: v1::Object) -> (String, String) {
+    (object.key().map(|key| key.id).unwrap_or_default(), name(object).unwrap_or_default())
 }
 
 pub fn name(object: v1::Object) -> Option<String> {

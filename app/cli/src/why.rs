@@ -15,7 +15,7 @@ use crate::{selected_cluster, time, wait};
 const READ: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::Holding];
 
 pub async fn run(of: &str, secret: &str, session: &mut Session) -> Result<(), Report> {
-    let secret = session.secret(secret).await?;
+    let secret = session.look_up::<wardroom_api::v1::Secret>(secret).await?;
     let subject = ServiceOrTask::of(of, session).await?;
     let view = wait::until(&session.client, READ, 0, |view| Some(view.clone())).await;
     let view = view.map_err(|_| Report::new(Exit::Timeout, "the manager did not send its state").hint("try again"))?;

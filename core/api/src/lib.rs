@@ -15,6 +15,7 @@ mod method;
 pub mod net;
 mod objects;
 mod redact;
+pub mod reference;
 pub mod scan;
 mod view;
 pub mod watch_feed;

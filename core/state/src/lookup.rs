@@ -1,5 +1,5 @@
 //! Finds an object by id, name or unique id prefix, in Docker's order. Names are compared in any case. A prefix of a
-//! name never matches.
+//! name never matches. A short prefix of an id finds an object only for reading.
 
 use std::ops::Bound;
 
@@ -13,43 +13,113 @@ use crate::service::Service;
 use crate::state::State;
 use crate::task::Task;
 
-impl State {
+/// The shortest prefix of an id that selects an object for a grant or a change. A shorter text is more likely a mistyped
+/// name: among 1,000 secrets, a third of all names of two letters begin exactly one id.
+const ID_PREFIX_MIN: usize = 6;
+
+/// Finds objects by what a user has typed.
+#[derive(Clone, Copy)]
+pub struct Lookup<'a> {
+    state: &'a State,
+    prefix_min: usize,
+}
+
+impl<'a> Lookup<'a> {
     /// Finds a secret. The name of one of its versions matches too.
-    pub fn find_secret(&self, reference: &str) -> Result<&Secret, Refusal> {
-        self.find(reference, SecretId::new, |name| self.secret_named(name).into_iter().collect())
+    pub fn secret(self, reference: &str) -> Result<&'a Secret, Refusal> {
+        self.find(reference, SecretId::new, |name| self.state.secret_named(name).into_iter().collect())
     }
 
-    pub fn find_service(&self, reference: &str) -> Result<&Service, Refusal> {
+    pub fn service(self, reference: &str) -> Result<&'a Service, Refusal> {
         self.find(reference, ServiceId::new, |name| {
-            self.indexes.service_names.get(&self.facts.services, name).into_iter().collect()
+            self.state.indexes.service_names.get(&self.state.facts.services, name).into_iter().collect()
         })
     }
 
     /// Finds a node. Several nodes can have the same hostname. Nodes that have left match only if no other node has the
     /// name.
-    pub fn find_node(&self, reference: &str) -> Result<&Node, Refusal> {
+    pub fn node(self, reference: &str) -> Result<&'a Node, Refusal> {
         self.find(reference, NodeId::new, |name| {
             // A runner may run on a machine that is a node already.
-            let nodes = self.facts.nodes.values().filter(|node| !self.is_runner(&node.id));
+            let nodes = self.state.facts.nodes.values().filter(|node| !self.state.is_runner(&node.id));
             let named = nodes.filter(|node| node.hostname.to_lowercase() == name);
             let (gone, here): (Vec<&Node>, Vec<&Node>) = named.partition(|node| node.has_left());
             if here.is_empty() { gone } else { here }
         })
     }
 
-    pub fn find_operator(&self, reference: &str) -> Result<&Operator, Refusal> {
+    pub fn operator(self, reference: &str) -> Result<&'a Operator, Refusal> {
         self.find(reference, OperatorId::new, |name| {
-            self.indexes.operator_names.get(&self.facts.operators, name).into_iter().collect()
+            self.state.indexes.operator_names.get(&self.state.facts.operators, name).into_iter().collect()
         })
     }
 
     /// Finds a task. With several tasks of one name, a task that should run comes before ended ones.
-    pub fn find_task(&self, reference: &str) -> Result<&Task, Refusal> {
+    pub fn task(self, reference: &str) -> Result<&'a Task, Refusal> {
         self.find(reference, TaskId::new, |name| {
-            let named = self.facts.tasks.values().filter(|task| task.name.to_lowercase() == name);
+            let named = self.state.facts.tasks.values().filter(|task| task.name.to_lowercase() == name);
             let (live, ended): (Vec<&Task>, Vec<&Task>) = named.partition(|task| task.is_live());
             if live.is_empty() { ended } else { live }
         })
+    }
+
+    fn find<I: Id + AsRef<str>>(
+        self,
+        reference: &str,
+        id: impl Fn(String) -> I,
+        named: impl Fn(&str) -> Vec<&'a I::Object>,
+    ) -> Result<&'a I::Object, Refusal> {
+        let noun = I::NOUN;
+        if reference.is_empty() {
+            return Err(Refusal::ReferenceMissing { noun });
+        }
+        let (objects, start) = (I::all(&self.state.facts), id(reference.to_owned()));
+        if let Some(exact) = objects.get(&start) {
+            return Ok(exact);
+        }
+        let mut found = named(&reference.to_lowercase());
+        if found.is_empty() && reference.len() >= self.prefix_min {
+            let prefixed =
+                objects.starting_at(Bound::Included(&start)).take_while(|(id, _)| id.as_ref().starts_with(reference));
+            found = prefixed.map(|(_, object)| object).collect();
+        }
+        match found.as_slice() {
+            [] => Err(Refusal::NotFound { noun, reference: reference.to_owned() }),
+            [one] => Ok(one),
+            several => Err(Refusal::Ambiguous { noun, reference: reference.to_owned(), matches: several.len() }),
+        }
+    }
+}
+
+impl State {
+    /// Finds objects that are only shown. As in Docker, every unique prefix of an id selects one.
+    pub fn for_reading(&self) -> Lookup<'_> {
+        Lookup { state: self, prefix_min: 1 }
+    }
+
+    fn for_change(&self) -> Lookup<'_> {
+        Lookup { state: self, prefix_min: ID_PREFIX_MIN }
+    }
+
+    /// Finds a secret that may be granted or changed. The other `find_` functions do the same for their objects.
+    pub fn find_secret(&self, reference: &str) -> Result<&Secret, Refusal> {
+        self.for_change().secret(reference)
+    }
+
+    pub fn find_service(&self, reference: &str) -> Result<&Service, Refusal> {
+        self.for_change().service(reference)
+    }
+
+    pub fn find_node(&self, reference: &str) -> Result<&Node, Refusal> {
+        self.for_change().node(reference)
+    }
+
+    pub fn find_operator(&self, reference: &str) -> Result<&Operator, Refusal> {
+        self.for_change().operator(reference)
+    }
+
+    pub fn find_task(&self, reference: &str) -> Result<&Task, Refusal> {
+        self.for_change().task(reference)
     }
 
     /// The secret with this lower-case name, or with a version of this name. Versions are named `NAME_vN`.
@@ -91,33 +161,6 @@ impl State {
     ) -> impl Iterator<Item = &'a Operator> + use<'a> {
         self.indexes.operator_names.list(&self.facts.operators, prefix, after)
     }
-
-    fn find<'a, I: Id + AsRef<str>>(
-        &'a self,
-        reference: &str,
-        id: impl Fn(String) -> I,
-        named: impl Fn(&str) -> Vec<&'a I::Object>,
-    ) -> Result<&'a I::Object, Refusal> {
-        let noun = I::NOUN;
-        if reference.is_empty() {
-            return Err(Refusal::ReferenceMissing { noun });
-        }
-        let (objects, start) = (I::all(&self.facts), id(reference.to_owned()));
-        if let Some(exact) = objects.get(&start) {
-            return Ok(exact);
-        }
-        let mut found = named(&reference.to_lowercase());
-        if found.is_empty() {
-            let prefixed =
-                objects.starting_at(Bound::Included(&start)).take_while(|(id, _)| id.as_ref().starts_with(reference));
-            found = prefixed.map(|(_, object)| object).collect();
-        }
-        match found.as_slice() {
-            [] => Err(Refusal::NotFound { noun, reference: reference.to_owned() }),
-            [one] => Ok(one),
-            several => Err(Refusal::Ambiguous { noun, reference: reference.to_owned(), matches: several.len() }),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -148,7 +191,8 @@ mod tests {
         let found = |reference: &str| {
             script
                 .state
-                .find_secret(reference)
+                .for_reading()
+                .secret(reference)
                 .map(|secret| secret.id.to_string())
                 .map_err(|refusal| refusal.to_string())
         };
@@ -160,6 +204,13 @@ mod tests {
         assert_eq!(found("s-"), Err("secret s- is ambiguous (2 matches found)".into()));
         assert_eq!(found("db-t"), Err("secret db-t not found".into()));
         assert_eq!(found(""), Err("secret ID must be provided".into()));
+
+        let to_change = |reference: &str| script.state.find_secret(reference).ok().map(|secret| secret.id.to_string());
+        for (reference, expected) in
+            [("db", Some("s-db")), ("zz9", Some("zz9")), ("z", None), ("s-db-", None), ("s-db-t", Some("s-db-two"))]
+        {
+            assert_eq!(to_change(reference).as_deref(), expected, "{reference}");
+        }
     }
 
     #[test]

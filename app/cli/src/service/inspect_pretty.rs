@@ -15,7 +15,7 @@ use crate::{Session, batch, enum_names, time};
 pub async fn services(references: &[String], session: &mut Session) -> Result<(), Report> {
     let mut gap = "";
     batch::each(references, session, async |session, reference| {
-        let service = session.service(reference).await?;
+        let service = session.look_up::<v1::Service>(reference).await?;
         session.output.text(&format!("{gap}{}", page(&service, time::now_ms())))?;
         gap = "\n";
         Ok(())

@@ -180,7 +180,7 @@ fn abbreviated(text: &str) -> String {
 
 pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut Session) -> Result<(), Report> {
     tasks::of_each(references, listing, session, async |session, reference| {
-        let service = session.service(reference).await?.id;
+        let service = session.look_up::<v1::Service>(reference).await?.id;
         Ok(v1::ListRequest { service, ..Default::default() })
     })
     .await

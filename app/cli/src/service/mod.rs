@@ -36,6 +36,7 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     if !options.no_resolve_image {
         image::resolve(run, "", login.as_ref(), session).await;
     }
+    session.note_granted(&spec.grants).await;
     let message = v1::CreateServiceRequest { registry_login: login, spec: Some(spec), ..Default::default() };
     let made = session.call(message).await?;
     session.output.line_before_end(&made.id)?;
@@ -49,7 +50,7 @@ pub async fn inspect(inspect: &Inspect, session: &mut Session) -> Result<(), Rep
         return inspect_pretty::services(&inspect.of.references, session).await;
     }
     batch::inspect(&inspect.of.references, false, session, async |session, reference| {
-        Ok(inspect_service::service(&session.service(reference).await?))
+        Ok(inspect_service::service(&session.look_up::<v1::Service>(reference).await?))
     })
     .await
 }

@@ -26,6 +26,7 @@ pub async fn update_with_retry(
     let mut service = session.service(reference).await?;
     for _ in 0..ATTEMPTS {
         let spec = change(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
+        session.note_granted(&spec.grants).await;
         let message = v1::UpdateServiceRequest {
             reference: service.id.clone(),
             plan_only,

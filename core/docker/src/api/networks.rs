@@ -58,7 +58,8 @@ pub(super) async fn answer(asked: &ApiRequest, rest: &[&str], client: &Client) -
     let known = known(client).await?;
     let one = |reference: &str| {
         let names: Vec<(String, String)> = known.keys().map(|name| (id_of(name), name.clone())).collect();
-        find(names, reference, "network", |(id, name)| [id, name]).map(|(_, name)| name)
+        let (id, name) = find(names, reference, "network", |(id, name)| [id, name])?;
+        super::routes::check_reference(asked, reference, "network", [&id, &name]).map(|()| name)
     };
     let of_services = || OF_SERVICES.lock().unwrap_or_else(PoisonError::into_inner);
     match (&asked.method, rest) {

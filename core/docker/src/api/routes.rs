@@ -97,6 +97,19 @@ pub(super) fn find<T>(
     }
 }
 
+/// Refuses to change an object that only a few characters of its id have selected.
+pub(super) fn check_reference(
+    asked: &ApiRequest,
+    reference: &str,
+    noun: &str,
+    [id, name]: [&str; 2],
+) -> Result<(), ErrorResponse> {
+    if asked.method.as_str() != "GET" && wardroom_api::reference::is_short_prefix(reference, id, name) {
+        return Err(ErrorResponse::missing(noun, reference));
+    }
+    Ok(())
+}
+
 pub(super) fn body(asked: &ApiRequest) -> Result<Value, ErrorResponse> {
     // Omits the parser's error, which could show a part of a value.
     let body = serde_json::from_slice(&asked.body).map_err(|_| ErrorResponse::bad("the body is not valid JSON"))?;
@@ -151,6 +164,7 @@ async fn services(asked: &ApiRequest, rest: &[&str], client: &Client) -> Answer 
     };
     let found = one::<v1::Service>(client, reference).await?;
     let id = found.id.clone();
+    check_reference(asked, reference, "service", [&id, found.spec.as_ref().map_or("", |spec| &spec.name)])?;
     match (asked.method.as_str(), rest) {
         ("GET", []) => ok(&response::service(&found, asked.is_set("insertDefaults"), None)),
         ("DELETE", []) => {
@@ -287,6 +301,7 @@ async fn nodes(asked: &ApiRequest, rest: &[&str], client: &Client) -> Answer {
         return ok(&all.iter().map(written).collect());
     };
     let node = one::<v1::Node>(client, reference).await?;
+    check_reference(asked, reference, "node", [&node.id, &node.hostname])?;
     match (asked.method.as_str(), rest) {
         ("GET", []) => ok(&written(&node)),
         ("DELETE", []) => {

@@ -28,7 +28,10 @@ pub(super) async fn answer(asked: &ApiRequest, is_config: bool, rest: &[&str], c
     }
     let mut all = all::<v1::Secret>(client).await?;
     all.retain(is_ours);
-    let one = |reference: &str| find(all.clone(), reference, noun, |secret| [&secret.id, shown(&secret.name)]);
+    let one = |reference: &str| {
+        let found = find(all.clone(), reference, noun, |secret| [&secret.id, shown(&secret.name)])?;
+        super::routes::check_reference(asked, reference, noun, [&found.id, shown(&found.name)]).map(|()| found)
+    };
     match (asked.method.as_str(), rest) {
         ("GET", []) => {
             let filters = Filters::parse(asked.query("filters"), &["id", "name", "names", "label"])?;

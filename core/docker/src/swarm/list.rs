@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1::{self, Kind, object};
 
-use super::{Answer, Swarm, missing};
+use super::{Answer, FOR_READING, Swarm, missing};
 use crate::from_docker::text;
 
 impl Swarm {
@@ -12,9 +12,9 @@ impl Swarm {
         let look = self.look().await?;
         let find = |kind: Kind, reference: &str| -> Answer<String> {
             Ok(match kind {
-                Kind::Secret => look.family(reference)?.id,
-                Kind::Service => text(&look.service(reference)?["ID"]),
-                Kind::Node => text(&look.node(reference)?["ID"]),
+                Kind::Secret => look.find_family(reference, FOR_READING)?.id,
+                Kind::Service => text(&look.find_service(reference, FOR_READING)?["ID"]),
+                Kind::Node => text(&look.find_node(reference, FOR_READING)?["ID"]),
                 _ => {
                     let found = look.of_kind(kind).filter_map(v1::Object::key);
                     let mut found = found.filter(|key| key.id.starts_with(reference));

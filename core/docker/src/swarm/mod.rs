@@ -17,6 +17,7 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 use wardroom_api::ClusterObject;
 use wardroom_api::channel::{MESSAGE_BYTES_MAX, WATCH_BYTES_MAX};
+use wardroom_api::reference::ID_PREFIX_MIN;
 use wardroom_api::v1::control_server::{Control, ControlServer};
 use wardroom_api::v1::{self, PlanAction};
 
@@ -66,10 +67,14 @@ fn unsupported_by_docker(what: &str) -> Status {
     Status::failed_precondition(format!("a Docker Swarm has no {what}; this needs a wardroom cluster"))
 }
 
-/// Finds an object by id, by name, or by a unique prefix of its id.
+/// The shortest prefix of an id that finds an object that is only shown.
+const FOR_READING: usize = 1;
+
+/// Finds an object by id, by name, or by a unique prefix of its id that has at least `prefix_min` characters.
 fn pick<'a, T>(
     all: impl Iterator<Item = &'a T> + Clone,
     reference: &str,
+    prefix_min: usize,
     noun: &str,
     id: impl Fn(&T) -> Vec<String>,
 ) -> Result<&'a T, Status>
@@ -80,7 +85,7 @@ where
     if let Some(found) = exact.next() {
         return Ok(found);
     }
-    let mut near = all.filter(|one| id(one)[0].starts_with(reference) && !reference.is_empty());
+    let mut near = all.filter(|one| id(one)[0].starts_with(reference) && reference.len() >= prefix_min);
     match (near.next(), near.next()) {
         (Some(found), None) => Ok(found),
         (Some(_), Some(_)) => {
@@ -92,6 +97,10 @@ where
 
 impl SwarmSnapshot {
     pub(crate) fn family(&self, reference: &str) -> Result<VersionedSecret, Status> {
+        self.find_family(reference, ID_PREFIX_MIN)
+    }
+
+    fn find_family(&self, reference: &str, prefix_min: usize) -> Result<VersionedSecret, Status> {
         let all = self.seen.families();
         let names = |family: &VersionedSecret| {
             let versions = family.versions.iter();
@@ -100,21 +109,25 @@ impl SwarmSnapshot {
             // A config in Docker may have the same name as a secret.
             own.into_iter().chain(versions.filter(|_| !family.name.starts_with(CONFIG))).collect()
         };
-        pick(all.values(), reference, "secret", names).cloned()
+        pick(all.values(), reference, prefix_min, "secret", names).cloned()
     }
 
-    fn raw<'a>(list: &'a [Value], reference: &str, noun: &str, name: &[&str]) -> Result<&'a Value, Status> {
-        pick(list.iter(), reference, noun, |raw| {
-            vec![text(&raw["ID"]), text(name.iter().fold(raw, |value, field| &value[*field]))]
-        })
+    fn find_service(&self, reference: &str, prefix_min: usize) -> Result<&Value, Status> {
+        let names = |raw: &Value| vec![text(&raw["ID"]), text(&raw["Spec"]["Name"])];
+        pick(self.seen.services.iter(), reference, prefix_min, "service", names)
+    }
+
+    fn find_node(&self, reference: &str, prefix_min: usize) -> Result<&Value, Status> {
+        let names = |raw: &Value| vec![text(&raw["ID"]), text(&raw["Description"]["Hostname"])];
+        pick(self.seen.nodes.iter(), reference, prefix_min, "node", names)
     }
 
     fn service(&self, reference: &str) -> Result<&Value, Status> {
-        Self::raw(&self.seen.services, reference, "service", &["Spec", "Name"])
+        self.find_service(reference, ID_PREFIX_MIN)
     }
 
     fn node(&self, reference: &str) -> Result<&Value, Status> {
-        Self::raw(&self.seen.nodes, reference, "node", &["Description", "Hostname"])
+        self.find_node(reference, ID_PREFIX_MIN)
     }
 
     fn spec(&self, service: &str) -> v1::ServiceSpec {
@@ -259,7 +272,7 @@ impl Control for Swarm {
             let (path, spec) = if let Some(task) = task {
                 (format!("/tasks/{}", text(&task["ID"])), &task["Spec"])
             } else {
-                let service = look.service(reference)?;
+                let service = look.find_service(reference, FOR_READING)?;
                 (format!("/services/{}", text(&service["ID"])), &service["Spec"]["TaskTemplate"])
             };
             let has_terminal = spec["ContainerSpec"]["TTY"] == true;

@@ -148,11 +148,11 @@ fn referenced(state: &State, kind: v1::Kind, references: &[String]) -> Result<Ve
     let (mut found, mut ids) = (Vec::with_capacity(references.len()), BTreeSet::new());
     for reference in references {
         let object = match kind {
-            v1::Kind::Secret => wire::secret(state.find_secret(reference)?),
-            v1::Kind::Service => wire::service(state, state.find_service(reference)?),
-            v1::Kind::Node => wire::node(state, state.find_node(reference)?),
-            v1::Kind::Operator => wire::operator(state, state.find_operator(reference)?),
-            v1::Kind::Task => wire::task(state, state.find_task(reference)?),
+            v1::Kind::Secret => wire::secret(state.for_reading().secret(reference)?),
+            v1::Kind::Service => wire::service(state, state.for_reading().service(reference)?),
+            v1::Kind::Node => wire::node(state, state.for_reading().node(reference)?),
+            v1::Kind::Operator => wire::operator(state, state.for_reading().operator(reference)?),
+            v1::Kind::Task => wire::task(state, state.for_reading().task(reference)?),
             v1::Kind::Rotation => {
                 let missing = || Refusal::NotFound { noun: Noun::Rotation, reference: reference.clone() };
                 let rotation = state.rotations().get(&RotationId::new(reference.as_str()));
@@ -179,9 +179,11 @@ struct ListFilter {
 impl ListFilter {
     fn of(state: &State, request: &v1::ListRequest) -> Result<Self, Failure> {
         let given = |text: &String| (!text.is_empty()).then(|| text.clone());
-        let service = given(&request.service).map(|text| state.find_service(&text).map(|found| found.id.to_string()));
-        let secret = given(&request.secret).map(|text| state.find_secret(&text).map(|found| found.id.to_string()));
-        let node = given(&request.node).map(|text| state.find_node(&text).map(|found| found.id.to_string()));
+        let service =
+            given(&request.service).map(|text| state.for_reading().service(&text).map(|found| found.id.to_string()));
+        let secret =
+            given(&request.secret).map(|text| state.for_reading().secret(&text).map(|found| found.id.to_string()));
+        let node = given(&request.node).map(|text| state.for_reading().node(&text).map(|found| found.id.to_string()));
         Ok(Self { service: service.transpose()?, secret: secret.transpose()?, node: node.transpose()? })
     }
 

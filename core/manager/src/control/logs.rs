@@ -82,9 +82,9 @@ impl LogSelection {
     fn of(state: &State, references: &[String]) -> Result<Self, Failure> {
         let (mut services, mut tasks) = (BTreeSet::new(), BTreeSet::new());
         for reference in references {
-            if let Ok(service) = state.find_service(reference) {
+            if let Ok(service) = state.for_reading().service(reference) {
                 services.insert(service.id.clone());
-            } else if let Ok(task) = state.find_task(reference) {
+            } else if let Ok(task) = state.for_reading().task(reference) {
                 tasks.insert(task.id.clone());
             } else {
                 return Err(Failure::not_found(format!(
