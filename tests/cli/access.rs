@@ -176,3 +176,26 @@ fn contexts_are_created_used_and_removed() {
     until("the file is private again", || std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).ok());
     assert!(person.run(&["context", "ls", "-q"]).ok().contains("lab"));
 }
+
+#[test]
+fn an_operator_changes_no_source_and_every_refusal_is_recorded() {
+    let demo = Demo::empty(&binary());
+    let folder = tempfile::tempdir().unwrap();
+    let (bundle, host, person) = (add(&demo, folder.path(), "op", "operator"), managers(&demo), Person::new());
+    demo.line("source add ca certificate").ok();
+    for line in ["secret revoke source/ca --yes", "source rm ca", "secret update --label-add a=b source/ca"] {
+        let words: Vec<&str> = ["--host", &host, "--bundle", &bundle].into_iter().chain(line.split(' ')).collect();
+        person.run(&words).refused(4, &["may not change or remove a source"]);
+    }
+    demo.line("secret revoke source/ca --yes").refused(7, &["is the login of source ca", "source rm ca"]);
+    demo.line("secret create tls --max-age 30d --from ca:a.example.org").ok();
+    demo.line("swarm update --refuse-env").ok();
+    demo.line("run --env A=tls -- true").refused(7, &["does not allow secrets in environment variables"]);
+    until("all refusals are recorded", || {
+        let records = demo.line("audit ls --format json").ok();
+        ["RevokeSecret", "RemoveSecret", "UpdateSecret", "does not allow secrets in environment"]
+            .iter()
+            .all(|text| records.contains(text))
+            .then_some(())
+    });
+}

@@ -195,10 +195,14 @@ fn a_job_proves_its_identity_instead_of_a_stored_secret() {
     get(&issuer.token("other/app")).refused(4, &["may not use runner ci: its claim repository does not match"]);
     get(&Issuer::start().token("org/app")).refused(4, &["no key of http://127.0.0.1"]);
     get("").refused(4, &["this job has no identity token", "id-token: write", "id_tokens"]);
-    let typo = format!("{}/typo", issuer.url);
-    let options = ["--role", "runner", "--secret", "prod.*", "--issuer", &typo, "--claim", "repository=org/*"];
-    let token = demo.run(&[&["operator", "add", "typo"][..], &options].concat()).ok();
-    get_with(&token, &issuer.token("org/app")).refused(7, &["cannot read the keys of", "check the address"]);
+    let add = |issuer: &str, claim: &str| {
+        demo.line(&format!("operator add other --role runner --secret prod.db --issuer {issuer} --claim {claim}"))
+    };
+    for typo in ["/typo", "/"] {
+        add(&format!("{}{typo}", issuer.url), "repository=org/app")
+            .refused(7, &["cannot read the keys of", "says that"]);
+    }
+    add(&issuer.url, "ref=refs/heads/main").refused(2, &["no claim fixes the owner"]);
     nothing_left(&demo);
 }
 

@@ -64,12 +64,13 @@ async fn add_runner(add: &OperatorAdd, session: &mut Session) -> Result<(), Repo
     if add.out.is_some() || add.expiry.is_some() || add.save_context.is_some() {
         return Err(Report::usage("a runner has a token instead of a certificate").hint("use only --secret and --ttl"));
     }
+    let identity = identity(add)?;
     let message = v1::AddOperatorRequest {
         name: add.name.clone(),
         role: add.role.into(),
         life_ms: add.ttl.map_or(0, duration::millis),
         secrets: add.secrets.clone(),
-        identity: identity(add)?,
+        identity: identity.clone(),
         ..Default::default()
     };
     let answer = session.call(message).await?;
@@ -84,13 +85,22 @@ async fn add_runner(add: &OperatorAdd, session: &mut Session) -> Result<(), Repo
             "name": add.name,
             "role": add.role.word(),
             "secrets": add.secrets,
+            "claims": identity.as_ref().map(|identity| &identity.claims),
             "token": token,
             "index": answer.index,
         }));
     }
     session.output.line(token)?;
     session.output.flush()?;
-    if needs_identity {
+    if let Some(identity) = &identity {
+        let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();
+        session.output.note(&format!("A job needs all of these claims of {}: {}", identity.issuer, claims.join(", ")));
+        if identity.takes_tag_for_branch() {
+            session.output.note(
+                "warning: ref also matches a tag with that name; use --claim ref_path=refs/heads/NAME and \
+                 --claim ref_protected=true instead",
+            );
+        }
         session.output.note(
             "This token is no secret, because jobs also have to prove their identity. Set it as the variable \
              WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
@@ -112,14 +122,20 @@ fn identity(add: &OperatorAdd) -> Result<Option<v1::JobIdentity>, Report> {
         return Err(Report::usage(format!("{} is not the address of a CI system", sanitize(issuer)))
             .hint("write --issuer https://HOST; for GitHub https://token.actions.githubusercontent.com"));
     }
-    let claims = add.claims.iter().map(|text| {
+    let mut claims = BTreeMap::new();
+    for text in &add.claims {
         let pair = text.split_once('=').filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
         let (name, pattern) = pair.ok_or_else(|| {
             Report::usage(format!("{} is not a claim", sanitize(text))).hint("write --claim NAME=PATTERN")
         })?;
-        Ok((name.to_owned(), pattern.to_owned()))
-    });
-    let claims = claims.collect::<Result<_, Report>>()?;
+        if claims.insert(name.to_owned(), pattern.to_owned()).is_some() {
+            return Err(Report::usage(format!(
+                "the claim {} is named twice, but has only one pattern",
+                sanitize(name)
+            ))
+            .hint("write one pattern with both conditions, or add a runner for each"));
+        }
+    }
     Ok(Some(v1::JobIdentity { issuer: issuer.clone(), audience: add.audience.clone(), claims }))
 }
 
@@ -224,7 +240,8 @@ fn table(operators: &[v1::Operator], now_ms: i64) -> Table {
             &match operator.role() {
                 v1::OperatorRole::Runner => {
                     let limit = match &operator.identity {
-                        Some(identity) => format!("for jobs of {}", identity.issuer),
+                        Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
+                        Some(identity) => format!("for jobs of every owner at {}; add it again", identity.issuer),
                         None => time::validity(operator.ends_at_ms, now_ms),
                     };
                     format!("token for {}, {limit}", operator.secrets.join(" "))
@@ -285,6 +302,16 @@ mod tests {
         for name in ["../ada", ".ada", "a/b", "a\u{7}"] {
             assert!(free_file(&options(name, None)).unwrap_err().hint.unwrap().contains("--out"), "{name:?}");
         }
+    }
+
+    #[test]
+    fn a_claim_is_named_once() {
+        let with = |claims: [&str; 2]| {
+            let (issuer, claims) = (Some("https://gitlab.com".to_owned()), claims.map(str::to_owned).to_vec());
+            identity(&OperatorAdd { issuer, claims, ..OperatorAdd::default() })
+        };
+        assert_eq!(with(["sub=repo:org/app:*", "ref=main"]).unwrap().unwrap().claims.len(), 2);
+        assert!(with(["sub=repo:org/app:*", "sub=*:main"]).unwrap_err().message.contains("sub is named twice"));
     }
 
     #[test]

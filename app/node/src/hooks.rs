@@ -148,13 +148,17 @@ impl Hooks for FolderHooks {
         Definition::from_bytes(source).is_ok_and(|source| source.kind.makes())
     }
 
+    fn check_issuer<'a>(&'a self, issuer: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        async move { Ok(wardroom_sources::job_identity::check_issuer(issuer).await?) }.boxed()
+    }
+
     fn job_claims<'a>(
         &'a self,
         issuer: &'a str,
         audience: &'a str,
         token: &'a SecretBytes,
         now_ms: i64,
-    ) -> BoxFuture<'a, io::Result<BTreeMap<String, String>>> {
+    ) -> BoxFuture<'a, io::Result<BTreeMap<String, Vec<String>>>> {
         async move { Ok(self.issuers.claims(issuer, audience, token, now_ms).await?) }.boxed()
     }
 

@@ -10,6 +10,7 @@ mod encoded;
 mod encoded_list;
 mod grouped;
 mod host;
+pub mod job_claims;
 mod log_feed;
 mod method;
 pub mod net;

@@ -27,14 +27,20 @@ pub trait Hooks: Send + Sync {
         question: Question<'a>,
     ) -> BoxFuture<'a, io::Result<Answer>>;
 
-    /// Checks the identity token of a CI job with the keys that its issuer publishes, and returns its claims.
+    /// Checks that the keys of this issuer of identity tokens can be read.
+    fn check_issuer<'a>(&'a self, _issuer: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
+    }
+
+    /// Checks the identity token of a CI job with the keys that its issuer publishes, and returns its claims. A claim
+    /// that is a list has several values.
     fn job_claims<'a>(
         &'a self,
         _issuer: &'a str,
         _audience: &'a str,
         _token: &'a SecretBytes,
         _now_ms: i64,
-    ) -> BoxFuture<'a, io::Result<BTreeMap<String, String>>> {
+    ) -> BoxFuture<'a, io::Result<BTreeMap<String, Vec<String>>>> {
         ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
     }
 }

@@ -69,6 +69,12 @@ pub enum Key {
     Plain,
 }
 
+/// Whether the address has the form `USER:PASSWORD@HOST`. Every viewer can see the address of a source.
+pub fn has_login(address: &str) -> bool {
+    // A password that is not escaped may contain a slash, so the whole text counts.
+    address.contains('@')
+}
+
 #[derive(Serialize, Deserialize)]
 pub struct Definition {
     pub kind: Kind,
@@ -91,6 +97,12 @@ impl Definition {
     pub fn need(&self, key: Key) -> Result<&str, String> {
         let missing = || format!("its {key:?} is missing; add the source again").to_lowercase();
         self.get(key).ok_or_else(missing)
+    }
+
+    /// The parts of the login that must never be shown.
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = &str> {
+        let keys = [Key::Token, Key::SecretId, Key::SecretKey, Key::SessionToken, Key::ClientSecret, Key::Password];
+        keys.into_iter().filter_map(|key| self.get(key))
     }
 
     /// Whether the login and the values cross a network without encryption.

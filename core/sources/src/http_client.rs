@@ -22,7 +22,7 @@ use tokio_rustls::client::TlsStream;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::{SourceError, shown};
+use crate::{SourceError, masking, shown};
 
 /// The time limit for a request, from the connection to the end of the response.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -37,6 +37,10 @@ pub(crate) struct Answer {
 
 pub(crate) struct Web {
     tls: TlsConnector,
+    /// What the user can do if a server's CA is not trusted.
+    untrusted: &'static str,
+    /// What an error response must not repeat.
+    secrets: Vec<Zeroizing<String>>,
 }
 
 impl Web {
@@ -60,14 +64,28 @@ impl Web {
                 config.map_err(|error| unreadable(error.to_string()))?
             }
         };
-        Ok(Self { tls: TlsConnector::from(Arc::new(config)) })
+        Ok(Self {
+            tls: TlsConnector::from(Arc::new(config)),
+            untrusted: "add that CA with --ca-file",
+            secrets: Vec::new(),
+        })
+    }
+
+    pub(crate) fn masking<'a>(self, secrets: impl Iterator<Item = &'a str>) -> Self {
+        Self { secrets: secrets.map(|secret| Zeroizing::new(secret.to_owned())).collect(), ..self }
+    }
+
+    pub(crate) fn advising(self, untrusted: &'static str) -> Self {
+        Self { untrusted, ..self }
     }
 
     /// Sends a request, as its builder returns it.
     pub(crate) async fn ask(&self, request: http::Result<Request<Bytes>>) -> Result<Answer, SourceError> {
         let request = request.map_err(|error| error.to_string())?;
         let host = host_of(request.uri())?.to_owned();
-        in_time(&host, self.ask_without_limit(request)).await
+        let secrets = [masking::tokens(request.headers()), self.secrets.clone()].concat();
+        let Answer { status, body } = in_time(&host, self.ask_without_limit(request)).await?;
+        Ok(Answer { status, body: if status < 300 { body } else { masking::masked(body, &secrets) } })
     }
 
     async fn ask_without_limit(&self, request: Request<Bytes>) -> Result<Answer, SourceError> {
@@ -98,7 +116,7 @@ impl Web {
         let name = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(name).map_err(|_| format!("{host} is not a host name"))?;
         let stream = self.tls.connect(name, stream).await;
-        stream.map_err(|error| tls_words(host, &error).into())
+        stream.map_err(|error| tls_words(host, &error, self.untrusted).into())
     }
 }
 
@@ -273,11 +291,11 @@ async fn exchange(
     }
 }
 
-fn tls_words(host: &str, error: &std::io::Error) -> String {
+fn tls_words(host: &str, error: &std::io::Error, untrusted: &str) -> String {
     let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match tls {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            format!("this machine does not trust the CA of {host}'s certificate; add that CA with --ca-file")
+            format!("this machine does not trust the CA of {host}'s certificate; {untrusted}")
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },

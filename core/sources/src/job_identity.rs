@@ -31,6 +31,9 @@ const CLOCK_DIFFERENCE: i64 = 60;
 const KEYS_KEPT: Duration = Duration::from_secs(600);
 /// The shortest time between two requests to an issuer.
 const REQUESTS_APART: Duration = Duration::from_secs(10);
+/// What to do if the CA of an issuer is unknown.
+const UNTRUSTED: &str =
+    "add that CA to the CAs of each manager's machine, or to the file in SSL_CERT_FILE, and restart them";
 /// The variables of a GitHub job that may request its identity token.
 const REQUEST_URL: &str = "ACTIONS_ID_TOKEN_REQUEST_URL";
 const REQUEST_TOKEN: &str = "ACTIONS_ID_TOKEN_REQUEST_TOKEN";
@@ -70,10 +73,14 @@ struct Header {
 struct Limits {
     iss: String,
     aud: Value,
-    exp: i64,
+    /// Seconds, perhaps with a fraction (RFC 7519, `NumericDate`).
+    exp: f64,
     #[serde(default)]
-    nbf: i64,
+    nbf: f64,
 }
+
+/// The values of each claim. A list has several.
+pub type Claims = BTreeMap<String, Vec<String>>;
 
 /// The job's own token, if the CI system offers one to this process. `variable` reads the environment.
 pub fn own_token<'a>(
@@ -118,7 +125,7 @@ impl Issuers {
         audience: &'a str,
         token: &'a SecretBytes,
         now_ms: i64,
-    ) -> BoxFuture<'a, Result<BTreeMap<String, String>, SourceError>> {
+    ) -> BoxFuture<'a, Result<Claims, SourceError>> {
         Box::pin(async move {
             let key = header(token).map_err(SourceError::denied)?.kid;
             let known =
@@ -154,8 +161,16 @@ async fn keys(known: Arc<tokio::sync::Mutex<KnownKeys>>, issuer: String, id: Str
     answer
 }
 
+/// Checks that the issuer has exactly this address, and publishes keys.
+pub fn check_issuer(issuer: &str) -> BoxFuture<'_, Result<(), SourceError>> {
+    Box::pin(async move {
+        let is_empty = read_keys(issuer).await?.keys.is_empty();
+        if is_empty { Err(format!("{issuer} publishes no keys").into()) } else { Ok(()) }
+    })
+}
+
 async fn read_keys(issuer: &str) -> Result<Keys, SourceError> {
-    let web = Web::with(None, None)?;
+    let web = Web::with(None, None)?.advising(UNTRUSTED);
     let configuration: Configuration = get(&web, &format!("{}{DISCOVERY}", issuer.trim_end_matches('/'))).await?;
     if configuration.issuer != issuer {
         return Err(format!("{issuer} says that it is {}", shown(&configuration.issuer)).into());
@@ -189,13 +204,7 @@ fn header(token: &SecretBytes) -> Result<Header, String> {
     part(text_of(token)?.split('.').next().unwrap_or_default())
 }
 
-fn checked(
-    issuer: &str,
-    audience: &str,
-    token: &SecretBytes,
-    keys: &Keys,
-    now: i64,
-) -> Result<BTreeMap<String, String>, String> {
+fn checked(issuer: &str, audience: &str, token: &SecretBytes, keys: &Keys, now: i64) -> Result<Claims, String> {
     let header = header(token)?;
     let (signed, signature) = text_of(token)?.rsplit_once('.').ok_or("it is no identity token")?;
     let (_, payload) = signed.split_once('.').ok_or("it is no identity token")?;
@@ -214,11 +223,20 @@ fn checked(
     if !is_for_us {
         return Err(format!("its audience is {}, not {audience}", shown(&text(limits.aud))));
     }
-    if limits.exp < now - CLOCK_DIFFERENCE || limits.nbf > now + CLOCK_DIFFERENCE {
+    #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 need fewer than 53 bits")]
+    let (earliest, latest) = ((now - CLOCK_DIFFERENCE) as f64, (now + CLOCK_DIFFERENCE) as f64);
+    if limits.exp < earliest || limits.nbf > latest {
         return Err("it is not valid now; if it is new, a clock is wrong".to_owned());
     }
     let claims: BTreeMap<String, Value> = part(payload)?;
-    Ok(claims.into_iter().map(|(name, value)| (name, text(value))).collect())
+    Ok(claims.into_iter().map(|(name, value)| (name, values(value))).collect())
+}
+
+/// The elements of a list, and the claim as a whole, which a pattern such as `*"org/team"*` matches.
+fn values(claim: Value) -> Vec<String> {
+    let mut values: Vec<String> = claim.as_array().into_iter().flatten().cloned().map(text).collect();
+    values.push(text(claim));
+    values
 }
 
 fn text(claim: Value) -> String {
@@ -312,7 +330,9 @@ mod tests {
         };
         let good = payload(ISSUER, r#"["x","wardroom"]"#, 1_300);
         let claims = check(&signer.token(header, &good)).unwrap();
-        assert_eq!((claims["repository"].as_str(), claims["run"].as_str()), ("org/app", "7"));
+        assert_eq!((claims["repository"].concat(), claims["run"].concat()), ("org/app".into(), "7".into()));
+        let listed = format!(r#"{{"iss":"{ISSUER}","aud":"wardroom","exp":1300.5,"nbf":0.5,"groups":["a","b"]}}"#);
+        assert_eq!(check(&signer.token(header, &listed)).unwrap()["groups"], ["a", "b", r#"["a","b"]"#]);
         for (header, payload, reason) in [
             (header, payload("https://other.example", r#""wardroom""#, 1_300), "it is from https://other.example"),
             (header, payload(ISSUER, r#""x""#, 1_300), "its audience is"),

@@ -14,6 +14,7 @@ mod http_client;
 mod instance_role;
 pub mod job_identity;
 mod mariadb;
+mod masking;
 mod postgres;
 #[cfg(test)]
 mod server_tests;
@@ -27,7 +28,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use wardroom_keys::{SecretBytes, saved_text};
 
-pub use definition::{Definition, Key, Kind};
+pub use definition::{Definition, Key, Kind, has_login};
 pub use error::SourceError;
 use http_client::Web;
 pub use service_ca::authority;
@@ -84,7 +85,8 @@ impl Sources {
             web: Web::with(
                 definition.get(Key::Roots),
                 definition.get(Key::Certificate).filter(|_| definition.kind == Kind::Vault),
-            )?,
+            )?
+            .masking(definition.secrets()),
             logins: &self.logins,
             is_test: false,
         })

@@ -325,3 +325,13 @@ async fn a_test_of_the_login_ignores_the_cached_token() {
     assert!(why.is_some_and(|why| why.kind == ErrorKind::PermissionDenied && why.text.contains("no longer valid")));
     server.await.unwrap();
 }
+
+#[tokio::test]
+async fn a_login_that_a_server_repeats_in_its_error_is_masked() {
+    let with_token: &[Turn] = &[("c4n/4ry", 500, r#"{"errors":["bad token c4n\/4ry"]}"#)];
+    let error = asked(Kind::Vault, &[(Key::Token, "c4n/4ry")], "", with_token).await.unwrap_err();
+    assert!(error.contains("bad token ***"), "{error}");
+    let with_role: &[Turn] = &[("c4n4ry", 500, r#"{"errors":["bad secret id c4n4ry"]}"#)];
+    let error = asked(Kind::Vault, &[(Key::RoleId, "r"), (Key::SecretId, "c4n4ry")], "", with_role).await.unwrap_err();
+    assert!(error.contains("bad secret id ***"), "{error}");
+}

@@ -43,9 +43,9 @@ pub struct JobIdentity {
 }
 
 impl JobIdentity {
-    /// The name of a claim that the job lacks.
-    pub fn missing(&self, claims: &BTreeMap<String, String>) -> Option<&str> {
-        let has = |name: &str, pattern: &str| claims.get(name).is_some_and(|claim| glob(pattern, claim));
+    /// The name of a claim that the job lacks. If a claim has several values, one of them has to match.
+    pub fn missing(&self, claims: &BTreeMap<String, Vec<String>>) -> Option<&str> {
+        let has = |name: &str, pattern: &str| claims.get(name).into_iter().flatten().any(|value| glob(pattern, value));
         self.claims.iter().find(|(name, pattern)| !has(name, pattern)).map(|(name, _)| name.as_str())
     }
 }

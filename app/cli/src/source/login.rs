@@ -27,10 +27,20 @@ pub fn definition(add: &SourceAdd) -> Result<Definition, Report> {
     described(add, &variable)
 }
 
+fn check_address(address: &str) -> Result<(), Report> {
+    if wardroom_sources::has_login(address) {
+        // Without the address, which has the password.
+        return Err(Report::usage("the address of the source contains a login, which every viewer could read")
+            .hint("remove everything up to the @; `wardroom source add --help` tells where the login comes from"));
+    }
+    Ok(())
+}
+
 fn described(add: &SourceAdd, variable: Variables<'_>) -> Result<Definition, Report> {
     let kind = add.kind;
     let mut definition = Definition::new(kind);
     if let Some(endpoint) = &add.endpoint {
+        check_address(endpoint)?;
         let is_address = endpoint.starts_with("https://") || endpoint.starts_with("http://");
         if kind.makes() && endpoint.contains('/') {
             return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("write --endpoint HOST:PORT"));
@@ -64,6 +74,8 @@ fn described(add: &SourceAdd, variable: Variables<'_>) -> Result<Definition, Rep
             definition.set(Key::Certificate, made);
         }
     }
+    // An address may also come from a variable.
+    [Key::Endpoint, Key::RoleEndpoint].into_iter().filter_map(|key| definition.get(key)).try_for_each(check_address)?;
     Ok(definition)
 }
 

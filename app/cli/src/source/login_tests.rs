@@ -35,6 +35,10 @@ fn vault_logins_come_from_its_variables_and_files() {
     assert_eq!((found.get(Key::KvVersion), found.get(Key::Token)), (Some("1"), Some("t")));
     assert_eq!(of("v vault", &[home]).err().unwrap(), "--endpoint is required");
     assert_eq!(of("v vault --endpoint https://w", &[]).err().unwrap(), "no login to the store was found");
+    for (line, address) in [("v vault --endpoint http://u:PW@w", "x"), ("v vault", "https://u:PW@w")] {
+        let refused = of(line, &[("VAULT_ADDR", address), ("VAULT_TOKEN", "t")]).err().unwrap();
+        assert!(refused.contains("contains a login") && !refused.contains("PW"), "{refused}");
+    }
     assert!(of("v vault --endpoint w:8200", &[]).err().unwrap().contains("not a valid address"));
 }
 

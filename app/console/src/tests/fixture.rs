@@ -204,6 +204,7 @@ fn version(name: &str, number: u32, state: VersionState, days: i64, ended: i64) 
         created_by: "admin:jo".into(),
         state_since_ms: NOW - ended * DAY,
         key_check: if state == VersionState::Destroyed { String::new() } else { "aa01".into() },
+        generated: true,
     }
 }
 

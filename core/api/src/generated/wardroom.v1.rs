@@ -449,6 +449,9 @@ pub struct Version {
     /// check value of the data key that seals it, hex; empty once the value is deleted
     #[prost(string, tag = "9")]
     pub key_check: ::prost::alloc::string::String,
+    /// the managers have generated the value; false also if that is not known
+    #[prost(bool, tag = "10")]
+    pub generated: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {
@@ -4857,7 +4860,7 @@ pub mod control_client {
             self
         }
         /// Objects of one kind. A reference is an id, an exact name (case-insensitive) or a unique id prefix, tried in that
-        /// order.
+        /// order. In a grant or a change, a prefix has at least 6 characters.
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRequest>,
@@ -5695,7 +5698,7 @@ pub mod control_server {
     #[async_trait]
     pub trait Control: std::marker::Send + std::marker::Sync + 'static {
         /// Objects of one kind. A reference is an id, an exact name (case-insensitive) or a unique id prefix, tried in that
-        /// order.
+        /// order. In a grant or a change, a prefix has at least 6 characters.
         async fn list(
             &self,
             request: tonic::Request<super::ListRequest>,

@@ -90,8 +90,13 @@ impl Call {
 
     /// The error for a denied call, which is recorded in the audit chain.
     pub(crate) fn denied(&self, reason: String) -> Failure {
-        self.offices.refusals.note(&self.caller, self.method, &reason, 1);
+        self.record_refusal(&reason);
         Failure::Denied(reason)
+    }
+
+    /// Records in the audit chain that the caller was refused access, whatever kind of error the caller gets.
+    pub(crate) fn record_refusal(&self, reason: &str) {
+        self.offices.refusals.note(&self.caller, self.method, reason, 1);
     }
 
     /// Checks that the caller is an administrator, for the parts of a call that only administrators may use.

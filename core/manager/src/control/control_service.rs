@@ -149,7 +149,8 @@ impl Control for ControlHandler {
         request: Request<v1::ReadConfigRequest>,
     ) -> Result<Response<v1::ReadConfigResponse>, Status> {
         forward::check_current(&self.context).await?;
-        Ok(Response::new(secrets::read_config(&self.context, request.get_ref())?))
+        let call = Call::new::<v1::ReadConfigRequest>(self.context.clone(), forward::caller(&request));
+        Ok(Response::new(secrets::read_config(&call, request.get_ref())?))
     }
 
     async fn test_source(

@@ -1,7 +1,7 @@
 //! Records denied calls in the audit chain, and counts repetitions in one record.
 //!
-//! The first call of a kind is recorded at once. Repetitions are recorded as a count every few seconds, so that denied
-//! calls cannot fill the log.
+//! Each refusal is recorded at once. Equal ones that follow are recorded as a count every few seconds, so that denied
+//! calls cannot fill the log. Beyond the limits below, a record says only how many further calls were refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +23,15 @@ use crate::proposal_forwarding::Proposer;
 use crate::propose_error::ProposeError;
 use crate::raft::Peer;
 
-/// Time between two records for the same caller and method.
+/// Time between two records of the same refusal.
 const WINDOW: Duration = Duration::from_secs(5);
-/// Maximum number of callers and methods to track. Further ones are counted together.
+/// Maximum number of different refusals to track. Further ones are counted together.
 const KINDS: usize = 128;
 /// The same limit for callers without a certificate, who can use any number of addresses.
-const STRANGERS: usize = 8;
+const STRANGERS: usize = 16;
+/// The same limits for one caller, so that it cannot hide the refusals of others.
+const KINDS_OF_CALLER: usize = 32;
+const KINDS_OF_STRANGER: usize = 8;
 /// The method in the record of calls that are counted together. This must be a valid path, because a follower may call
 /// it on the leader.
 const MANY_METHODS: &str = "/many";
@@ -43,17 +46,17 @@ struct Inner {
     news: Notify,
 }
 
-/// The caller's name and the method's path. Callers without a certificate are distinguished only by host, because they
-/// can invent paths.
-type Kind = (String, String);
+/// What equal refusals have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Kind {
+    caller: String,
+    path: String,
+    reason: String,
+}
 
-fn kind_of(caller: &Caller, path: &str) -> Kind {
-    let name = caller.identity.actor_name();
-    if is_stranger(caller) {
-        (format!("stranger at {}", caller.host()), String::new())
-    } else {
-        (name, path.to_owned())
-    }
+/// Callers without a certificate are distinguished only by host.
+fn name_of(caller: &Caller) -> String {
+    if is_stranger(caller) { format!("stranger at {}", caller.host()) } else { caller.identity.actor_name() }
 }
 
 fn is_stranger(caller: &Caller) -> bool {
@@ -70,25 +73,42 @@ struct DeniedCall {
     due: Instant,
 }
 
+impl DeniedCall {
+    fn new(caller: Caller, path: &str, reason: &str) -> Self {
+        Self { caller, path: path.to_owned(), reason: reason.to_owned(), count: 0, due: Instant::now() }
+    }
+
+    fn kind(&self) -> Kind {
+        Kind { caller: name_of(&self.caller), path: self.path.clone(), reason: self.reason.clone() }
+    }
+
+    /// The record that counts this call: its own, unless there is no room for another one.
+    fn within_limits(mut self, kinds: &BTreeMap<Kind, Self>) -> Self {
+        let name = name_of(&self.caller);
+        let own_max = if is_stranger(&self.caller) { KINDS_OF_STRANGER } else { KINDS_OF_CALLER };
+        let own = || kinds.keys().filter(|kind| kind.caller == name).count();
+        if !kinds.contains_key(&self.kind()) && own() >= own_max {
+            self =
+                Self::new(self.caller, MANY_METHODS, "Permission denied: too many different refusals to record each");
+        }
+        let strangers = || kinds.values().filter(|waiting| is_stranger(&waiting.caller)).count();
+        let is_full = kinds.len() >= KINDS || is_stranger(&self.caller) && strangers() >= STRANGERS;
+        if is_full && !kinds.contains_key(&self.kind()) {
+            // Use an unknown caller, so that no single caller is recorded for the calls of others.
+            let reason = "Permission denied: too many different callers and methods to record each";
+            return Self::new(Caller::new(Identity::Nobody, "many callers"), MANY_METHODS, reason);
+        }
+        self
+    }
+}
+
 impl DeniedCalls {
     pub(crate) fn note(&self, caller: &Caller, path: &str, reason: &str, count: u32) {
-        let mut path: String = path.chars().take(128).collect();
+        let path: String = path.chars().take(128).collect();
         tracing::info!(actor = caller.identity.actor_name(), from = caller.from, method = path, "refused a call");
         let mut kinds = self.0.kinds.lock();
-        let mut kind = kind_of(caller, &path);
-        let mut caller = caller.clone();
-        let mut reason = reason.to_owned();
-        let strangers = || kinds.values().filter(|waiting| is_stranger(&waiting.caller)).count();
-        let is_full = kinds.len() >= KINDS || is_stranger(&caller) && strangers() >= STRANGERS;
-        if is_full && !kinds.contains_key(&kind) {
-            // Use an unknown caller, so that no single caller is recorded for the calls of others.
-            caller = Caller::new(Identity::Nobody, "many callers");
-            MANY_METHODS.clone_into(&mut path);
-            kind = kind_of(&caller, &path);
-            "Permission denied: too many different callers and methods to record each".clone_into(&mut reason);
-        }
-        let first = || DeniedCall { caller, path, reason, count: 0, due: Instant::now() };
-        let waiting = kinds.entry(kind).or_insert_with(first);
+        let denied = DeniedCall::new(caller.clone(), &path, reason).within_limits(&kinds);
+        let waiting = kinds.entry(denied.kind()).or_insert(denied);
         waiting.count = waiting.count.saturating_add(count);
         drop(kinds);
         self.0.news.notify_one();
@@ -109,7 +129,7 @@ impl DeniedCalls {
 
     /// Counts the calls of a record again that could not be written. They are due after the next interval.
     fn put_back(&self, note: &DeniedCall) {
-        if let Some(denied) = self.0.kinds.lock().get_mut(&kind_of(&note.caller, &note.path)) {
+        if let Some(denied) = self.0.kinds.lock().get_mut(&note.kind()) {
             denied.count = denied.count.saturating_add(note.count);
         }
     }
@@ -206,9 +226,14 @@ mod tests {
         for number in 0..10_000 {
             refusals.note(&worker("w1"), &format!("/x/{number}"), "no", 1);
         }
+        for number in 0..1_000 {
+            refusals.note(&worker(&format!("other{number}")), "/x/List", "no", 1);
+        }
         let taken = refusals.take(Instant::now());
         assert_eq!(taken.len(), KINDS + 1);
-        assert_eq!(taken.iter().map(|note| note.count).sum::<u32>(), 10_000);
+        let of_first = taken.iter().filter(|note| name_of(&note.caller) == name_of(&worker("w1")));
+        assert_eq!(of_first.count(), KINDS_OF_CALLER + 1, "one caller leaves room for others");
+        assert_eq!(taken.iter().map(|note| note.count).sum::<u32>(), 11_000);
         let callable = |note: &DeniedCall| http::Request::post(&*note.path).body(()).is_ok();
         assert!(taken.iter().all(callable), "a follower can call each of these paths");
     }
@@ -253,5 +278,18 @@ mod tests {
         refusals.put_back(&taken[0]);
         tokio::time::advance(WINDOW).await;
         assert_eq!(refusals.take(Instant::now()).len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_equal_refusals_are_counted_together() {
+        for caller in [worker("w1"), Caller::new(Identity::Nobody, "10.0.0.7:1")] {
+            let refusals = DeniedCalls::default();
+            for reason in ["secret a", "secret b", "secret b", "secret c"] {
+                refusals.note(&caller, "/x/Lend", reason, 1);
+            }
+            let taken = refusals.take(Instant::now());
+            let records: Vec<_> = taken.iter().map(|note| (note.reason.as_str(), note.count)).collect();
+            assert_eq!(records, [("secret a", 1), ("secret b", 2), ("secret c", 1)]);
+        }
     }
 }

@@ -84,7 +84,7 @@ async fn admit(call: Call, mut request: v1::AdmitRequest) -> Answer<v1::AdmitRes
 }
 
 async fn record_wrong_token(call: &Call, failure: Failure) -> Failure {
-    call.denied(failure.to_string());
+    call.record_refusal(&failure.to_string());
     call.offices.attempts.delay(call.caller.host()).await;
     failure
 }

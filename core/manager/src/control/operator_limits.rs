@@ -3,11 +3,14 @@
 //! A process runs as the user of the daemon, which is usually root. On a manager it could use the local socket and read
 //! the manager's keys, so every operator would be an administrator. The same is true for containers with access to their
 //! machine. So services of operators run such programs on workers only, unless an administrator has allowed it.
+//! A config can be such a program, so operators do not change the configs of services that may run one on a manager.
 
 use wardroom_state::State;
 use wardroom_state::constraint::Constraint;
+use wardroom_state::ids::SecretId;
 use wardroom_state::operator::OperatorRole;
-use wardroom_state::service::{RunSpec, ServiceSpec};
+use wardroom_state::service::{Grant, RunSpec, ServiceSpec};
+use wardroom_state::validate::CONFIG;
 
 use crate::auth::authorize;
 use crate::auth::caller::{Caller, Identity};
@@ -22,6 +25,45 @@ pub(super) fn check(call: &Call, spec: ServiceSpec, before: Option<&ServiceSpec>
     limited.map_err(|reason| call.denied(reason))
 }
 
+/// Refuses to let an operator change a config that a program on a manager reads.
+pub(super) fn check_config(call: &Call, secret: &SecretId) -> Result<(), Failure> {
+    let checked = call.replica.read(|state| may_change_config(state, &call.caller, secret));
+    checked.map_err(|reason| call.denied(reason))
+}
+
+fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), String> {
+    let config = state.secret_name(secret).strip_prefix(CONFIG);
+    let Some(config) = config.filter(|_| is_limited(state, caller)) else { return Ok(()) };
+    let controls_manager = |spec: &&ServiceSpec| {
+        spec.grants.iter().any(|grant| grant.secret == *secret)
+            && wire::controls_machine(&spec.run)
+            && state.managers().any(|node| node.runs_tasks && satisfies(state, node, spec))
+    };
+    // A rollback brings the previous spec back.
+    let mut specs =
+        state.services_with(secret).flat_map(|service| std::iter::once(&service.spec).chain(&service.previous));
+    match specs.find(controls_manager) {
+        Some(spec) => {
+            let deed = format!("change config {config}, because service {} may run it on a manager", spec.name);
+            Err(refusal(caller, &deed))
+        }
+        None => Ok(()),
+    }
+}
+
+fn is_limited(state: &State, caller: &Caller) -> bool {
+    matches!(caller.identity, Identity::Operator(OperatorRole::Operator, _)) && !state.operators_on_managers()
+}
+
+fn refusal(caller: &Caller, deed: &str) -> String {
+    let reason = authorize::check_admin(caller, deed).err().unwrap_or_default();
+    format!("{reason}; or allow it with `wardroom swarm update --operators-on-managers`")
+}
+
+fn configs<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Grant> {
+    spec.grants.iter().filter(|grant| state.secret_name(&grant.secret).starts_with(CONFIG))
+}
+
 fn limited(
     state: &State,
     caller: &Caller,
@@ -30,9 +72,12 @@ fn limited(
 ) -> Result<ServiceSpec, String> {
     let is_for_workers = |spec: &ServiceSpec| spec.constraints.iter().any(Constraint::is_for_workers);
     // An administrator, or an earlier version, has allowed this program on managers.
-    let is_allowed = |before: &ServiceSpec| runs_the_same(&before.run, &spec.run) && !is_for_workers(before);
-    if !matches!(caller.identity, Identity::Operator(OperatorRole::Operator, _))
-        || state.operators_on_managers()
+    let is_allowed = |before: &ServiceSpec| {
+        runs_the_same(&before.run, &spec.run)
+            && configs(state, before).eq(configs(state, &spec))
+            && !is_for_workers(before)
+    };
+    if !is_limited(state, caller)
         || !wire::controls_machine(&spec.run)
         || is_for_workers(&spec)
         || before.is_some_and(is_allowed)
@@ -50,8 +95,7 @@ fn limited(
             "run a process, or a container with access to its machine, on a manager, and no worker fits service {}",
             spec.name
         );
-        let reason = authorize::check_admin(caller, &deed).err().unwrap_or_default();
-        return Err(format!("{reason}; or allow it with `wardroom swarm update --operators-on-managers`"));
+        return Err(refusal(caller, &deed));
     }
     Ok(spec)
 }
@@ -149,5 +193,36 @@ mod tests {
         let denied = limited(&scene.state, &caller(OperatorRole::Operator), process("a"), None).unwrap_err();
         assert!(denied.starts_with("Permission denied: operator ada may not run a process,"), "{denied}");
         assert!(denied.ends_with("`wardroom swarm update --operators-on-managers`"), "{denied}");
+    }
+
+    #[test]
+    fn an_operator_cannot_change_the_configs_of_a_program_on_a_manager() {
+        use wardroom_state::service::{Mode, OnChange};
+
+        let mut scene = TestCluster::with_workers_that(1, |node| node.runs_tasks = true);
+        let grant =
+            |secret: &str, target: &str| Grant { target: target.into(), ..TestCluster::grant(secret, OnChange::Swap) };
+        for secret in ["config/job", "config/other", "db"] {
+            scene.secret(secret);
+        }
+        scene.service("web", Mode::Replicated(1), vec![grant("config/job", "job"), grant("db", "db")]);
+        let may = |scene: &TestCluster, role, secret: &str| {
+            may_change_config(&scene.state, &caller(role), &SecretId::new(secret))
+        };
+        let denied = may(&scene, OperatorRole::Operator, "config/job").unwrap_err();
+        assert!(denied.contains("may not change config job, because service web"), "{denied}");
+        for (role, secret) in [
+            (OperatorRole::Admin, "config/job"),
+            (OperatorRole::Operator, "config/other"),
+            (OperatorRole::Operator, "db"),
+        ] {
+            assert_eq!(may(&scene, role, secret), Ok(()), "{secret}");
+        }
+
+        let before = scene.state.find_service("web").unwrap().spec.clone();
+        let with = |grants| ServiceSpec { grants, ..before.clone() };
+        assert!(is_limited(&scene, &with(vec![grant("config/other", "job")]), Some(&before)));
+        assert!(is_limited(&scene, &with(vec![grant("db", "job")]), Some(&before)));
+        assert!(!is_limited(&scene, &with(vec![grant("config/job", "job")]), Some(&before)));
     }
 }

@@ -5,19 +5,24 @@ use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::ids::{RotationId, SecretId};
 use wardroom_state::rotation::{Rotation, RotationSteer};
+use wardroom_state::validate::SOURCE;
 
+use crate::auth::authorize;
 use crate::control::call::{Answer, Call};
 use crate::control::plan::{self, RetentionRule};
-use crate::control::secrets::whole_secret;
+use crate::control::secrets::{check_may_change, whole_secret};
 use crate::propose_error::ProposeError;
 use crate::wire::error::Failure;
 
 /// Destroys the old versions of each secret together. If a secret has started to use one of them again meanwhile, all
 /// its versions stay and are missing from the result.
 pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Answer<v1::PruneVersionsResponse> {
+    request.references.iter().try_for_each(|reference| check_may_change(&call, reference))?;
+    let is_admin = authorize::check_admin(&call.caller, "prune a source").is_ok();
     let secrets: Vec<SecretId> = call.replica.read(|state| {
         if request.references.is_empty() {
-            return Ok(state.secrets().keys().cloned().collect());
+            let allowed = state.secrets().values().filter(|secret| is_admin || !secret.name.starts_with(SOURCE));
+            return Ok(allowed.map(|secret| secret.id.clone()).collect());
         }
         let named = request.references.iter().map(|reference| whole_secret(state, reference));
         let mut ids = named.map(|secret| Ok(secret?.id.clone())).collect::<Result<Vec<_>, Failure>>()?;
@@ -66,7 +71,9 @@ pub(crate) async fn steer(call: Call, request: v1::SteerRotationRequest) -> Answ
             return Err(Failure::invalid("choose an action for the rotation: pause, resume or cancel"));
         }
     };
-    let rotation = call.replica.read(|state| running(state, &request.reference).map(|rotation| rotation.id.clone()))?;
+    let ids = |rotation: &Rotation| (rotation.id.clone(), rotation.secret.clone());
+    let (rotation, secret) = call.replica.read(|state| running(state, &request.reference).map(ids))?;
+    check_may_change(&call, secret.as_str())?;
     let command = Command::SteerRotation { rotation: rotation.clone(), steer };
     let committed = call.propose(command).await?;
     Ok(v1::SteerRotationResponse { rotation_id: rotation.to_string(), index: committed.index })

@@ -34,7 +34,13 @@ pub(super) async fn add(call: Call, request: v1::AddOperatorRequest) -> Answer<v
     if call.replica.read(State::format) < 5 {
         return Err(Failure::precondition("not all managers support runners yet; upgrade the older ones first"));
     }
+    let is_public = request.identity.as_ref().is_some_and(v1::JobIdentity::is_public);
     let identity = request.identity.map(identity).transpose()?;
+    // The addresses of the public issuers are known to be right.
+    if let Some(identity) = identity.as_ref().filter(|_| !is_public) {
+        let checked = call.hooks.check_issuer(&identity.issuer).await;
+        checked.map_err(|error| unreadable_keys(&identity.issuer, &error))?;
+    }
     let life_ms = if request.life_ms == 0 { LIFE_MS } else { request.life_ms };
     if life_ms > RUNNER_LIFE_MAX_MS && identity.is_none() {
         return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter time"));
@@ -65,6 +71,7 @@ pub(super) async fn add(call: Call, request: v1::AddOperatorRequest) -> Answer<v
 }
 
 fn identity(given: v1::JobIdentity) -> Result<JobIdentity, Failure> {
+    let pins_owner = given.pins_owner();
     let v1::JobIdentity { issuer, audience, claims } = given;
     let is_short = |text: &String| (1..=256).contains(&text.len());
     let are_short = claims.len() <= 20 && claims.iter().all(|(name, pattern)| is_short(name) && is_short(pattern));
@@ -74,7 +81,20 @@ fn identity(given: v1::JobIdentity) -> Result<JobIdentity, Failure> {
             "name the issuer, the audience, and 1 to 20 claims of the jobs; each has up to 256 bytes",
         ));
     }
+    if !pins_owner {
+        return Err(Failure::invalid(
+            "no claim fixes the owner of the jobs, so the jobs of any other project could use this runner; add one such as \
+             repository=ORG/APP for GitHub, or project_path=GROUP/APP for GitLab, with no * before the first /",
+        ));
+    }
     Ok(JobIdentity { issuer, audience, claims })
+}
+
+fn unreadable_keys(issuer: &str, error: &std::io::Error) -> Failure {
+    Failure::precondition(format!(
+        "the managers cannot read the keys of {issuer}, which sign the identity of its jobs: {error}; check the address, \
+         and that the managers may connect to it"
+    ))
 }
 
 /// How long the certificate of a new runner may last.
@@ -97,11 +117,7 @@ pub(super) async fn check_job(
     let claims = call.hooks.job_claims(&identity.issuer, &identity.audience, token, call.clock.now_ms()).await;
     let claims = claims.map_err(|error| match error.kind() {
         ErrorKind::PermissionDenied => denied(format!("its identity token cannot be accepted: {error}")),
-        _ => Failure::precondition(format!(
-            "the managers cannot read the keys of {}, which sign the identity of this job: {error}; check the address, \
-             and that the managers may connect to it",
-            identity.issuer
-        )),
+        _ => unreadable_keys(&identity.issuer, &error),
     })?;
     match identity.missing(&claims) {
         Some(claim) => Err(denied(format!("its claim {claim} does not match"))),
@@ -112,7 +128,7 @@ pub(super) async fn check_job(
 /// Creates the service that holds a program's secrets, on the calling node only.
 pub(super) async fn lend(mut call: Call, request: v1::LendSecretsRequest) -> Answer<v1::LendSecretsResponse> {
     let node = NodeId::new(call.caller.identity.node_id().unwrap_or_default());
-    let now_ms = call.now_ms();
+    let (now_ms, exposes_env) = (call.now_ms(), request.exposes_env);
     // The secrets are found and checked in the same state, so that a name cannot get another meaning in between.
     let judged = call.replica.read(|state| {
         let (operator, _) = state.operator_of_runner(&node)?;
@@ -130,6 +146,9 @@ pub(super) async fn lend(mut call: Call, request: v1::LendSecretsRequest) -> Ans
         wanted => wanted?,
     };
     let Some(spec) = spec else { return Ok(v1::LendSecretsResponse { names, index: call.replica.index() }) };
+    if exposes_env {
+        services::check_env_allowed(&call)?;
+    }
     let is_there = |state: &State| state.find_service(&spec.name).is_ok_and(|service| service.spec == spec);
     let create = Command::CreateService { id: ServiceId::new(call.new_id()), spec: spec.clone() };
     let index = match call.propose(create).await {
@@ -157,9 +176,6 @@ fn wanted(
     }
     for reference in request.grants.iter().map(wire::granted_reference) {
         check(state, &operator.name, runner, reference)?;
-    }
-    if request.exposes_env {
-        services::check_env_allowed(state)?;
     }
     let program = request.program.chars().filter(|c| !c.is_control()).take(PROGRAM_CHARACTERS_MAX).collect();
     let spec = v1::ServiceSpec {

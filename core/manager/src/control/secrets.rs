@@ -17,10 +17,11 @@ use crate::control::call::{Answer, Call};
 use crate::control::key_rotation::order_at;
 use crate::control::nodes::labels;
 use crate::control::plan;
-use crate::control::sources;
+use crate::control::{operator_limits, sources};
 use crate::propose_error::ProposeError;
 use crate::wire;
 use crate::wire::error::Failure;
+use crate::wire::value_origin::ValueOrigin;
 
 pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> Answer<v1::CreateSecretResponse> {
     validate::secret_name(&request.name)?;
@@ -34,10 +35,11 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     // Check the name first. A source may create a login for this value, which would stay open if the secret cannot be
     // created.
     call.replica.read(|state| check_name_is_free(state, &request.name))?;
+    let origin = ValueOrigin::of_request(request.value.as_ref());
     let value = value(&call, request.value.take(), None, request.max_age_ms).await?;
     check_template(template, &value)?;
     let id = SecretId::new(call.new_id());
-    let version = seal(&call, &id, &value);
+    let version = seal(&call, &id, &value, origin);
     // Wipe the value before waiting for a quorum.
     drop(value);
     let version_id = version.id.to_string();
@@ -69,8 +71,20 @@ fn check_name_is_free(state: &State, name: &str) -> Result<(), Refusal> {
     }
 }
 
+/// Checks what the role of the caller allows beyond the method. Every call that changes a secret begins with this. A
+/// secret that does not exist is left to the call.
+pub(super) fn check_may_change(call: &Call, reference: &str) -> Result<(), Failure> {
+    let found = call.replica.read(|state| state.find_secret(reference).map(|it| (it.id.clone(), it.name.to_string())));
+    let Ok((id, name)) = found else { return Ok(()) };
+    if name.starts_with(validate::SOURCE) {
+        return call.check_admin("change or remove a source");
+    }
+    operator_limits::check_config(call, &id)
+}
+
 pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> Answer<v1::RotateSecretResponse> {
     let given = request.value.take();
+    let origin = ValueOrigin::of_request(given.as_ref());
     let (secret, expected, template, name, max_age_ms) = call.replica.read(|state| {
         let secret = whole_secret(state, &request.reference)?;
         sources::check_is_not_followed(secret, given.as_ref())?;
@@ -82,7 +96,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
             secret.max_age_ms,
         ))
     })?;
-    sources::check_may_define(&call, &name)?;
+    check_may_change(&call, &request.reference)?;
     let value = match given {
         None if request.plan_only => None,
         given => Some(value(&call, given, Some(&secret), max_age_ms).await?),
@@ -101,7 +115,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     };
     plan.check_runnable()?;
 
-    let version = seal(&call, &secret, &value);
+    let version = seal(&call, &secret, &value, origin);
     drop(value);
     let (version_id, rotation) = (version.id.clone(), RotationId::new(call.new_id()));
     let command = Command::RotateSecret(RotateSecret {
@@ -152,10 +166,12 @@ pub(crate) fn check_template(template: Template, value: &SecretBytes) -> Result<
 }
 
 pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Answer<v1::RevokeSecretResponse> {
+    check_may_change(&call, &request.reference)?;
     let (secret, version, expected, logins) = call.replica.read(|state| {
         let secret = state.find_secret(&request.reference)?;
         let named = wire::version_named(secret, &request.reference);
         let version = (request.version != 0).then_some(request.version).or(named);
+        sources::check_keeps_login(secret, version)?;
         let logins = sources::logins(secret).filter(|_| version.is_none());
         let logins = logins.map(|from| (format!("{} is revoked", secret.name), from.to_owned()));
         Ok::<_, Failure>((secret.id.clone(), version, secret.version_index, logins))
@@ -187,6 +203,7 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Answ
 }
 
 pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Answer<v1::RemoveSecretResponse> {
+    check_may_change(&call, &request.reference)?;
     let (secret, logins) = call.replica.read(|state| {
         let found = whole_secret(state, &request.reference)?;
         sources::check_is_unused(state, found)?;
@@ -206,14 +223,11 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Answ
 
 /// Returns the data of a config. This is the only call that returns a stored value to a person. Configs are not secret,
 /// and are recognized by the prefix of their name.
-pub(crate) fn read_config(
-    context: &Context,
-    request: &v1::ReadConfigRequest,
-) -> Result<v1::ReadConfigResponse, Failure> {
-    let (secret, version, sealed) = context.replica.read(|state| {
-        let secret = state.find_secret(&request.reference)?;
+pub(crate) fn read_config(call: &Call, request: &v1::ReadConfigRequest) -> Result<v1::ReadConfigResponse, Failure> {
+    let (secret, version, sealed) = call.replica.read(|state| {
+        let secret = state.for_reading().secret(&request.reference)?;
         if !secret.name.starts_with(validate::CONFIG) {
-            return Err(Failure::Denied(format!(
+            return Err(call.denied(format!(
                 "Permission denied: {} is a secret; only tasks with a grant can read its value",
                 secret.name
             )));
@@ -226,7 +240,7 @@ pub(crate) fn read_config(
         Ok((secret.id.clone(), version.clone(), sealed))
     })?;
     Ok(v1::ReadConfigResponse {
-        data: open(context, &secret, &version.id, &sealed)?.expose().to_vec(),
+        data: open(call, &secret, &version.id, &sealed)?.expose().to_vec(),
         version: version.number,
     })
 }
@@ -247,6 +261,7 @@ pub(super) fn open(
 
 /// Changes a secret's labels and policy, but not its value. Checks the whole request before proposing anything.
 pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> Answer<v1::UpdateSecretResponse> {
+    check_may_change(&call, &request.reference)?;
     request.lease_ms.map_or(Ok(()), validate::lease)?;
     if request.schedule_off && request.schedule.is_some() {
         return Err(Failure::invalid("a schedule can be set or removed, not both at once"));
@@ -363,8 +378,8 @@ async fn value(
     }
 }
 
-pub(crate) fn seal(context: &Context, secret: &SecretId, value: &SecretBytes) -> NewVersion {
-    let id = VersionId::new(context.new_id());
+pub(crate) fn seal(context: &Context, secret: &SecretId, value: &SecretBytes, origin: ValueOrigin) -> NewVersion {
+    let id = origin.version_id(context.new_id());
     let names = SealContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: id.as_str() };
     let sealed = context.keyring.sealing_root().seal(&*context.random, &names, value);
     NewVersion {

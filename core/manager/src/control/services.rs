@@ -19,10 +19,10 @@ use crate::wire::error::Failure;
 pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Answer<v1::CreateServiceResponse> {
     let mut given = request.spec.ok_or_else(|| Failure::invalid("invalid argument: the service has no spec"))?;
     set_login(&mut given, sealed_login(&call, request.registry_login).unwrap_or_default());
+    if request.exposes_env {
+        check_env_allowed(&call)?;
+    }
     let spec = call.replica.read(|state| {
-        if request.exposes_env {
-            check_env_allowed(state)?;
-        }
         if let Some(run) = &mut given.run {
             wire::complete_networks(state, run, &[])?;
         }
@@ -45,12 +45,12 @@ pub(crate) async fn enter(call: Call, request: v1::EnterTaskRequest) -> Answer<v
 
 /// Refuses secrets in environment variables if the cluster forbids them. Environments leak into child processes,
 /// `inspect` and crash reports.
-pub(super) fn check_env_allowed(state: &State) -> Result<(), Failure> {
-    if state.cluster().is_some_and(|cluster| cluster.refuse_env) {
-        return Err(Failure::precondition(
-            "this cluster does not allow secrets in environment variables; use a file, or let an admin allow them with \
-             `wardroom swarm update --refuse-env=false`",
-        ));
+pub(super) fn check_env_allowed(call: &Call) -> Result<(), Failure> {
+    const REFUSED: &str = "this cluster does not allow secrets in environment variables; use a file, or let an admin allow \
+                           them with `wardroom swarm update --refuse-env=false`";
+    if call.replica.read(|state| state.cluster().is_some_and(|cluster| cluster.refuse_env)) {
+        call.record_refusal(REFUSED);
+        return Err(Failure::precondition(REFUSED));
     }
     Ok(())
 }
@@ -157,7 +157,11 @@ pub(crate) async fn update_grants(call: Call, request: v1::UpdateGrantsRequest) 
     if request.changes.len() > SERVICES {
         return Err(Failure::invalid(format!("at most {SERVICES} services can be changed at once; send fewer")));
     }
-    let updates = call.replica.read(|state| updates(state, &request.changes))?;
+    let mut updates = call.replica.read(|state| updates(state, &request.changes))?;
+    for update in &mut updates {
+        let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
+        update.spec = operator_limits::check(&call, update.spec.clone(), before.as_ref())?;
+    }
     let plan = call.plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::UpdateServices { updates }]).await?;
     Ok(v1::UpdateGrantsResponse { plan: Some(plan.0), index })

@@ -283,6 +283,21 @@ pub(super) fn check_is_not_followed(secret: &Secret, value: Option<&v1::Value>) 
     }
 }
 
+/// Refuses to revoke the login with which a source works, because the key of a CA exists nowhere else. `None` stands for
+/// all versions.
+pub(super) fn check_keeps_login(secret: &Secret, version: Option<u32>) -> Result<(), Failure> {
+    match secret.name.strip_prefix(SOURCE) {
+        Some(name) if version.is_none_or(|number| secret.current == Some(number)) => {
+            Err(Failure::precondition(format!(
+                "{} is the login of source {name}, and cannot be revoked; replace it with `wardroom source add --replace`, \
+                 or remove the source with `wardroom source rm {name}`",
+                secret.name
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Refuses to remove a source while secrets follow it.
 pub(super) fn check_is_unused(state: &State, source: &Secret) -> Result<(), Failure> {
     let Some(name) = source.name.strip_prefix(SOURCE) else {

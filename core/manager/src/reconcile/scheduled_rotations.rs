@@ -26,6 +26,7 @@ use crate::reconcile::database_logins::{Closed, closable_at_ms, open_login};
 use crate::reconcile::due_secrets::{LastRequests, due_at};
 use crate::reconcile::timetable::Timetable;
 use crate::replica::{Changes, next_change};
+use crate::wire::value_origin::ValueOrigin;
 
 /// Most requests to one hook or source at a time. Each hook and source has its own limit, so one that hangs does not
 /// block the others.
@@ -288,9 +289,11 @@ async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
 }
 
 fn rotation(context: &Context, secret: &Secret, value: &SecretBytes) -> Command {
+    let is_generated = matches!(secret.schedule.as_deref(), Some(Schedule::Generate(_)));
+    let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Given };
     Command::RotateSecret(RotateSecret {
         secret: secret.id.clone(),
-        version: control::secrets::seal(context, &secret.id, value),
+        version: control::secrets::seal(context, &secret.id, value, origin),
         rotation: RotationId::new(context.new_id()),
         cause: if copies_source(secret) { RotationCause::Source } else { RotationCause::Age },
         // An operator's change in between takes precedence.

@@ -17,6 +17,7 @@ mod requests;
 mod run_spec;
 mod secrets;
 mod services;
+pub(crate) mod value_origin;
 
 pub(crate) use enums::{
     SameNames, requested_availability, requested_operator_role, requested_role, requested_role_if_any,

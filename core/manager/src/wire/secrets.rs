@@ -9,6 +9,7 @@ use wardroom_state::rotation::Rotation;
 use wardroom_state::secret::{Schedule, Secret, Template, Version};
 
 use super::enums::SameNames;
+use crate::wire::value_origin::ValueOrigin;
 
 pub(crate) fn secret(secret: &Secret) -> v1::Object {
     copied!(secret => v1::Secret [
@@ -50,6 +51,7 @@ fn version(version: &Version) -> v1::Version {
         name: version.name.as_str().to_owned(),
         created_by: version.created_by.as_str().to_owned(),
         state: version.state.wire().into(),
+        generated: ValueOrigin::of_version(&version.id) == ValueOrigin::Generated,
         key_check: version.sealed.as_ref().map(|sealed| hex(&sealed.key_check)).unwrap_or_default(),
     })
 }

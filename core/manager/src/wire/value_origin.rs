@@ -1,0 +1,55 @@
+//! Records in the id of a version whether the managers have generated its value.
+//!
+//! Clients offer a random value first only in place of such a value. The proposer chooses the id, so every released format
+//! of the state can store this fact.
+
+use wardroom_api::v1;
+use wardroom_state::ids::VersionId;
+
+/// The end of the id of a generated version. One in two billion random ids has it by chance.
+const GENERATED: &str = "random";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ValueOrigin {
+    Generated,
+    /// From the caller, a hook or a source.
+    Given,
+}
+
+impl ValueOrigin {
+    pub(crate) fn of_request(value: Option<&v1::Value>) -> Self {
+        match value.and_then(|value| value.source.as_ref()) {
+            Some(v1::value::Source::Generate(_)) => Self::Generated,
+            _ => Self::Given,
+        }
+    }
+
+    pub(crate) fn of_version(id: &VersionId) -> Self {
+        if id.as_str().ends_with(GENERATED) { Self::Generated } else { Self::Given }
+    }
+
+    /// Makes the id of a new version from a random id.
+    pub(crate) fn version_id(self, mut random: String) -> VersionId {
+        if self == Self::Generated {
+            random.replace_range(random.len().saturating_sub(GENERATED.len()).., GENERATED);
+        }
+        VersionId::new(random)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_of_a_version_tells_where_its_value_came_from() {
+        for (value, origin) in [
+            (v1::Value::generated(32), ValueOrigin::Generated),
+            (v1::Value::from_bytes(b"hunter2".to_vec()), ValueOrigin::Given),
+            (v1::Value::at_source("vault:db"), ValueOrigin::Given),
+        ] {
+            let id = ValueOrigin::of_request(Some(&value)).version_id("0123456789abcdefghijklmno".to_owned());
+            assert_eq!((ValueOrigin::of_version(&id), id.as_str().len()), (origin, 25));
+        }
+    }
+}
