@@ -26,6 +26,7 @@ fn typed(step: &str) -> &str {
         "tab" => "\t",
         "space" => " ",
         "esc" => "\u{1b}",
+        "left" => "\u{1b}[D",
         "right" => "\u{1b}[C",
         text => text,
     }
@@ -39,6 +40,11 @@ fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
         terminal.is_quiet_for(if runs { READ } else { Duration::from_millis(30) });
         let before = terminal.contents();
         terminal.keys(typed(step));
+        if step.len() > "enter".len() {
+            // So many keys at once are a paste, which would take the next key in.
+            terminal.until("the text has arrived", |screen| screen != before);
+            terminal.is_quiet_for(READ);
+        }
         if runs {
             until("the page accepts the key", || {
                 terminal.is_quiet_for(READ);

@@ -8,6 +8,7 @@ use harness::until::until;
 use crate::binary;
 
 const TYPED: &str = "typed-canary-93b1f7c2";
+const LEFT: &str = "\u{1b}[D";
 const RIGHT: &str = "\u{1b}[C";
 
 #[test]
@@ -37,7 +38,11 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("there is no service yet");
     terminal.keys("n");
     terminal.shows("New service");
-    terminal.keys("shop\t\tsleep 1000\t\u{7f}4\t");
+    terminal.keys("shop\t\t");
+    terminal.shows("--name shop");
+    terminal.keys("sleep 1000\t\u{7f}");
+    terminal.shows("-- sleep 1000");
+    terminal.keys("4\t");
     terminal.press_until(RIGHT, "--secret pin");
     terminal.press_until("y", "shop: every task runs and has its files");
     let paths = until("four tasks run", || Some(demo.files("shop", "pin")).filter(|files| files.len() == 4));
@@ -51,6 +56,11 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("4 files");
     terminal.keys("r");
     terminal.shows("Rotate pin to v2");
+    // For a value that was typed, neither a random one nor the erasure is the default.
+    terminal.keys(LEFT);
+    terminal.shows("--generate 32");
+    terminal.keys("\t\t ");
+    terminal.shows("--erase-old");
     terminal.press_until("y", "Rotation to v2");
     terminal.shows("that read it, v1 is erased everywhere");
     // Without root, this test's reads may count as reads by the programs. The tasks are then replaced, and their paths
@@ -66,8 +76,6 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("1 of 1");
     terminal.keys("x");
     terminal.shows("this cannot be undone");
-    terminal.keys("y");
-    terminal.shows("press enter");
     terminal.keys("pin");
     terminal.press_until("\r", "no worker has it in memory");
     for path in &paths {

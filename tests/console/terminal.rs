@@ -43,7 +43,8 @@ fn every_screen_draws_at_every_size() {
     let mut terminal = console(&demo, 24, 80);
     for (rows, columns) in [(40, 120), (60, 200), (5, 10), (1, 1), (12, 50), (24, 80)] {
         terminal.resize(rows, columns);
-        terminal.keys("12345678");
+        // More keys at once would be a paste. A redraw separates them.
+        terminal.keys("1234\u{c}5678\u{c}");
     }
     // Tiny terminals ignore keys, and the last resize can arrive late. Only a terminal of full width shows this line.
     terminal.press_until("1", "7 Audit 8 Tasks");
@@ -72,4 +73,48 @@ fn an_editor_has_the_terminal_until_it_ends() {
     terminal.keys(":q\r");
     assert_eq!(terminal.ended(), 0);
     restored(&terminal, "after an editor");
+}
+
+/// The console leads its session here, as after `ssh -t`, so no shell could continue it.
+#[test]
+fn ctrl_z_without_a_shell_does_not_freeze_the_console() {
+    let demo = Demo::reused(&binary());
+    let mut terminal = console(&demo, 24, 80);
+    terminal.keys("\u{1a}");
+    terminal.press_until("4", "there is no secret yet");
+}
+
+#[test]
+fn a_change_to_marked_secrets_is_finished_after_a_hangup() {
+    const SECRETS: usize = 60;
+    let demo = Demo::empty(&binary());
+    for number in 0..SECRETS {
+        demo.line(&format!("secret create s{number} --generate 8")).ok();
+    }
+    let mut terminal = console(&demo, 24, 80);
+    terminal.keys("4");
+    terminal.shows(&format!("1 of {SECRETS}"));
+    terminal.keys("*r");
+    terminal.shows("What will happen");
+    terminal.until("the plan is complete", |screen| !screen.contains("asking the leader"));
+    let rotated = || demo.line("secret ls --format {{.Version}}").ok().matches("v2").count();
+    harness::until::until("the first secret is rotated", || {
+        terminal.keys("y");
+        (rotated() > 0).then_some(())
+    });
+    terminal.signal(Signal::HUP);
+    assert_eq!((terminal.ended(), rotated()), (129, SECRETS));
+}
+
+/// The text is longer than the terminal library reads at once, and has the keys that run a change.
+#[test]
+fn a_paste_that_the_terminal_does_not_mark_arrives_whole() {
+    let demo = Demo::reused(&binary());
+    demo.feed(&["secret", "create", "key", "-"], b"old").ok();
+    let mut terminal = console(&demo, 24, 80);
+    terminal.keys(":secret rotate key\r");
+    terminal.shows("stays encrypted");
+    terminal.keys(&"yMIIEvQc\r".repeat(1_000));
+    terminal.shows("(9000 bytes in 1000 lines, hidden)");
+    assert_eq!(demo.line("secret ls --format {{.Version}}").ok().trim(), "v1");
 }

@@ -126,7 +126,7 @@ fn mode(value: &str) -> Result<u32, Report> {
     // `from_str_radix` would accept a sign.
     let parsed = if digits.starts_with(['+', '-']) { None } else { u32::from_str_radix(digits, radix).ok() };
     let Some(mode) = parsed else {
-        return Err(refuse(format!("invalid mode specified: strconv.ParseUint: parsing \"{value}\": invalid syntax")));
+        return Err(refuse(format!("invalid mode specified: {value} is not a number such as 0400")));
     };
     if mode > 0o777 {
         return Err(refuse(format!("invalid mode specified: {value} has more than permission bits (at most 0777)")));
@@ -193,7 +193,7 @@ mod tests {
         for (text, message) in [
             ("source=a,b", "invalid field 'b' must be a key=value pair"),
             ("source=a,=b", "invalid field '=b' must be a key=value pair"),
-            ("source=a,mode=x", "invalid mode specified: strconv.ParseUint: parsing \"x\": invalid syntax"),
+            ("source=a,mode=x", "invalid mode specified: x is not a number such as 0400"),
             ("source=a,Color=red", "invalid field in secret request: color"),
             ("target=a", "source is required"),
             ("", "source is required"),

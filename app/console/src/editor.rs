@@ -14,11 +14,11 @@ const LENGTH_MAX: u64 = 1024 * 1024 + 1;
 /// The numbers with which `statfs` reports file systems in memory: tmpfs and ramfs.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// Opens the text in the editor and waits until the editor exits. An error says what to do.
-pub async fn edit(text: &[u8]) -> Result<Vec<u8>, String> {
+/// Opens the text in the editor and waits until the editor exits. An error says what to do. The name of the file
+/// must not come from the cluster, because names from outside must not become paths.
+pub async fn edit(file: &str, text: &[u8]) -> Result<Vec<u8>, String> {
     let folder = folder()?;
-    // The name does not come from the cluster, because names from outside must not become paths.
-    let path = folder.path().join("service.yml");
+    let path = folder.path().join(file);
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
     let written = file.and_then(|mut file| file.write_all(text));
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;

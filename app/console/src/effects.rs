@@ -114,6 +114,7 @@ async fn ask(client: &Client, out: &mpsc::Sender<Msg>, ticket: Ticket, call: Cal
         message => client.call(message).await.map(Answer::changed),
         Call::Status => client.call(StatusRequest {}).await.map(|status| Answer::Status(Box::new(status))),
         Call::List(message) => client.call(message).await.map(Answer::Listed),
+        Call::ReadConfig(message) => client.call(message).await.map(Answer::Config),
         Call::GetJoinToken(message) => client.call(message).await.map(Answer::JoinToken),
         Call::GetUnlockKey(message) => client.call(message).await.map(Answer::UnlockKey),
         Call::KeepUnlockKey(epoch) => client.call(KeepUnlockKeyRequest { epoch }).await.map(|_| Answer::UnlockKeyKept),

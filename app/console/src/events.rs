@@ -25,6 +25,52 @@ pub fn message(event: Event) -> Option<Msg> {
     }
 }
 
+/// Drops the terminal's answer about its background (OSC 11) if it comes after the console has stopped waiting. The library
+/// reports it as keys: alt-`]`, the characters of `11;rgb:1e1e/1e1e/1e1e`, and alt-`\` or ctrl-g.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LateAnswer {
+    #[default]
+    Over,
+    Awaited,
+    /// The last key was esc. A slow line can separate it from the `]`.
+    AfterEsc,
+    Arriving,
+}
+
+impl LateAnswer {
+    /// The state after this input, which lacks the answer to the console's last question.
+    pub fn after(input: &str) -> Self {
+        match input.split_once("\x1b]") {
+            Some((_, answer)) if answer.contains(['\x07', '\\']) => Self::Over,
+            Some(_) => Self::Arriving,
+            None if input.ends_with('\x1b') => Self::AfterEsc,
+            None => Self::Awaited,
+        }
+    }
+
+    /// Whether the event is a part of the answer.
+    pub fn takes(&mut self, event: &Event) -> bool {
+        let Event::Key(KeyEvent { code, modifiers, .. }) = *event else { return false };
+        let is_of_colour = |character: char| character.is_ascii_hexdigit() || "rg;:/".contains(character);
+        let (next, is_part) = match (*self, code) {
+            (Self::Arriving, Code::Char('g')) if modifiers.contains(KeyModifiers::CONTROL) => (Self::Over, true),
+            (Self::Arriving, Code::Char('\\')) => (Self::Over, true),
+            (Self::Arriving, Code::Char(character))
+                if is_of_colour(character) && modifiers != KeyModifiers::CONTROL =>
+            {
+                (Self::Arriving, true)
+            }
+            (Self::Arriving, Code::Esc) | (Self::AfterEsc, Code::Char(']')) => (Self::Arriving, true),
+            (Self::Arriving | Self::Over, _) => (Self::Over, false),
+            (_, Code::Char(']')) if modifiers.contains(KeyModifiers::ALT) => (Self::Arriving, true),
+            (_, Code::Esc) => (Self::AfterEsc, false),
+            _ => (Self::Awaited, false),
+        };
+        *self = next;
+        is_part
+    }
+}
+
 fn mouse(event: MouseEvent) -> Option<Mouse> {
     match event.kind {
         MouseEventKind::Down(MouseButton::Left) => Some(Mouse::Click(Position::new(event.column, event.row))),
@@ -113,5 +159,32 @@ mod tests {
         let mut release = KeyEvent::new(Code::Enter, KeyModifiers::NONE);
         release.kind = KeyEventKind::Release;
         assert_eq!(key(release), None);
+    }
+
+    #[test]
+    fn a_late_answer_of_the_terminal_is_not_typed() {
+        // `^` stands for alt with the next character, `~` for esc alone, and `!` for ctrl-g.
+        for (before, late, typed) in [
+            ("", "4^]11;rgb:1e1e/1e1e/1e1e^\\b", "4b"),
+            ("", "^]11;rgb:FFFF/ffff/ffff!1b", "1b"),
+            ("", "~]11;rgb:1e1e/1e1e/1e1e~\\b", "~b"),
+            ("\x1b]11;rgb:1e", "1e/1e1e/1e1e^\\b", "b"),
+            ("\x1b]11;rgb:1e1e/1e1e/1e1e\x07", "1b", "1b"),
+            ("", "]1b", "]1b"),
+        ] {
+            let (mut answer, mut passed, mut characters) = (LateAnswer::after(before), String::new(), late.chars());
+            while let Some(character) = characters.next() {
+                let event = match character {
+                    '^' => KeyEvent::new(Code::Char(characters.next().unwrap_or_default()), KeyModifiers::ALT),
+                    '~' => KeyEvent::new(Code::Esc, KeyModifiers::NONE),
+                    '!' => KeyEvent::new(Code::Char('g'), KeyModifiers::CONTROL),
+                    _ => KeyEvent::new(Code::Char(character), KeyModifiers::NONE),
+                };
+                if !answer.takes(&Event::Key(event)) {
+                    passed.push(character);
+                }
+            }
+            assert_eq!(passed, typed, "{late}");
+        }
     }
 }

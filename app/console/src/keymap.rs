@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::input::{Key, ctrl};
 use crate::model::{ListId, Model, Overlay, ScreenId, Stage, What};
+use crate::operations::edit_config::is_config;
 use crate::screens::selection;
 use table::BINDINGS;
 use wardroom_view::keys;
@@ -38,6 +39,8 @@ pub enum Action {
     MarkAll,
     /// Opens the service as text in the user's editor.
     Edit,
+    /// The same for a config.
+    EditConfig,
     UsedBy,
     Why,
     Logs,
@@ -278,6 +281,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         (Context::List(_), Action::Next) if model.place().lists().len() < 2 => "",
         (Context::List(ListId::Attention), Action::Logs) if selection::service(model).is_none() => "",
         (Context::List(_), Action::Remedy | Action::Copy) if selection::remedy(model).is_none() => "",
+        (_, Action::EditConfig) if !selection::secret(model).is_some_and(is_config) => "",
         (Context::Text, Action::Next | Action::Open) if !has_links => "",
         (_, Action::Change(change)) if change.starts_with("rotation") && !selection::rotates(model) => "",
         (_, Action::Change(change)) if missing(model, change).is_some() => "",

@@ -45,11 +45,10 @@ use wardroom_cli::arguments::Background;
 use effects::Runner;
 use event_loop::{EventLoop, now_ms};
 use events::Signals;
-use input::Key;
 use keymap::OwnKeys;
 use model::Model;
 use msg::Msg;
-use terminal::{Screen, TerminalScreen};
+use terminal::{EarlyInput, Screen, TerminalScreen};
 use theme::{Theme, Tone};
 
 /// Limit for waiting messages from the feed and the effects.
@@ -116,22 +115,24 @@ pub fn run(client: Client, options: TuiOptions) -> LocalBoxFuture<'static, Resul
         let is_ascii = options.ascii || ascii_terminal();
         // Listen before the size is read, so that no later change of the size is missed.
         let signals = Signals::listen().map_err(TuiError::Terminal)?;
-        let mut typed = Vec::new();
-        let theme = || theme(options.background, &mut typed).in_ascii(is_ascii);
+        let mut early = EarlyInput::default();
+        let theme = || theme(options.background, &mut early).in_ascii(is_ascii);
         let mut screen = TerminalScreen::take(theme, options.mouse).map_err(TuiError::Terminal)?;
         let mut model = Model::new(client.address(), screen.size(), now_ms()).with(options);
         lesson::open(&mut model, lesson::finished());
         let (out, inbox) = mpsc::channel(INBOX);
         let runner = Runner::new(client.clone(), out.clone());
         let feed = feed::start(client, out, runner.reconnect_signal());
-        let typed = Cell::new(typed);
+        let early = Cell::new(early);
         let input = || {
             // A poll of an `EventStream` without an event gives up the processor several times. `select_all` polls it only
             // after it has woken the task.
             let woken = stream::select_all([EventStream::new()]);
             // Ignore single read errors. If the terminal is gone, the stream ends.
-            let later = woken.map(|event| event.ok().and_then(events::message));
-            stream::iter(typed.take()).map(|key| Some(Msg::Key(key))).chain(later)
+            let EarlyInput { keys, mut answer } = early.take();
+            let later =
+                woken.map(move |event| event.ok().filter(|event| !answer.takes(event)).and_then(events::message));
+            stream::iter(keys).map(|key| Some(Msg::Key(key))).chain(later)
         };
         let event_loop = EventLoop::new(&mut screen, model, inbox, runner, signals);
         let ended = event_loop.run(input).await;
@@ -146,8 +147,8 @@ fn variable(name: &str) -> String {
 }
 
 /// Chooses the theme. The background comes from the first source that has one: the user's option, `COLORFGBG`, the
-/// terminal. The keys that are pressed before the terminal's answer are added to `typed`.
-fn theme(background: Background, typed: &mut Vec<Key>) -> Theme {
+/// terminal. What else arrives before the terminal's answer is noted in `early`.
+fn theme(background: Background, early: &mut EarlyInput) -> Theme {
     if !variable("NO_COLOR").is_empty() {
         return Theme::without_colours();
     }
@@ -155,7 +156,7 @@ fn theme(background: Background, typed: &mut Vec<Key>) -> Theme {
         Background::Light => true,
         Background::Dark => false,
         Background::Auto => {
-            theme::is_light(&variable("COLORFGBG")).or_else(|| terminal::is_light(typed)).unwrap_or(false)
+            theme::is_light(&variable("COLORFGBG")).or_else(|| terminal::is_light(early)).unwrap_or(false)
         }
     };
     Theme::new(light, &variable("TERM"), &variable("COLORTERM"))

@@ -16,6 +16,8 @@ pub type Ticket = u64;
 #[expect(clippy::large_enum_variant, reason = "few wait at a time")]
 pub enum Msg {
     Key(Key),
+    /// Keys that arrived together: a paste that the terminal has not marked, or keys that were typed ahead.
+    Burst(Vec<Key>),
     Paste(Confidential),
     Mouse(Mouse),
     Resize(u16, u16),
@@ -63,7 +65,8 @@ pub enum Effect {
     /// Reconnects the watch stream at once, without the pause between two attempts.
     Reconnect,
     /// Opens a text in the user's editor, on the terminal of the console.
-    Edit(Vec<u8>),
+    /// The first field is the name of its file, by which the editor recognizes the format.
+    Edit(&'static str, Vec<u8>),
     Lesson(Ticket, lesson::Order),
     Redraw,
     Suspend,

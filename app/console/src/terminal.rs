@@ -20,8 +20,10 @@ use ratatui::Terminal;
 use ratatui::backend::CrosstermBackend;
 use ratatui::layout::Rect;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::{Zeroize, Zeroizing};
 
+use crate::events::LateAnswer;
 use crate::input::Key;
 use crate::model::Model;
 use crate::screens;
@@ -53,6 +55,10 @@ pub trait Screen {
     fn release(&mut self);
     /// Takes the terminal again after another process has stopped and continued this one.
     fn resume(&mut self) -> io::Result<()>;
+    /// Returns whether the terminal has sent input that is no event yet, and makes sure that it will be read.
+    fn has_unread_input(&mut self) -> bool {
+        false
+    }
 }
 
 /// The terminal in full-screen mode. Dropping it restores the terminal.
@@ -130,8 +136,8 @@ impl<W: Write> Screen for TerminalScreen<W> {
     fn suspend(&mut self) -> io::Result<()> {
         leave();
         // Stop the whole process group, as a shell does with a job. Under some parents, a stop that is sent to this
-        // process alone is lost.
-        rustix::process::kill_current_process_group(rustix::process::Signal::STOP)?;
+        // process alone is lost. Without a shell that could continue it, as after `ssh -t`, the kernel discards SIGTSTP.
+        rustix::process::kill_current_process_group(rustix::process::Signal::TSTP)?;
         self.resume()
     }
 
@@ -144,6 +150,14 @@ impl<W: Write> Screen for TerminalScreen<W> {
         leave();
         enter()?;
         self.forget()
+    }
+
+    /// crossterm reads 1,024 bytes each time the terminal wakes it, so the rest of a longer paste would wait for the next key.
+    /// Setting the terminal's attributes, even unchanged, wakes its readers again.
+    fn has_unread_input(&mut self) -> bool {
+        let terminal = rustix::stdio::stdin();
+        let is_unread = rustix::io::ioctl_fionread(terminal).is_ok_and(|bytes| bytes > 0);
+        is_unread && tcgetattr(terminal).and_then(|now| tcsetattr(terminal, OptionalActions::Now, &now)).is_ok()
     }
 }
 
@@ -164,14 +178,22 @@ fn enter() -> io::Result<()> {
     Ok(())
 }
 
+/// What has arrived, and what has not, while the console waited for the terminal's answers.
+#[derive(Default)]
+pub struct EarlyInput {
+    pub keys: Vec<Key>,
+    pub answer: LateAnswer,
+}
+
 /// Returns whether the terminal's background is light, if the terminal reports it. A second question follows that every
 /// terminal answers, so a terminal that does not report colours causes no wait. Must be called before anything else
-/// reads from the terminal. The keys that are pressed meanwhile are added to `typed`.
-pub fn is_light(typed: &mut Vec<Key>) -> Option<bool> {
+/// reads from the terminal. The keys that are pressed meanwhile are noted in `early`.
+pub fn is_light(early: &mut EarlyInput) -> Option<bool> {
     let until = Instant::now() + ANSWER;
     io::stdout().write_all(b"\x1b]11;?\x1b\\\x1b[c").and_then(|()| io::stdout().flush()).ok()?;
     let (mut input, mut text) = (Vec::new(), String::new());
-    while !text.split_once("\x1b[?").is_some_and(|(_, answer)| answer.contains('c')) {
+    let is_answered = |text: &str| text.split_once("\x1b[?").is_some_and(|(_, answer)| answer.contains('c'));
+    while !is_answered(&text) {
         let left = until.saturating_duration_since(Instant::now());
         let mut ready = [PollFd::from_borrowed_fd(rustix::stdio::stdin(), PollFlags::IN)];
         if left.is_zero() || !poll(&mut ready, Timespec::try_from(left).ok().as_ref()).is_ok_and(|ready| ready > 0) {
@@ -184,7 +206,10 @@ pub fn is_light(typed: &mut Vec<Key>) -> Option<bool> {
         }
         text = String::from_utf8_lossy(&input).into_owned();
     }
-    typed.extend(Key::read(&text));
+    early.keys = Key::read(&text);
+    if !is_answered(&text) {
+        early.answer = LateAnswer::after(&text);
+    }
     theme::is_light_answer(&text)
 }
 

@@ -51,6 +51,16 @@ impl Key {
         }
     }
 
+    /// The character of a text for which a terminal sends this key.
+    pub fn text(self) -> Option<char> {
+        match self.code {
+            Code::Enter => Some('\r'),
+            Code::Tab => Some('\t'),
+            Code::Char('j') if self.ctrl => Some('\n'),
+            _ => self.typed(),
+        }
+    }
+
     /// Without the angle brackets: `enter`, `ctrl-d`, `N`, `j`.
     pub fn name(self) -> String {
         let name = match (NAMES.iter().find(|(code, _)| *code == self.code), self.code) {
@@ -87,7 +97,7 @@ impl Key {
             let end = match sequence {
                 Some('[') => rest[1..].find(|end: char| matches!(end, '@'..='~')).map(|at| at + 2),
                 Some('O') => Some(2),
-                Some(']') => rest.find(['\x07', '\\']).map(|at| at + 1),
+                Some(']') => Some(rest.find(['\x07', '\\']).map_or(rest.len(), |at| at + 1)),
                 _ => None,
             };
             if let Some((sequence, after)) = end.and_then(|end| rest.split_at_checked(end)) {
@@ -163,6 +173,7 @@ mod tests {
         let answers = ["\x1b]11;rgb:0000/0000/0000\x1b\\", "\x1b[?62;4c"];
         assert_eq!(read(&format!("4{}/ä\r{}\x1b[B\x03", answers[0], answers[1])), "4 / ä enter down ctrl-c");
         assert_eq!(read("\x1b]11;rgb:ffff/ffff/ffff\x07\x1b"), "esc");
+        assert_eq!(read("4\x1b]11;rgb:1e"), "4", "the rest of the answer comes later");
         assert_eq!(read("\x1b[200~rm all\r\x1b[201~"), "", "a paste");
     }
 

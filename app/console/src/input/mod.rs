@@ -1,5 +1,6 @@
 //! Handles typed input: keys, lines of text and secret values.
 
+pub mod burst;
 pub mod key;
 pub mod line;
 pub mod secret;

@@ -150,9 +150,12 @@ impl SecretInput {
         self.bytes[..end].to_vec()
     }
 
-    /// The text on the screen: only the length.
+    /// The text on the screen: only the length, and the line ends, which a paste may have brought along.
     pub fn shown(&self) -> String {
+        let lines = self.bytes.split_inclusive(|byte| *byte == b'\n').count();
         match self.len() {
+            length if lines > 1 => format!("({length} bytes in {lines} lines, hidden)"),
+            length @ 2.. if self.ends_with_newline() => format!("({length} bytes with a line end, hidden)"),
             0 => String::new(),
             1 => "(1 byte, hidden)".to_owned(),
             length => format!("({length} bytes, hidden)"),

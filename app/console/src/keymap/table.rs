@@ -57,8 +57,9 @@ const ESC: &[Key] = &[key(Code::Esc)];
 pub const BINDINGS: &[Binding] = &[
     bind("open", ENTER, Action::Open, OPENED, ("open", "the screen of the selected row")),
     // secrets and their rotations
-    change("rotate", &[char_key('r'), char_key('e')], "secret rotate SECRET", ANY_SECRET, ("rotate", "a new value under the same name")),
+    change("rotate", &[char_key('r')], "secret rotate SECRET", ANY_SECRET, ("rotate", "a new value under the same name")),
     change("rotate", &[char_key('r')], "secret rotate SECRET", GRANTS, ("rotate", "a new value under the same name")),
+    Binding { writes: true, ..bind("edit", &[char_key('e')], Action::EditConfig, ANY_SECRET, ("edit", "the text of a config, in your $EDITOR")) },
     change("new", &[char_key('n')], "secret create", SECRETS, ("new", "a new secret")),
     change("grant", &[char_key('a')], "service update --secret-add", ANY_SECRET, ("access", "let a service read it")),
     change("revoke", &[char_key('x'), ctrl('d')], "secret revoke VERSION", SECRETS, ("revoke", "destroy one version, or revoke the whole secret")),
@@ -177,7 +178,7 @@ pub const BINDINGS: &[Binding] = &[
     bind("page-up", &[key(Code::PageUp)], Action::PageUp, CHANGE, ("", "scroll the plan up")),
     bind("copy", &[char_key('c')], Action::Copy, CHANGE, ("copy the command", "the same from a shell, to the terminal's clipboard")),
     bind("clear", &[ctrl('w')], Action::Clear, CHANGE, ("", "empty the field")),
-    bind("edit", &[char_key('e')], Action::Edit, CHANGE, ("", "open the text of an edited service again")),
+    bind("edit", &[char_key('e')], Action::Edit, CHANGE, ("", "open the edited text again")),
     // text
     bind("back", &[key(Code::Esc), char_key('q')], Action::Back, TEXT, ("back", "close it")),
     bind("help", &[char_key('?')], Action::Help, TEXT, ("manual", "the pages of the manual")),

@@ -22,7 +22,7 @@ use wardroom_view::{history, rotations};
 
 use crate::lesson::{self, Coach};
 use crate::msg::{Effect, Ticket};
-use crate::operations::{Call, Cell, Edit, Edited, TrackedChange};
+use crate::operations::{Call, Cell, Edit, TrackedChange};
 use crate::theme::Tone;
 use crate::{TuiOptions, screens};
 use activity::Activity;
@@ -32,7 +32,7 @@ pub use list::{FOLD, Folded, List, ListId, Sort};
 pub use lock::{Locked, PendingRequest};
 use logs::Logs;
 pub use navigation::{History, ScreenId, TABS};
-pub use operation::{ChangeProgress, ConsoleChange, OperationPage};
+pub use operation::{ChangeProgress, ConsoleChange, Editing, OperationPage, UnmarkedPaste};
 pub use overlay::{Overlay, Reveal, Stage, What};
 use secret_order::SecretOrder;
 
@@ -182,8 +182,7 @@ pub struct Model {
     pub broken_record: Option<u64>,
     pub activity: Activity,
     pub problems_only: bool,
-    /// The service that is open in the user's editor.
-    pub editing: Option<Edited>,
+    pub editing: Option<Editing>,
     /// Changes of grants that have not been sent yet.
     pub staged: BTreeMap<Cell, Edit>,
     /// The output of tasks, while its screen is shown.
@@ -208,6 +207,7 @@ pub struct Model {
     pub quit_armed: bool,
     /// Keys before this time are dropped, because they belong to a paste that ended early.
     pub swallow_until_ms: i64,
+    pub unmarked_paste: Option<UnmarkedPaste>,
     pub next_ticket: Ticket,
     /// What the last message has caused and the event loop has to execute.
     pub effects: Vec<Effect>,

@@ -8,11 +8,11 @@ use wardroom_api::v1::{CheckLevel, Plan, PlanCheck};
 use wardroom_view::plan_text::PlanText;
 use wardroom_view::states::States;
 
-use super::{Level, MESSAGE_SHOWN_MS};
+use super::{Level, MESSAGE_SHOWN_MS, Model};
 use crate::input::{LineInput, SecretInput};
 use crate::msg::Ticket;
 use crate::operations::progress::{State, TrackedChange, progress};
-use crate::operations::{Accepted, Edited, Operation, Page};
+use crate::operations::{Accepted, Edited, EditedConfig, Operation, Page};
 
 #[derive(Debug)]
 pub struct OperationPage {
@@ -33,6 +33,8 @@ pub struct OperationPage {
     pub planning: Option<Ticket>,
     /// The change was sent, and the console waits for its answer.
     pub sent: Option<Ticket>,
+    /// Whether `sent` stands for the reading of the file, which comes before the change.
+    pub reads_file: bool,
     /// The secret value, read from the chosen file.
     pub file: SecretInput,
     /// The name that the user types to confirm a change that cannot be undone.
@@ -52,6 +54,24 @@ pub enum ConsoleChange {
     Staged,
     /// Update a service with the text from the editor.
     Edited(Edited),
+    /// Give a config the text from the editor.
+    Config(EditedConfig),
+}
+
+/// What is open in the user's editor.
+#[derive(Debug)]
+pub enum Editing {
+    Service(Edited),
+    /// The editor opens when this call has read the config with this id.
+    Reading(Ticket, String),
+    Config(EditedConfig),
+}
+
+/// The latest paste that arrived as keys. More of it may follow.
+#[derive(Clone, Copy, Debug)]
+pub struct UnmarkedPaste {
+    pub at_ms: i64,
+    pub has_line_end: bool,
 }
 
 impl OperationPage {
@@ -67,6 +87,7 @@ impl OperationPage {
             text: None,
             planning: None,
             sent: None,
+            reads_file: false,
             file: SecretInput::default(),
             typed: LineInput::default(),
             note: None,
@@ -104,6 +125,16 @@ impl OperationPage {
     pub fn wipe(&mut self) {
         self.page.form.wipe();
         self.file.clear();
+    }
+}
+
+impl Model {
+    /// The changes to several objects whose calls have begun, and are not all answered yet.
+    pub fn batches_under_way(&self) -> Vec<Ticket> {
+        let page = self.operation.as_ref().filter(|page| !page.reads_file);
+        let open = page.and_then(|page| Some((page.sent?, &page.operation.as_ref().ok()?.follow)));
+        let sent = self.left.iter().map(|(ticket, follow)| (*ticket, follow)).chain(open);
+        sent.filter(|(_, follow)| matches!(follow, TrackedChange::Together(_))).map(|(ticket, _)| ticket).collect()
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{CheckLevel, Plan, PlanCheck};
+use wardroom_api::{CallError, ClusterView};
 use wardroom_view::format;
 use wardroom_view::plan_text::Rotated;
 
-use super::{Call, Operation, TrackedChange, read};
+use super::{Answer, Call, Operation, TrackedChange, read};
 
 /// From this number on, objects are counted instead of named.
 const FEW: usize = 4;
@@ -51,6 +51,17 @@ pub fn operation(lines: &[Vec<String>], view: &ClusterView) -> Result<Operation,
         follow: TrackedChange::Together(follows),
         rotated,
     })
+}
+
+/// How a change to several objects has ended, for a user who has closed the console meanwhile.
+pub fn outcome(answer: Result<Answer, CallError>) -> String {
+    match answer.map(|answer| answer.split().1) {
+        Ok(accepted) => {
+            let done = format::count(accepted.parts.len(), "change");
+            accepted.stopped.map_or_else(|| format!("done: {done}"), |why| format!("stopped after {done}: {why}"))
+        }
+        Err(error) => format!("stopped at the first change: {error}"),
+    }
 }
 
 /// `Rotate 125 secrets`. Few objects are named: `Rotate a to v2, and 1 more`.

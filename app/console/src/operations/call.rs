@@ -31,6 +31,7 @@ pub enum Call {
     RotateDek(v1::RotateDekRequest),
     Status,
     List(v1::ListRequest),
+    ReadConfig(v1::ReadConfigRequest),
     GetJoinToken(v1::GetJoinTokenRequest),
     GetUnlockKey(v1::GetUnlockKeyRequest),
     /// Confirms that an operator has stored that unlock key, so that the managers may need it.
@@ -135,6 +136,7 @@ pub enum Answer {
     Changed(Outcome),
     Status(Box<v1::StatusResponse>),
     Listed(v1::ListResponse),
+    Config(v1::ReadConfigResponse),
     /// A token to show. The answer to `RotateJoinToken` is wiped without being displayed.
     JoinToken(v1::JoinTokenResponse),
     UnlockKey(v1::GetUnlockKeyResponse),

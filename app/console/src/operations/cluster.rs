@@ -11,7 +11,8 @@ use wardroom_view::managers::Quorum;
 use wardroom_view::{format, keys, members};
 
 use super::{
-    BackupOrder, Call, Operation, Page, TrackedChange, choice, hidden, line, plan, plan_without_quorum, told, words,
+    BackupOrder, Call, Operation, Page, TrackedChange, choice, hidden, line, plan, plan_without_quorum, proposal, told,
+    words,
 };
 
 pub fn unlock_key() -> Operation {
@@ -129,7 +130,7 @@ const PASSPHRASE_SHORT: usize = 16;
 
 pub fn backup_page(view: &ClusterView) -> Page {
     let fields = [
-        line("File", &format!("{}.age", members::cluster_name(view)))
+        proposal("File", &format!("{}.age", members::cluster_name(view)))
             .hint("a path on this machine; existing files are kept"),
         choice("Opened by", [("passphrase", "a passphrase"), ("recipients", "age recipients")]),
         hidden("Passphrase").only_with("Opened by", "passphrase"),

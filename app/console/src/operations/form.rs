@@ -28,18 +28,52 @@ pub struct Field {
     /// The hint for an operation on several objects, whose own hints differ.
     general: &'static str,
     pub input: Input,
-    /// Shows the field only while another field has that value.
-    only_with: Option<(&'static str, &'static str)>,
-    /// Whether the user has changed the number since the field got the focus.
+    shown: Shown,
+    /// Whether the first character replaces the text that stands in the field, because that is only a proposal.
+    is_replaced: bool,
+    /// Whether the text is split into words as in a shell.
+    has_words: bool,
+    /// The option to select for several objects whose own pages select different ones.
+    if_mixed: Option<&'static str>,
+    /// Whether the user has changed the text since the field got the focus.
     touched: bool,
 }
 
+/// When a field is shown, by the label and the value of another field.
+#[derive(Clone, Copy, Debug)]
+enum Shown {
+    Always,
+    With(&'static str, &'static str),
+    Without(&'static str, &'static str),
+}
+
 fn field(label: &'static str, input: Input) -> Field {
-    Field { label, hint: String::new(), general: "", input, only_with: None, touched: false }
+    let (hint, is_replaced) = (String::new(), matches!(input, Input::Number(_)));
+    Field {
+        label,
+        hint,
+        general: "",
+        input,
+        shown: Shown::Always,
+        is_replaced,
+        has_words: false,
+        if_mixed: None,
+        touched: false,
+    }
 }
 
 pub fn line(label: &'static str, text: &str) -> Field {
     field(label, Input::Line(LineInput::with(text)))
+}
+
+/// A line with a short text that typing replaces.
+pub fn proposal(label: &'static str, text: &str) -> Field {
+    Field { is_replaced: true, ..line(label, text) }
+}
+
+/// A line of words. A word with blanks stands in quotes.
+pub fn word_list(label: &'static str, text: &str) -> Field {
+    Field { has_words: true, ..line(label, text) }
 }
 
 pub fn number(label: &'static str, number: u32) -> Field {
@@ -73,17 +107,41 @@ impl Field {
     }
 
     pub fn only_with(self, label: &'static str, value: &'static str) -> Self {
-        Self { only_with: Some((label, value)), ..self }
+        Self { shown: Shown::With(label, value), ..self }
+    }
+
+    pub fn only_without(self, label: &'static str, value: &'static str) -> Self {
+        Self { shown: Shown::Without(label, value), ..self }
+    }
+
+    pub fn if_mixed(self, value: &'static str) -> Self {
+        Self { if_mixed: Some(value), ..self }
     }
 
     /// Selects the option with that value, if it exists.
     pub fn choose(mut self, value: &str) -> Self {
+        self.select(value);
+        self
+    }
+
+    fn select(&mut self, value: &str) {
         if let Input::Choice { options, chosen } = &mut self.input
             && let Some(at) = options.iter().position(|(option, _)| option == value)
         {
             *chosen = at;
         }
-        self
+    }
+
+    /// Removes a proposed text before the first input, unless another key has begun to edit it.
+    fn begin_input(&mut self, is_text: bool) {
+        let is_first = !std::mem::replace(&mut self.touched, true);
+        if let Input::Line(line) | Input::Number(line) = &mut self.input
+            && is_first
+            && is_text
+            && self.is_replaced
+        {
+            line.clear();
+        }
     }
 
     fn takes_text(&self) -> bool {
@@ -103,13 +161,39 @@ impl Form {
         Self { fields: fields.into(), focus: 0 }
     }
 
-    /// Removes the hints that do not apply to another object's form.
-    pub fn drop_specific_hints(&mut self, other: &Self) {
+    /// Makes the form fit another object, too: removes the hints that do not apply to it, and keeps only the defaults that
+    /// are harmless for both.
+    fn combine(&mut self, other: &Self) {
         for field in &mut self.fields {
             if other.get(field.label).is_none_or(|same| same.hint != field.hint) {
                 field.hint = field.general.to_owned();
             }
+            if let Input::Switch(on) = &mut field.input {
+                *on &= other.get(field.label).is_none() || other.is_on(field.label);
+            }
+            if let Some(value) = field.if_mixed.filter(|value| other.text(field.label) == *value) {
+                field.select(value);
+            }
         }
+    }
+
+    /// Refuses a text that cannot be split into words.
+    pub fn check(&self) -> Result<(), String> {
+        let mut lists = self.visible().into_iter().map(|at| &self.fields[at]).filter(|field| field.has_words);
+        match lists.find(|field| shlex::split(self.text(field.label)).is_none()) {
+            Some(field) => Err(format!("a quote is not closed in {}", field.label)),
+            None => Ok(()),
+        }
+    }
+
+    /// The words of a field. A text that [`Self::check`] refuses is one word.
+    pub fn words(&self, label: &str) -> Vec<String> {
+        shlex::split(self.text(label)).unwrap_or_else(|| vec![self.text(label).to_owned()])
+    }
+
+    /// Whether the field with the focus hides what it gets.
+    pub fn hides_input(&self) -> bool {
+        self.focused().is_some_and(|at| matches!(self.fields[at].input, Input::Hidden(_)))
     }
 
     fn get(&self, label: &str) -> Option<&Field> {
@@ -146,7 +230,11 @@ impl Form {
     }
 
     pub fn visible(&self) -> Vec<usize> {
-        let shown = |field: &Field| field.only_with.is_none_or(|(label, value)| self.text(label) == value);
+        let shown = |field: &Field| match field.shown {
+            Shown::Always => true,
+            Shown::With(label, value) => self.text(label) == value,
+            Shown::Without(label, value) => self.text(label) != value,
+        };
         (0..self.fields.len()).filter(|at| shown(&self.fields[*at])).collect()
     }
 
@@ -177,16 +265,12 @@ impl Form {
         let before = self.visible();
         let mut result = Ok(());
         let field = &mut self.fields[at];
+        if matches!(field.input, Input::Number(_)) && key.typed().is_some_and(|typed| !typed.is_ascii_digit()) {
+            return Ok(());
+        }
+        field.begin_input(key.typed().is_some());
         match &mut field.input {
-            Input::Line(line) => line.input(key),
-            Input::Number(line) => {
-                if key.typed().is_none_or(|character| character.is_ascii_digit()) {
-                    if !std::mem::replace(&mut field.touched, true) && key.typed().is_some() {
-                        line.clear();
-                    }
-                    line.input(key);
-                }
-            }
+            Input::Line(line) | Input::Number(line) => line.input(key),
             Input::Choice { options, chosen } if !options.is_empty() => match key.code {
                 Code::Left => *chosen = (*chosen + options.len() - 1) % options.len(),
                 Code::Right | Code::Char(' ') => *chosen = (*chosen + 1) % options.len(),
@@ -218,26 +302,30 @@ impl Form {
     /// several lines may be a value in the wrong field.
     pub fn paste(&mut self, text: &str) -> Result<(), &'static str> {
         let Some(at) = self.focused() else { return Err("no field is selected: press tab") };
+        let next = self.visible().get(self.focus + 1).map(|next| &self.fields[*next].input);
+        // The choice "type or paste" has its field below it.
+        if matches!((&self.fields[at].input, next), (Input::Choice { .. }, Some(Input::Hidden(_)))) {
+            self.step(true);
+            return self.paste(text);
+        }
         let field = &mut self.fields[at];
         match &mut field.input {
-            Input::Hidden(secret) => secret.paste(text),
-            Input::Line(_) | Input::Number(_) if text.trim_end().contains(['\r', '\n']) => {
-                Err("several lines were not pasted: a value belongs into the hidden field")
+            Input::Hidden(secret) => return secret.paste(text),
+            Input::Choice { .. } | Input::Switch(_) => return Err("this field does not accept pasted text"),
+            _ if text.trim_end().contains(['\r', '\n']) => {
+                return Err("several lines were not pasted: a value belongs into the hidden field");
             }
-            Input::Line(line) => {
-                let fits = line.paste(text);
-                fits.then_some(()).ok_or("the text was too long: its end was cut off")
+            Input::Number(_) if !text.trim().bytes().all(|byte| byte.is_ascii_digit()) => {
+                return Err("a number is expected here");
             }
-            Input::Number(line) if text.trim().bytes().all(|byte| byte.is_ascii_digit()) => {
-                if !std::mem::replace(&mut field.touched, true) {
-                    line.clear();
-                }
-                line.paste(text.trim());
-                Ok(())
-            }
-            Input::Number(_) => Err("a number is expected here"),
-            Input::Choice { .. } | Input::Switch(_) => Err("this field does not accept pasted text"),
+            Input::Line(_) | Input::Number(_) => field.begin_input(true),
         }
+        let fits = match &mut field.input {
+            Input::Line(line) => line.paste(text),
+            Input::Number(line) => line.paste(text.trim()),
+            _ => true,
+        };
+        fits.then_some(()).ok_or("the text was too long: its end was cut off")
     }
 }
 
@@ -273,7 +361,7 @@ impl Page {
         let mut pages = pages.into_iter();
         let mut whole = pages.next()?;
         for page in pages {
-            whole.form.drop_specific_hints(&page.form);
+            whole.form.combine(&page.form);
             whole.compose.extend(page.compose);
         }
         Some(whole)

@@ -6,7 +6,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Grant, GrantChange, UpdateGrantsRequest};
 use wardroom_view::format::{self, mode, on_change, service_name};
 
-use super::{Call, Field, Form, Operation, Page, TrackedChange, choice, line, words};
+use super::{Call, Field, Form, Operation, Page, TrackedChange, choice, line, proposal, words};
 
 /// The effects of a rotation on the tasks with the file: the option's value, and its description.
 const ON_ROTATION: [(&str, &str); 4] = [
@@ -20,15 +20,16 @@ fn fields(grant: &Grant) -> Vec<Field> {
     let signal = if grant.signal.is_empty() { "SIGHUP" } else { &grant.signal };
     vec![
         line("File", &grant.target).hint("its name below /run/secrets; empty: the secret's name"),
-        line("Mode", &mode(grant.mode)).hint("permission bits"),
-        line("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid"),
+        proposal("Mode", &mode(grant.mode)).hint("permission bits, such as 0400"),
+        proposal("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid"),
         choice("On rotation", ON_ROTATION).choose(on_change(grant.on_change())),
-        line("Signal", signal).only_with("On rotation", "signal"),
+        proposal("Signal", signal).only_with("On rotation", "signal"),
     ]
 }
 
 /// The grant in the format of `--secret-add`.
-fn option(secret: &str, form: &Form) -> String {
+fn option(secret: &str, pinned: u32, form: &Form) -> String {
+    let version = if pinned == 0 { String::new() } else { format!("@{pinned}") };
     let file = if form.text("File").is_empty() { secret } else { form.text("File") };
     let (uid, gid) = form.text("Owner").split_once(':').unwrap_or((form.text("Owner"), "0"));
     let signal = match form.text("On rotation") {
@@ -36,7 +37,7 @@ fn option(secret: &str, form: &Form) -> String {
         _ => String::new(),
     };
     let (mode, change) = (form.text("Mode"), form.text("On rotation"));
-    format!("source={secret},target={file},uid={uid},gid={gid},mode={mode},on-change={change}{signal}")
+    format!("source={secret}{version},target={file},uid={uid},gid={gid},mode={mode},on-change={change}{signal}")
 }
 
 /// Preselects the service and the secret if they are known. An existing grant is replaced.
@@ -68,10 +69,12 @@ pub fn page(view: &ClusterView, service: Option<&str>, secret: Option<&str>) -> 
     let mut page = Page::new(fields, move |form| {
         let (service, secret) = (form.text("Service"), form.text("Secret"));
         let mut line = words(["service", "update"]);
-        if granted.iter().any(|(name, it)| name == service && it.secret_name == secret) {
+        let before = granted.iter().find(|(name, it)| name == service && it.secret_name == secret);
+        if before.is_some() {
             line.extend(words(["--secret-rm", secret]));
         }
-        line.extend(words(["--secret-add", &option(secret, form), service]));
+        let pinned = before.map_or(0, |(_, grant)| grant.pinned);
+        line.extend(words(["--secret-add", &option(secret, pinned, form), service]));
         line
     });
     page.form.focus = usize::from(service.is_some());

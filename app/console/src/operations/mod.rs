@@ -7,6 +7,7 @@
 pub mod batch;
 pub mod call;
 pub mod cluster;
+pub mod edit_config;
 pub mod edit_service;
 pub mod form;
 pub mod grant_secret;
@@ -25,8 +26,9 @@ use wardroom_view::managers::Quorum;
 use wardroom_view::plan_text::Rotated;
 
 pub use call::{Accepted, Answer, BackupOrder, Call};
+pub use edit_config::EditedConfig;
 pub use edit_service::Edited;
-pub use form::{Field, Form, Input, Page, choice, hidden, line, number, switch};
+pub use form::{Field, Form, Input, Page, choice, hidden, line, number, proposal, switch, word_list};
 pub use grant_secret::{Cell, Edit};
 pub use progress::{State, TrackedChange};
 

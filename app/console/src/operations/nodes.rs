@@ -1,15 +1,21 @@
 //! Changes the role, availability or labels of a node, hands leadership over, and causes faults in a demo.
 
+use std::collections::BTreeMap;
+
 use wardroom_api::v1::{
     Availability, CheckLevel, Fault, FaultRequest, Node as Machine, PlanAction, Role, StepDownRequest,
 };
 use wardroom_api::{ClusterView, Word};
 use wardroom_cli::arguments::{DemoFault, Node};
-use wardroom_cli::{labels, node_update};
+use wardroom_cli::node_update;
+use wardroom_cli::selected_cluster::quoted;
 use wardroom_view::managers::{Quorum, managers};
 use wardroom_view::{members, time};
 
-use super::{Call, Operation, Page, TrackedChange, choice, line, node, one, plan, plan_without_quorum, told, words};
+use super::{
+    Call, Operation, Page, TrackedChange, choice, node, one, plan, plan_without_quorum, told, word_list, words,
+};
+use crate::input::LineInput;
 
 pub fn availability_page(node: &Machine) -> Page {
     let name = node.hostname.clone();
@@ -26,21 +32,39 @@ pub fn availability_page(node: &Machine) -> Page {
 }
 
 pub fn labels_page(node: &Machine) -> Page {
-    let (name, before) = (node.hostname.clone(), node.labels.clone());
-    let now: Vec<String> = before.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let field = line("Labels", &now.join(" ")).hint("the full list; missing labels are removed");
-    Page::new([field], move |form| {
-        let wanted = labels::parse(form.text("Labels").split_whitespace()).unwrap_or_default();
+    let name = node.hostname.clone();
+    let (text, shown) = editable(&node.labels);
+    let hint = match node.labels.len() - shown.len() {
+        0 => "the full list; missing labels are removed".to_owned(),
+        others => format!("{others} more cannot be shown, and stay"),
+    };
+    Page::new([word_list("Labels", &text).hint(hint)], move |form| {
+        let wanted = form.words("Labels");
+        let wanted: Vec<(&str, &str)> = wanted.iter().map(|word| word.split_once('=').unwrap_or((word, ""))).collect();
         let mut line = words(["node", "update"]);
-        for (key, value) in wanted.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
+        for (key, value) in wanted.iter().filter(|(key, value)| shown.get(*key).is_none_or(|known| known != value)) {
             line.extend(words(["--label-add", &format!("{key}={value}")]));
         }
-        for key in before.keys().filter(|key| !wanted.contains_key(*key)) {
+        for key in shown.keys().filter(|key| wanted.iter().all(|(other, _)| other != key)) {
             line.extend(words(["--label-rm", key]));
         }
         line.push(name.clone());
         line
     })
+}
+
+/// The text of the labels that a field can hold unchanged, and these labels.
+fn editable(labels: &BTreeMap<String, String>) -> (String, BTreeMap<String, String>) {
+    let (mut text, mut shown) = (String::new(), BTreeMap::new());
+    for (key, value) in labels.iter().filter(|(key, _)| !key.contains('=')) {
+        let label = format!("{key}={value}");
+        let longer = format!("{text} {}", quoted(&label)).trim_start().to_owned();
+        if !label.contains(char::is_control) && LineInput::with(&longer).text() == longer {
+            text = longer;
+            shown.insert(key.clone(), value.clone());
+        }
+    }
+    (text, shown)
 }
 
 pub fn update(line: &Node, view: &ClusterView) -> Result<Operation, String> {

@@ -8,7 +8,9 @@ use wardroom_cli::arguments::{ServiceCreate, ServiceUpdate};
 use wardroom_cli::service::{create_spec, update, update_spec};
 use wardroom_view::format::{count, service_name};
 
-use super::{Call, Operation, Page, TrackedChange, choice, line, number, plan, secret, service, told, words};
+use super::{
+    Call, Operation, Page, TrackedChange, choice, line, number, plan, secret, service, told, word_list, words,
+};
 
 pub fn create_page(view: &ClusterView) -> Page {
     let mut secrets: Vec<&str> = view.secrets.values().map(|secret| secret.name.as_str()).collect();
@@ -19,7 +21,7 @@ pub fn create_page(view: &ClusterView) -> Page {
         line("Name", ""),
         choice("It runs", runs),
         line("Image", "").only_with("It runs", "container").hint("such as redis:7"),
-        line("Command", "").only_with("It runs", "process").hint("such as sleep 1000"),
+        word_list("Command", "").only_with("It runs", "process").hint("such as sleep 1000"),
         number("Tasks", 1),
         choice("Secret", secrets).hint("more can be granted later"),
     ];
@@ -36,7 +38,7 @@ pub fn create_page(view: &ClusterView) -> Page {
             "container" => line.push(form.text("Image").to_owned()),
             _ => {
                 line.push("--".to_owned());
-                line.extend(shlex::split(form.text("Command")).unwrap_or_default());
+                line.extend(form.words("Command"));
             }
         }
         line

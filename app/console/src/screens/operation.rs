@@ -175,7 +175,7 @@ fn mark(level: CheckLevel) -> Text {
 fn what_happens(page: &OperationPage, width: usize) -> (Text, Vec<Text>) {
     if let Err(reason) = &page.operation {
         // An edited text with a mistake is wrong. Any other form is only not complete yet.
-        let edited = matches!(page.own, Some(ConsoleChange::Edited(_)));
+        let edited = matches!(page.own, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
         let mark = if edited { bad(sign::BAD) } else { warning(sign::WAITING) };
         let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
         let again = edited.then(|| key("e") + dim(" opens the text again"));

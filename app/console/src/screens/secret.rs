@@ -94,6 +94,7 @@ pub fn table(model: &Model) -> Table<'_> {
             5 => plain(model.states.readers(id)),
             6 => match i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX) {
                 0 => dim("never"),
+                policy if secret.schedule.is_none() => plain(format!("{}, by hand", time::span(policy))),
                 policy => plain(format!("every {}", time::long(policy))),
             },
             7 => match secret.current_version().map_or(0, |version| version.size) {

@@ -76,7 +76,7 @@ fn a_change_that_cannot_be_undone_asks_for_the_name() {
 fn a_version_in_use_is_not_destroyed_by_mistake() {
     let mut play = play("4jjx");
     play.shows("secret prune --keep 0 pay_tls_key");
-    play.keys("<right><right>");
+    play.keys("<tab><right><right>");
     play.shows("v2, used by 1 service now");
     play.keys("<right>");
     play.shows("all of pay_tls_key, used by 1 service now");
@@ -218,7 +218,7 @@ fn marked_rows_are_changed_together() {
 fn destroying_several_objects_asks_for_their_number() {
     let mut play = play("4*x");
     let count = play.model.cluster.secrets.len();
-    play.keys("y<enter>");
+    play.keys("y<enter><bksp>");
     assert_eq!(play.changes(), 0);
     play.keys(&format!("{count} secrets<enter>"));
     assert_eq!(play.changes(), 1, "{}", play.screen());
@@ -236,7 +236,7 @@ fn esc_removes_marks_and_single_row_changes_refuse_them() {
 #[test]
 fn a_service_is_edited_as_text() {
     let mut play = play("5e");
-    let Some(Effect::Edit(text)) = play.effects.pop() else { panic!("{}", play.screen()) };
+    let Some(Effect::Edit(_, text)) = play.effects.pop() else { panic!("{}", play.screen()) };
     let (name, text) = ("api", String::from_utf8(text).unwrap());
     assert!(text.contains(&format!("\n  {name}:\n")), "{text}");
     play.send(Msg::Edited(Ok(text.clone().into_bytes())));

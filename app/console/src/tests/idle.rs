@@ -62,14 +62,16 @@ async fn run(keys: &str) -> (Counted, Exit) {
     let model = Model::new("embedded", (80, 24), now_ms());
     let signals = Signals::listen().unwrap();
     let event_loop = EventLoop::new(&mut screen, model, inbox, Runner::new(client, out), signals);
-    let input = || stream::iter(Key::script(keys).into_iter().map(|key| Some(Msg::Key(key)))).boxed();
+    // The terminal closes when the keys are long complete.
+    let closing = || stream::once(tokio::time::sleep(Duration::from_secs(1))).map(|()| None);
+    let input = || stream::iter(Key::script(keys).into_iter().map(|key| Some(Msg::Key(key)))).chain(closing()).boxed();
     let exit = event_loop.run(input).await.unwrap();
     (screen, exit)
 }
 
 #[tokio::test]
 async fn waiting_keys_are_taken_before_one_frame_is_drawn() {
-    let (screen, exit) = run("4567812345678j").await;
+    let (screen, exit) = run("4567j").await;
     // The first frame is drawn before any message. All waiting keys then share the second frame.
     assert_eq!((screen.draws, exit), (2, Exit::Signal(1)), "the end of the stream counts as a hang-up");
 }

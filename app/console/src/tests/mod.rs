@@ -18,3 +18,4 @@ mod random;
 mod read_only;
 mod scale;
 mod screens;
+mod slips;

@@ -211,7 +211,7 @@ fn only_looks(call: &Call) -> bool {
         Call::RotateDek(request) => request.plan_only,
         Call::UpdateCluster(request) => request.plan_only,
         Call::Together(parts) => parts.iter().all(|(_, call)| only_looks(call)),
-        Call::Status | Call::List(_) | Call::GetLock | Call::Daemon => true,
+        Call::Status | Call::List(_) | Call::ReadConfig(_) | Call::GetLock | Call::Daemon => true,
         _ => false,
     }
 }

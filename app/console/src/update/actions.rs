@@ -86,7 +86,8 @@ pub fn perform(model: &mut Model, action: Action) {
             list.step(1);
         }
         Action::MarkAll => model.list_mut(list).mark_all(),
-        Action::Edit => open_operation::edit(model),
+        Action::Edit => super::edit::service(model),
+        Action::EditConfig => super::edit::config(model),
         Action::Toggle => grants::toggle(model),
         Action::Undo => grants::undo(model),
         Action::Plan => grants::plan(model),

@@ -137,6 +137,9 @@ pub fn answered(model: &mut Model, ticket: Ticket, answer: Result<Answer, CallEr
     if operation::awaits(model, ticket) {
         return operation::answered(model, ticket, answer);
     }
+    if super::edit::awaits(model, ticket) {
+        return super::edit::config_read(model, answer);
+    }
     if reveal::awaits(model, ticket) {
         return reveal::answered(model, answer);
     }

@@ -1,9 +1,11 @@
 //! Applies a message to the model, and returns the effects to execute. Each submodule handles one screen or overlay.
 
 mod actions;
+mod burst;
 mod catch_up;
 mod columns;
 mod command;
+mod edit;
 mod feed;
 mod grants;
 mod lock;
@@ -43,9 +45,16 @@ pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
 
 fn take(model: &mut Model, msg: Msg) {
     match msg {
-        Msg::Key(key) if !swallowed(model) && lesson::pressed(model, key) => {}
-        Msg::Key(key) => self::key(model, key),
-        Msg::Paste(pasted) => paste(model, pasted),
+        Msg::Key(key) => pressed(model, key),
+        Msg::Burst(_) if swallowed(model) => {}
+        Msg::Burst(keys) => {
+            model.wants_frame(Dirty::Now);
+            burst::take(model, &keys);
+        }
+        Msg::Paste(pasted) => {
+            model.swallow_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
+            paste(model, pasted);
+        }
         Msg::Mouse(event) => mouse::take(model, event),
         Msg::Resize(width, height) => {
             model.terminal = (width, height);
@@ -62,7 +71,7 @@ fn take(model: &mut Model, msg: Msg) {
         Msg::Feed(event) => feed::take_in(model, *event),
         Msg::Answered(ticket, answer) => feed::answered(model, ticket, answer),
         Msg::FileRead(ticket, read) => operation::file_read(model, ticket, read),
-        Msg::Edited(answer) => open_operation::edited(model, answer),
+        Msg::Edited(answer) => edit::edited(model, answer),
         Msg::Tick => tick(model),
         Msg::Progress(ticket, text) => operation::progress(model, ticket, text),
         Msg::Logged(ticket, lines) => logs::take_in(model, ticket, lines),
@@ -82,6 +91,13 @@ fn tick(model: &mut Model) {
     lesson::tick(model);
     model.cluster_moved = true;
     model.wants_frame(Dirty::Background);
+}
+
+/// Handles a key of the user. The keys of a lesson come first.
+fn pressed(model: &mut Model, key: Key) {
+    if swallowed(model) || !lesson::pressed(model, key) {
+        self::key(model, key);
+    }
 }
 
 pub fn key(model: &mut Model, key: Key) {
@@ -138,7 +154,6 @@ fn swallowed(model: &mut Model) -> bool {
 }
 
 fn paste(model: &mut Model, mut pasted: Confidential) {
-    model.swallow_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
     model.wants_frame(Dirty::Now);
     let text = |pasted: &Confidential| Zeroizing::new(String::from_utf8_lossy(&pasted.bytes).into_owned());
     match keymap::context(model) {

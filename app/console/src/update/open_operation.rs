@@ -1,5 +1,4 @@
-//! Opens the page of the change that a key asks for. The table of keys has the command of each change; a service is also
-//! changed as text in the user's editor.
+//! Opens the page of the change that a key asks for. The table of keys has the command of each change.
 
 use wardroom_api::Word;
 use wardroom_api::v1::Role;
@@ -7,9 +6,8 @@ use wardroom_view::{format, keys, rotations};
 
 use super::{command, operation, selection};
 use crate::keymap;
-use crate::model::{ConsoleChange, Dirty, Level, List, ListId, Model, OperationPage, ScreenId};
-use crate::msg::Effect;
-use crate::operations::{Edited, Page, TrackedChange, edit_service};
+use crate::model::{Level, List, ListId, Model, OperationPage, ScreenId};
+use crate::operations::{Page, TrackedChange};
 
 /// Changes that apply to one row at a time.
 const OF_ONE_ROW: [&str; 3] = ["service update --secret-add", "node update --label-add", "demo fault"];
@@ -105,44 +103,5 @@ pub fn place_of(model: &Model, follow: &TrackedChange) -> Option<ScreenId> {
         TrackedChange::StepDown => Some(ScreenId::Raft),
         TrackedChange::Root | TrackedChange::UnlockKey | TrackedChange::DiskKeys => Some(ScreenId::Keys),
         TrackedChange::Done(_) | TrackedChange::Detail(_) | TrackedChange::Together(_) => None,
-    }
-}
-
-pub fn edit(model: &mut Model) {
-    let begun = selection::service(model).map(edit_service::begin);
-    match begun.unwrap_or_else(|| Err("no service is selected".to_owned())) {
-        Ok(edited) => editor(model, edited),
-        Err(text) => model.say(Level::Warn, text),
-    }
-}
-
-/// Opens the text of the current page in the editor again, so that the user can correct it.
-pub fn edit_again(model: &mut Model) {
-    let page = model.operation.take_if(|page| matches!(page.own, Some(ConsoleChange::Edited(_))));
-    if let Some(ConsoleChange::Edited(edited)) = page.and_then(|page| page.own) {
-        editor(model, edited);
-    }
-}
-
-fn editor(model: &mut Model, edited: Edited) {
-    let text = edited.text.clone();
-    model.editing = Some(edited);
-    model.effects.push(Effect::Edit(text));
-}
-
-pub fn edited(model: &mut Model, answer: Result<Vec<u8>, String>) {
-    model.wants_frame(Dirty::Now);
-    let Some(before) = model.editing.take() else { return };
-    match answer {
-        Ok(text) if text == before.text => model.say(Level::Info, "the text is unchanged"),
-        Ok(text) => {
-            let edited = Edited { text, ..before };
-            let page = OperationPage {
-                own: Some(ConsoleChange::Edited(edited)),
-                ..OperationPage::new("Change a service", Page::of_line(Vec::new()))
-            };
-            operation::open(model, page);
-        }
-        Err(text) => model.say(Level::Bad, text),
     }
 }

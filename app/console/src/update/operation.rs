@@ -2,9 +2,11 @@
 
 use wardroom_api::v1::{Confidential, Plan, Value};
 use wardroom_api::{CallError, CallKind, ClusterView};
+use wardroom_cli::backup_key::check_new_passphrase;
 use wardroom_view::{format, keys};
+use zeroize::Zeroizing;
 
-use super::{feed, lock, navigation, open_operation};
+use super::{edit, feed, lock, navigation, open_operation};
 use crate::input::{Key, SecretInput};
 use crate::keymap::Action;
 use crate::model::{ChangeProgress, ConsoleChange, Dirty, Level, Model, OperationPage, Overlay, Reveal, What};
@@ -19,6 +21,12 @@ pub fn open(model: &mut Model, page: OperationPage) {
     model.overlay = None;
     model.operation = Some(Box::new(page));
     plan(model);
+    // A page that asks for a name takes it at once. In another field its letters would be commands.
+    if let Some(page) = &mut model.operation
+        && page.operation.as_ref().is_ok_and(|operation| operation.typed.is_some())
+    {
+        page.page.form.focus = page.page.form.visible().len();
+    }
 }
 
 /// Converts the filled-in page to an operation.
@@ -28,7 +36,8 @@ fn read(model: &Model, page: &OperationPage) -> Result<Operation, String> {
         Some(ConsoleChange::Lock) => operations::cluster::lock(model.attached.as_deref(), model.is_embedded, view),
         Some(ConsoleChange::Staged) => Ok(operations::grant_secret::staged(&model.staged, view)),
         Some(ConsoleChange::Edited(edited)) => operations::edit_service::operation(edited, view),
-        None => operations::read_lines(&page.page.lines(), view),
+        Some(ConsoleChange::Config(edited)) => operations::edit_config::operation(edited, view),
+        None => page.page.form.check().and_then(|()| operations::read_lines(&page.page.lines(), view)),
     }
 }
 
@@ -75,7 +84,7 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
     page.note = None;
     match action {
         Some(Action::Run) => return run(model),
-        Some(Action::Edit) => return open_operation::edit_again(model),
+        Some(Action::Edit) => return edit::again(model),
         Some(Action::Copy) => return copy(model),
         Some(Action::Accept) if names => return run(model),
         Some(Action::Accept | Action::Next) => page.page.form.step(true),
@@ -108,7 +117,7 @@ fn copy(model: &mut Model) {
 fn leave(model: &mut Model) {
     if let Some(mut page) = model.operation.take() {
         page.wipe();
-        if let (Some(ticket), Ok(operation)) = (page.sent, page.operation) {
+        if let (Some(ticket), Ok(operation)) = (page.sent.filter(|_| !page.reads_file), page.operation) {
             model.left.push((ticket, operation.follow));
         }
     }
@@ -125,7 +134,7 @@ pub fn paste(model: &mut Model, text: &str) {
     refresh(model);
 }
 
-fn refuse(model: &mut Model, text: impl Into<String>) {
+pub fn refuse(model: &mut Model, text: impl Into<String>) {
     if let Some(page) = &mut model.operation {
         page.note = Some((Level::Warn, text.into()));
     }
@@ -163,7 +172,7 @@ fn no_passphrase(page: &OperationPage) -> Option<String> {
         () if form.text("Opened by") != "passphrase" => None,
         () if first.is_empty() => Some("type a passphrase, or choose recipients".to_owned()),
         () if !first.same_as(again) => Some("the two passphrases are not the same".to_owned()),
-        () => None,
+        () => check_new_passphrase(&Zeroizing::new(first.copy(false))).err().map(|report| report.message),
     }
 }
 
@@ -198,7 +207,7 @@ fn run(model: &mut Model) {
         }
         Some(ValueFrom::File { path, trim }) => {
             if page.file.is_empty() {
-                page.sent = Some(ticket);
+                (page.sent, page.reads_file) = (Some(ticket), true);
                 return model.effects.push(Effect::ReadFile(ticket, path));
             }
             operation.call.set_value(&|| Value::from_bytes(page.file.copy(trim)));
@@ -232,7 +241,7 @@ pub fn run_unconfirmed(model: &mut Model, lines: &[Vec<String>]) {
 
 pub fn file_read(model: &mut Model, ticket: Ticket, read: Result<Confidential, String>) {
     let Some(page) = model.operation.as_mut().filter(|page| page.sent == Some(ticket)) else { return };
-    page.sent = None;
+    (page.sent, page.reads_file) = (None, false);
     let taken = read.and_then(|mut bytes| page.file.replace(bytes.take()).map_err(str::to_owned));
     let taken = taken.and_then(|()| if page.file.is_empty() { Err("the file is empty".to_owned()) } else { Ok(()) });
     model.wants_frame(Dirty::Now);

@@ -1,0 +1,148 @@
+//! Tests that a paste, a default or a slip of the finger destroys nothing.
+
+use wardroom_api::v1::{ReadConfigResponse, Value};
+
+use super::hidden::SCREENS;
+use super::play::{Play, assert_no_canary, play};
+use crate::input::Key;
+use crate::msg::{Effect, Msg};
+use crate::operations::{Answer, Call};
+
+const PEM: &str = "-----BEGIN PRIVATE KEY-----\nc4n4ry/yMIIEvQy\ncyIBADy\n-----END PRIVATE KEY-----\n";
+
+/// Sends a text as a terminal that does not mark pastes, some time after the last input.
+fn unmarked(play: &mut Play, after_ms: i64, text: &str) {
+    play.now_ms += after_ms;
+    play.send(Msg::Burst(Key::read(text)));
+}
+
+fn shell(play: &Play) -> String {
+    play.model.operation.as_ref().unwrap().page.shell().join("\n")
+}
+
+/// The cluster in which somebody has given the value of `name`.
+fn with_given(name: &str) -> Play {
+    let mut play = play("");
+    let secret = play.model.cluster.secrets.get_mut(&format!("s-{name}")).unwrap();
+    secret.versions.iter_mut().for_each(|version| version.generated = false);
+    play.recount();
+    play
+}
+
+#[test]
+fn a_paste_that_arrives_as_keys_is_one_value_even_in_parts() {
+    for cut in [0, 9, 28, PEM.len() - 3] {
+        let mut play = play("4r<right><tab>");
+        unmarked(&mut play, 1_000, &PEM[..cut]);
+        unmarked(&mut play, 200, &PEM[cut..]);
+        assert_eq!(play.changes(), 0);
+        play.shows(&format!("({} bytes in 4 lines, hidden)", PEM.len()));
+        play.keys("<tab>y");
+        let Call::RotateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
+        assert_eq!(request.value, Some(Value::from_bytes(PEM.as_bytes().to_vec())), "{cut}");
+    }
+}
+
+#[test]
+fn keys_that_arrive_together_change_copy_and_show_nothing() {
+    for screen in SCREENS.into_iter().chain(["4n", "4Gx", "4Gxsmtp_key", "3u", ":", "4/"]) {
+        for text in [PEM, "y\n", "yy", "cy", "pp", "ry\ry", "smtp_key\r", "\r\r", "x\ny\nc4n4ry\n"] {
+            let mut play = play(screen);
+            unmarked(&mut play, 1_000, text);
+            let copies = play.effects.iter().any(|effect| matches!(effect, Effect::Copy(_) | Effect::CopyHidden(_)));
+            assert_eq!((play.changes(), copies), (0, false), "{screen} {text:?}");
+            assert_no_canary(&mut play);
+        }
+    }
+}
+
+#[test]
+fn a_key_that_arrives_line_by_line_stays_out_of_visible_fields() {
+    let mut play = play("4n");
+    PEM.split_inclusive('\n').for_each(|line| unmarked(&mut play, 200, line));
+    assert_no_canary(&mut play);
+}
+
+#[test]
+fn a_command_and_a_name_may_be_typed_ahead() {
+    let mut play = play("");
+    unmarked(&mut play, 1_000, ":secret revoke smtp_key\r");
+    play.plan();
+    unmarked(&mut play, 1_000, "smtp_key\r");
+    play.shows("press the key again");
+    play.keys("<enter>");
+    assert_eq!(play.changes(), 1);
+}
+
+#[test]
+fn a_value_that_was_given_is_neither_replaced_at_random_nor_erased_by_default() {
+    for keys in [":db_password<enter>r", "4*r"] {
+        let mut play = with_given("db_password");
+        play.keys(keys).keys("y");
+        assert_eq!(play.changes(), 0, "{keys}");
+        assert!(shell(&play).lines().all(|line| line.ends_with(" -")), "{}", shell(&play));
+        play.paste("hunter2\n");
+        play.shows("(8 bytes with a line end, hidden)");
+    }
+}
+
+#[test]
+fn e_edits_a_config_and_leaves_a_secret_alone() {
+    let mut play = play(":db_password<enter>ey");
+    assert_eq!(play.changes(), 0);
+    let config = play.model.cluster.secrets.get_mut("s-db_password").unwrap();
+    config.name = "config/app".into();
+    let version = config.current;
+    play.recount();
+    play.keys("<esc>:config/app<enter>e");
+    play.answer(Ok(Answer::Config(ReadConfigResponse { data: b"port=80\n".to_vec(), version })));
+    assert!(matches!(play.effects.last(), Some(Effect::Edit(_, text)) if text == b"port=80\n"));
+    play.send(Msg::Edited(Ok(b"port=81\n".to_vec()))).plan();
+    play.shows("Change config app");
+    play.keys("y");
+    let Call::RotateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
+    assert_eq!((&request.value, request.erase_old), (&Some(Value::from_bytes(b"port=81\n".to_vec())), false));
+}
+
+#[test]
+fn fields_mean_what_they_say() {
+    for (keys, expected) in [
+        ("4npw<tab><tab><tab><tab>90d", "--max-age 90d --rotate-generate 32 pw --generate 32"),
+        ("4npw<tab><right><tab><tab><tab>90d", "create --max-age 90d pw -"),
+        ("4npw<tab><tab><tab>room='rack 4'", "--label 'room=rack 4' pw"),
+        ("4a<tab><tab><tab>0400<tab>70:70", "uid=70,gid=70,mode=0400,"),
+    ] {
+        let line = shell(&play(keys));
+        assert!(line.contains(expected), "{keys}: {line}");
+    }
+    assert_eq!(play("4Gxsmtp_key<enter>").changes(), 1, "the name is typed at once");
+}
+
+#[test]
+fn labels_that_were_not_edited_stay_as_they_are() {
+    for (keys, expected) in [("", Some("")), (" zone=eu", Some("--label-add zone=eu ")), (" a='b", None), (" =x", None)]
+    {
+        let mut play = play("");
+        let labels = [("room", "rack 4"), ("note", "it's\ta \"b\""), ("long", &"x".repeat(2_000))];
+        for node in play.model.cluster.nodes.values_mut() {
+            node.labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        }
+        play.recount();
+        play.keys("6e").keys(keys);
+        match expected {
+            Some(options) => assert_eq!(shell(&play), format!("wardroom node update {options}mgr-1")),
+            None => assert_eq!(play.keys("<tab>y").changes(), 0, "{keys}"),
+        }
+    }
+}
+
+#[test]
+fn a_change_to_several_objects_is_under_way_until_it_is_answered() {
+    let mut play = play("4*r");
+    assert_eq!(play.model.batches_under_way(), [0; 0]);
+    let ticket = play.keys("y").last_call().0;
+    assert_eq!(play.model.batches_under_way(), [ticket]);
+    assert_eq!(play.keys("<esc>").model.batches_under_way(), [ticket]);
+    play.answer(Ok(Answer::Together(crate::operations::call::BatchResult::default())));
+    assert_eq!(play.model.batches_under_way(), [0; 0]);
+}
