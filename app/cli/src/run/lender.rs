@@ -93,6 +93,9 @@ impl<'a> Lender<'a> {
                     None => Vec::new(),
                 };
                 let wanted = grants::wanted(arguments, user, &there)?;
+                if arguments.env_prefix.is_none() {
+                    session.note_granted(&wanted.grants).await;
+                }
                 let node = temporary_service::node(session).await?;
                 let spec = temporary_service::spec(program, wanted.grants.clone(), node.as_deref())?;
                 let service = temporary_service::lend(spec, wanted.exposes_env(), session).await?;
