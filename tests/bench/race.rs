@@ -360,7 +360,7 @@ impl<'a> Race<'a> {
                 }
                 _ => {
                     let taken = full.start(runtime);
-                    // After its first answer it still works on its digest, which would delay the others.
+                    // Its work after the first answer would delay the others.
                     full.daemon.stop();
                     taken
                 }

@@ -23,7 +23,7 @@ const PAGE: u32 = 1_000;
 /// Does the work once on this manager, and returns how long it took.
 type Work = fn(&Runtime, &mut FullManager, usize) -> Duration;
 
-const WORK: [(&str, Work); 10] = [
+const WORK: [(&str, Work); 9] = [
     ("create a secret", create),
     ("rotate a secret", rotate),
     ("list a page of 1,000 secrets", |runtime, manager, _| pages(runtime, manager, |_| "secret-".to_owned())),
@@ -41,11 +41,14 @@ const WORK: [(&str, Work); 10] = [
         let secrets = runtime.block_on(Store::Wardroom(manager.client.clone()).list());
         console(manager, "4", " in all").mul_f64(1_000.0 / secrets as f64)
     }),
-    ("restart and unlock the manager", |runtime, manager, _| {
-        manager.daemon.stop();
-        manager.start(runtime)
-    }),
 ];
+
+/// A start reads all secrets, so it has a goal of its own.
+const RESTART: (&str, Work) = ("restart and unlock the manager", |runtime, manager, _| {
+    manager.daemon.stop();
+    manager.start(runtime)
+});
+const RESTART_GOAL: &str = "with 100,000 no longer than etcd with 10,000";
 
 pub(crate) fn report() {
     let many = std::env::var(MANY).map_or(100_000, |text| text.parse().unwrap());
@@ -53,7 +56,7 @@ pub(crate) fn report() {
     let folders = [FEW, many].map(|secrets| (secrets, tempfile::Builder::new().prefix("wr-").tempdir().unwrap()));
     let mut managers =
         folders.each_ref().map(|(secrets, folder)| FullManager::new(&runtime, folder.path(), *secrets, many - secrets));
-    for (what, work) in WORK {
+    for ((what, work), goal) in WORK.map(|work| (work, "x1.2")).into_iter().chain([(RESTART, RESTART_GOAL)]) {
         // They take turns, because the speed of a machine changes.
         let rounds: Vec<_> =
             (0..ROUNDS).map(|round| managers.each_mut().map(|manager| work(&runtime, manager, round))).collect();
@@ -63,7 +66,7 @@ pub(crate) fn report() {
         row(
             what,
             &format!("x{ratio:.2}"),
-            &format!("{} with {FEW}, {} with {}; goal x1.2", ms(few), ms(many), folders[1].0),
+            &format!("{} with {FEW}, {} with {}; goal {goal}", ms(few), ms(many), folders[1].0),
         );
     }
 }

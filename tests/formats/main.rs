@@ -81,12 +81,7 @@ fn the_script_reads_a_new_log_with_a_dek_rotation() {
             let begin = |keys: &mut Keyring| keys.begin_dek_rotation(&OsRandom, 1, 2);
             assert!(keys.change(begin).unwrap());
             log.start_segment_under_new_key().unwrap();
-            let encode = |take: &mut dyn FnMut(&[u8])| {
-                take(&vec![2; 200_000]);
-                take(b"index");
-                200_000
-            };
-            snapshots.save(&[1], encode).unwrap();
+            snapshots.save(&[1], |take| take(&vec![2; 200_000])).unwrap();
         }
         let payload = vec![7; usize::try_from(index % 700).unwrap()];
         expected += payload.len();

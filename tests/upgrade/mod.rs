@@ -4,6 +4,8 @@
 //! `release-0.1/` contains data written by that release: the directory of a daemon that was killed with autolock on,
 //! the directory of an embedded cluster, a backup and an operator's bundle. Zeros at the ends of log segments are left
 //! out. The certificates expire in 2036.
+//!
+//! `release-0.3/` contains the directory of a daemon of that release (commit 79a9906b). Its snapshot ends with an index.
 
 mod rolling;
 
@@ -52,6 +54,16 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+/// Starts a daemon on a copy of the state directory `machine`.
+fn daemon_on(machine: &Path, folder: &Path) -> Daemon {
+    Daemon::filled(&binary(), folder, "harbour", |directory, address| {
+        copy(machine, directory);
+        let manifest = directory.join("node.json");
+        let text = fs::read_to_string(&manifest).unwrap().replace("127.0.0.1:42377", address);
+        fs::write(&manifest, text).unwrap();
+    })
+}
+
 /// The files of the only task of a service, by target.
 fn files(daemon: &Daemon, service: &str) -> Option<BTreeMap<String, String>> {
     let tasks = daemon.ask(&["service", "ps", service])?;
@@ -76,12 +88,7 @@ fn states(daemon: &Daemon) -> BTreeMap<String, String> {
 #[test]
 fn a_locked_machine_of_the_first_release_keeps_every_value() {
     let folder = scratch();
-    let daemon = Daemon::filled(&binary(), folder.path(), "harbour", |directory, address| {
-        copy(&written("machine"), directory);
-        let manifest = directory.join("node.json");
-        let text = fs::read_to_string(&manifest).unwrap().replace("127.0.0.1:42377", address);
-        fs::write(&manifest, text).unwrap();
-    });
+    let daemon = daemon_on(&written("machine"), folder.path());
     daemon.feed(&["swarm", "unlock"], UNLOCK_KEY.as_bytes()).ok();
     let expected = [
         ("large", "x".repeat(20_000)),
@@ -100,6 +107,21 @@ fn a_locked_machine_of_the_first_release_keeps_every_value() {
     let late = ["service", "create", "--detach", "--name", "late", "--executor", "files", "--secret", "late_2"];
     daemon.run(&late).ok();
     until("the new task has its file", || (files(&daemon, "late")?.get("late_2")? == "late 2").then_some(()));
+    daemon.run(&["audit", "verify"]).ok();
+}
+
+#[test]
+fn a_snapshot_with_an_index_keeps_every_value() {
+    let folder = scratch();
+    let machine = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/upgrade/release-0.3/machine");
+    let daemon = daemon_on(&machine, folder.path());
+    until("the manager leads", || has_leader_answered(&daemon).then_some(()));
+    assert_eq!(states(&daemon).len(), 70);
+    let create = ["service", "create", "--detach", "--name", "web", "--executor", "files"];
+    daemon.run(&[&create[..], &["--secret", "db_7", "--secret", "db_70"]].concat()).ok();
+    let expected = [("db_7", "after the snapshot"), ("db_70", "value 70")];
+    let expected = BTreeMap::from(expected.map(|(target, value)| (target.to_owned(), value.to_owned())));
+    until("the task has its files", || (files(&daemon, "web")? == expected).then_some(()));
     daemon.run(&["audit", "verify"]).ok();
 }
 

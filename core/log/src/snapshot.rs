@@ -3,7 +3,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use wardroom_keys::{Random, SharedKeyring, SnapshotCipher, TAG_LEN};
 
@@ -14,13 +14,12 @@ use crate::disk::{
 use crate::error::{SnapshotError, is_no_space};
 use crate::segment::{fits, read_id};
 
-/// The newest snapshot format that this build reads, and the one that it writes. Format 1 has no index.
+/// The newest snapshot format that this build reads, and the one that it writes.
 pub const SNAPSHOT_FORMAT: u16 = 3;
 const FILES: NumberedFiles = NumberedFiles { dir: "snapshots", suffix: ".snap" };
 const MAGIC: &[u8; 8] = b"WRDRSNAP";
 const FILE_BYTES_MAX: u64 = 16 << 30;
-/// Plaintext bytes of a chunk; the last chunk may be shorter. It is small, because a start decrypts one for each secret
-/// that it needs.
+/// Plaintext bytes of a chunk; the last chunk may be shorter.
 const CHUNK: usize = 4 << 10;
 /// The same before format 3.
 const EARLIER_CHUNK: usize = 64 << 10;
@@ -72,10 +71,10 @@ impl Snapshots {
         self.disk.sync_dir(FILES.dir)
     }
 
-    /// Saves a snapshot, and returns the size of its data in bytes. `encode` passes on the data and then an index of it,
-    /// in pieces, so that neither need be in memory as a whole. It returns the size of the data. On return the snapshot is
-    /// durable and the only one. On an error the previous one is unchanged.
-    pub fn save(&self, meta: &[u8], encode: impl FnOnce(&mut dyn FnMut(&[u8])) -> u64) -> Result<u64, SnapshotError> {
+    /// Saves a snapshot, and returns the size of its data in bytes. `encode` passes on the data in pieces, so that it need
+    /// not be in memory as a whole. On return the snapshot is durable and the only one. On an error the previous one is
+    /// unchanged.
+    pub fn save(&self, meta: &[u8], encode: impl FnOnce(&mut dyn FnMut(&[u8]))) -> Result<u64, SnapshotError> {
         let older = self.numbers()?;
         let number = older.last().map_or(1, |last| last + 1);
         let mut bytes = 0;
@@ -135,7 +134,7 @@ impl Snapshots {
         &self,
         number: u64,
         meta: &[u8],
-        encode: impl FnOnce(&mut dyn FnMut(&[u8])) -> u64,
+        encode: impl FnOnce(&mut dyn FnMut(&[u8])),
         file: &dyn DiskFile,
     ) -> io::Result<u64> {
         let mut id = [0; 16];
@@ -149,7 +148,9 @@ impl Snapshots {
         writer.write(&meta_len.to_le_bytes())?;
         writer.write(meta)?;
         let mut written = Ok(());
-        let bytes = encode(&mut |piece| {
+        let mut bytes = 0;
+        encode(&mut |piece| {
+            bytes += piece.len() as u64;
             if written.is_ok() {
                 written = writer.write(piece);
             }
@@ -185,25 +186,21 @@ impl Snapshots {
         }
         let cipher = dek.snapshot_cipher(&self.identity.cluster, &self.identity.node, id);
         let chunk = if format >= 3 { CHUNK } else { EARLIER_CHUNK } as u64;
-        let chunks = (size - header.len() as u64).div_ceil(chunk + TAG_LEN as u64).max(1);
-        let length = (size - header.len() as u64).saturating_sub(chunks * TAG_LEN as u64);
-        let (meta, bytes, read, start) = (Vec::new(), 0, 0, 0);
-        let last = Mutex::default();
-        let mut found =
-            SnapshotReader { meta, bytes, read, start, length, number, file, size, chunk, cipher, header, last };
-        let meta_length = found.part(0..4)?.try_into().map(u32::from_le_bytes).map_err(|_| damaged())?;
+        let chunks = Chunks { number, file, size, chunk, cipher, header };
+        let length = chunks.plain_length();
+        let meta_length = chunks.read(0..4)?.try_into().map(u32::from_le_bytes).map_err(|_| damaged())?;
         let start = 4 + u64::from(meta_length);
-        found.meta = found.part(4..start)?;
+        let meta = chunks.read(4..start)?;
         // Only the last chunk shows whether the file has its whole length.
-        found.chunk(chunks - 1)?;
-        (found.start, found.length) = (start, length.checked_sub(start).ok_or_else(damaged)?);
-        found.bytes = found.length;
-        if format >= 2 {
-            found.length = found.length.checked_sub(8).ok_or_else(damaged)?;
-            let bytes = found.part(found.length..found.length + 8)?;
-            found.bytes = bytes.try_into().map(u64::from_le_bytes).map_err(|_| damaged())?;
-        }
-        Ok(found)
+        chunks.open(chunks.count() - 1)?;
+        let bytes = if format >= 2 {
+            let last = chunks.read(length.saturating_sub(8)..length)?;
+            last.try_into().map(u64::from_le_bytes).map_err(|_| damaged())?
+        } else {
+            length.saturating_sub(start)
+        };
+        let end = start.checked_add(bytes).filter(|end| *end <= length).ok_or_else(damaged)?;
+        Ok(SnapshotReader { meta, bytes, unread: start..length, end, chunks })
     }
 
     /// Reads format, epoch and id from the header. The snapshot must belong to this manager and have a supported format.
@@ -277,20 +274,11 @@ pub struct SnapshotReader {
     pub meta: Vec<u8>,
     /// Size of the data.
     pub bytes: u64,
-    /// How many of them the iterator has returned.
-    read: u64,
-    /// Where the data begins in the plaintext.
-    start: u64,
-    /// Size of the data and the index.
-    length: u64,
-    number: u64,
-    file: Arc<dyn DiskFile>,
-    size: u64,
-    /// Plaintext bytes of a chunk.
-    chunk: u64,
-    cipher: SnapshotCipher,
-    header: Vec<u8>,
-    last: Mutex<Option<(u64, Arc<Vec<u8>>)>>,
+    /// The rest of the plaintext.
+    unread: Range<u64>,
+    /// Where the data ends in the plaintext. What follows is only checked for damage.
+    end: u64,
+    chunks: Chunks,
 }
 
 impl SnapshotReader {
@@ -299,18 +287,63 @@ impl SnapshotReader {
         Ok(self.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
-    /// Where the index is: behind the data. Format 1 has none.
-    pub fn index(&self) -> Range<u64> {
-        self.bytes..self.length
+    /// Checks that nothing is damaged.
+    pub fn check(&self) -> Result<(), SnapshotError> {
+        (0..self.chunks.count()).try_for_each(|counter| self.chunks.open(counter).map(drop))
+    }
+}
+
+/// Ends after the first error.
+impl Iterator for SnapshotReader {
+    type Item = Result<Vec<u8>, SnapshotError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        while !self.unread.is_empty() {
+            let start = self.unread.start;
+            // A piece ends with a chunk, so that none is decrypted twice.
+            self.unread.start = self.unread.end.min((start + 1).next_multiple_of(PIECE as u64));
+            match self.chunks.read(start..self.unread.start) {
+                Ok(_) if start >= self.end => {}
+                Ok(mut piece) => {
+                    piece.truncate(usize::try_from(self.end - start).unwrap_or(usize::MAX));
+                    return Some(Ok(piece));
+                }
+                Err(error) => {
+                    self.unread.start = self.unread.end;
+                    return Some(Err(error));
+                }
+            }
+        }
+        None
+    }
+}
+
+/// The encrypted chunks of a snapshot's file.
+struct Chunks {
+    number: u64,
+    file: Arc<dyn DiskFile>,
+    size: u64,
+    /// Plaintext bytes of a chunk.
+    chunk: u64,
+    cipher: SnapshotCipher,
+    header: Vec<u8>,
+}
+
+impl Chunks {
+    fn count(&self) -> u64 {
+        (self.size - self.header.len() as u64).div_ceil(self.chunk + TAG_LEN as u64).max(1)
     }
 
-    /// Reads a part of the data and the index.
-    pub fn part(&self, part: Range<u64>) -> Result<Vec<u8>, SnapshotError> {
-        let (mut at, end) = (self.start + part.start, self.start + part.end);
+    fn plain_length(&self) -> u64 {
+        (self.size - self.header.len() as u64).saturating_sub(self.count() * TAG_LEN as u64)
+    }
+
+    /// Reads a part of the plaintext.
+    fn read(&self, Range { start: mut at, end }: Range<u64>) -> Result<Vec<u8>, SnapshotError> {
         let mut read = Vec::with_capacity(usize::try_from(end.saturating_sub(at).min(self.size)).unwrap_or_default());
         while at < end {
             let counter = at / self.chunk;
-            let chunk = self.chunk(counter)?;
+            let chunk = self.open(counter)?;
             let place = |at: u64| usize::try_from(at - counter * self.chunk).unwrap_or(usize::MAX).min(chunk.len());
             let found = &chunk[place(at)..place(end)];
             if found.is_empty() {
@@ -322,26 +355,8 @@ impl SnapshotReader {
         Ok(read)
     }
 
-    /// Checks that nothing is damaged.
-    pub fn check(&self) -> Result<(), SnapshotError> {
-        (0..(self.start + self.length).div_ceil(self.chunk)).try_for_each(|counter| self.read_chunk(counter).map(drop))
-    }
-
-    /// A chunk's plaintext. The last one is kept, because the next part often begins in it. Threads do not wait for each
-    /// other while they decrypt.
-    fn chunk(&self, counter: u64) -> Result<Arc<Vec<u8>>, SnapshotError> {
-        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((number, chunk)) = &*last()
-            && *number == counter
-        {
-            return Ok(Arc::clone(chunk));
-        }
-        let chunk = Arc::new(self.read_chunk(counter)?);
-        *last() = Some((counter, Arc::clone(&chunk)));
-        Ok(chunk)
-    }
-
-    fn read_chunk(&self, counter: u64) -> Result<Vec<u8>, SnapshotError> {
+    /// Reads and decrypts one chunk.
+    fn open(&self, counter: u64) -> Result<Vec<u8>, SnapshotError> {
         let sealed = self.chunk + TAG_LEN as u64;
         let at = self.header.len() as u64 + counter * sealed;
         let end = (at + sealed).min(self.size);
@@ -354,18 +369,6 @@ impl SnapshotReader {
 
     fn damaged(&self, counter: u64) -> SnapshotError {
         SnapshotError::Damaged { number: self.number, chunk: u32::try_from(counter).unwrap_or(u32::MAX) }
-    }
-}
-
-impl Iterator for SnapshotReader {
-    type Item = Result<Vec<u8>, SnapshotError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        (self.read < self.bytes).then(|| {
-            let piece = self.part(self.read..self.bytes.min(self.read + PIECE as u64))?;
-            self.read += piece.len() as u64;
-            Ok(piece)
-        })
     }
 }
 

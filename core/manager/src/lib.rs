@@ -332,7 +332,6 @@ impl Manager {
         tasks.run(peer::follow_all(managers.clone(), self.status(), reports.members.clone(), links.clone()));
         tasks.run(raft::run_elections(context.consensus.clone(), managers, links, Arc::clone(&context.random)));
         tasks.run(raft::run_snapshots(context.consensus.clone(), context.replica.clone()));
-        tasks.run(raft::check_snapshot(context.consensus.clone(), context.replica.clone()));
         tasks.run(disk_space::run(own()));
         tasks.run(disk_keys::run(own(), progress));
         tasks.run(clock_check::run(own(), clock_trouble));

@@ -33,9 +33,6 @@ pub enum DecodeError {
     Newer { what: &'static str, found: u8 },
     #[error("the {what} is damaged: {detail}; restore it from another manager")]
     Damaged { what: &'static str, detail: String },
-    /// A snapshot cannot be read from its disk.
-    #[error("{0}")]
-    Unreadable(String),
 }
 
 /// Most objects and proposals take no more bytes. A vector that has to grow copies what it has.

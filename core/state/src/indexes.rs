@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::event::ObjectKey;
 use crate::holding::{Holding, HoldingKey};
@@ -51,8 +51,8 @@ pub(crate) struct Indexes {
     pub(crate) hash: SetHash,
 }
 
-/// The secrets that the leader or a client may have to do something about. Snapshots contain them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The secrets that the leader or a client may have to do something about.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SecretIndexes {
     /// Secrets with a schedule.
     pub(crate) scheduled: BTreeSet<SecretId>,
@@ -208,7 +208,7 @@ impl Id for NodeId {
     fn index(&self, node: &Arc<Node>, indexes: &mut Indexes, is_there: bool) {
         let key = &node.certificate.key_fingerprint;
         if !key.is_empty() {
-            indexes.nodes_by_key.set(key, self.as_str(), node, is_there);
+            indexes.nodes_by_key.set(key, node, is_there);
         }
         if node.is_in_raft() {
             entry(&mut indexes.managers, self.clone(), is_there);
@@ -225,7 +225,7 @@ impl Id for OperatorId {
     }
 
     fn index(&self, operator: &Arc<Operator>, indexes: &mut Indexes, is_there: bool) {
-        indexes.operator_names.set(&operator.name.to_lowercase(), self.as_str(), operator, is_there);
+        indexes.operator_names.set(&operator.name.to_lowercase(), operator, is_there);
     }
 }
 
@@ -238,7 +238,7 @@ impl Id for SecretId {
     }
 
     fn index(&self, secret: &Arc<Secret>, indexes: &mut Indexes, is_there: bool) {
-        indexes.secret_names.set(&secret.name.to_lowercase(), self.as_str(), secret, is_there);
+        indexes.secret_names.set(&secret.name.to_lowercase(), secret, is_there);
         if secret.schedule.is_some() {
             entry(&mut indexes.secrets.scheduled, self.clone(), is_there);
         }
@@ -276,7 +276,7 @@ impl Id for ServiceId {
     }
 
     fn index(&self, service: &Arc<Service>, indexes: &mut Indexes, is_there: bool) {
-        indexes.service_names.set(&service.spec.name.to_lowercase(), self.as_str(), service, is_there);
+        indexes.service_names.set(&service.spec.name.to_lowercase(), service, is_there);
         let previous = service.previous.iter().flat_map(|spec| &spec.grants);
         for grant in service.spec.grants.iter().chain(previous) {
             group(&mut indexes.services_by_secret, &grant.secret, self, is_there);

@@ -19,7 +19,6 @@ pub mod ids;
 mod indexes;
 mod invariants;
 pub mod keys;
-mod lazy;
 mod lookup;
 mod names;
 pub mod network;
@@ -37,9 +36,6 @@ mod secret_summary;
 pub mod service;
 mod set_hash;
 mod snapshot;
-mod snapshot_index;
-#[cfg(test)]
-mod snapshot_tests;
 mod state;
 pub mod task;
 #[cfg(test)]
@@ -54,5 +50,4 @@ pub use objects::Objects;
 pub use refusal::{Noun, Refusal, RefusalKind};
 pub use secret_summary::SecretSummary;
 pub use snapshot::StateSnapshot;
-pub use snapshot_index::{ReadPart, StoredState};
 pub use state::State;

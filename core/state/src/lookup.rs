@@ -20,9 +20,7 @@ impl State {
     }
 
     pub fn find_service(&self, reference: &str) -> Result<&Service, Refusal> {
-        self.find(reference, ServiceId::new, |name| {
-            self.indexes.service_names.get(&self.facts.services, name).into_iter().collect()
-        })
+        self.find(reference, ServiceId::new, |name| self.indexes.service_names.get(name).into_iter().collect())
     }
 
     /// Finds a node. Several nodes can have the same hostname. Nodes that have left match only if no other node has the
@@ -38,9 +36,7 @@ impl State {
     }
 
     pub fn find_operator(&self, reference: &str) -> Result<&Operator, Refusal> {
-        self.find(reference, OperatorId::new, |name| {
-            self.indexes.operator_names.get(&self.facts.operators, name).into_iter().collect()
-        })
+        self.find(reference, OperatorId::new, |name| self.indexes.operator_names.get(name).into_iter().collect())
     }
 
     /// Finds a task. With several tasks of one name, a task that should run comes before ended ones.
@@ -54,7 +50,7 @@ impl State {
 
     /// The secret with this lower-case name, or with a version of this name. Versions are named `NAME_vN`.
     pub(crate) fn secret_named(&self, name: &str) -> Option<&Secret> {
-        let secret = |name: &str| self.indexes.secret_names.get(&self.facts.secrets, name);
+        let secret = |name: &str| self.indexes.secret_names.get(name);
         secret(name).or_else(|| {
             let (start, number) = name.rsplit_once("_v")?;
             let secret = secret(start)?;
@@ -75,12 +71,12 @@ impl State {
 
     /// The secrets whose lower-case names begin with `prefix` and come after `after`, sorted by these names.
     pub fn secrets_by_name<'a>(&'a self, prefix: &'a str, after: &str) -> impl Iterator<Item = &'a Secret> + use<'a> {
-        self.indexes.secret_names.list(&self.facts.secrets, prefix, after)
+        self.indexes.secret_names.list(prefix, after)
     }
 
     /// Like [`Self::secrets_by_name`].
     pub fn services_by_name<'a>(&'a self, prefix: &'a str, after: &str) -> impl Iterator<Item = &'a Service> + use<'a> {
-        self.indexes.service_names.list(&self.facts.services, prefix, after)
+        self.indexes.service_names.list(prefix, after)
     }
 
     /// Like [`Self::secrets_by_name`].
@@ -89,7 +85,7 @@ impl State {
         prefix: &'a str,
         after: &str,
     ) -> impl Iterator<Item = &'a Operator> + use<'a> {
-        self.indexes.operator_names.list(&self.facts.operators, prefix, after)
+        self.indexes.operator_names.list(prefix, after)
     }
 
     fn find<'a, I: Id + AsRef<str>>(

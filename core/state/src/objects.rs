@@ -1,25 +1,21 @@
 //! Stores all objects of one kind by id. Copies share the objects until one of them changes, so a copy of the state takes
 //! little time and memory, whatever it is for.
 
+use std::fmt;
 use std::iter::Map;
 use std::marker::PhantomData;
 use std::ops::{Bound, Index};
 use std::sync::Arc;
-use std::{borrow::Borrow, fmt};
 
 use serde::de::{Error, MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::encoding::DecodeError;
-use crate::lazy::Lazy;
 use crate::paged_map::{self, PagedMap};
 
 /// Is encoded like a `BTreeMap`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Objects<K: Ord, V>(pub(crate) PagedMap<K, Object<V>>);
-
-type Object<V> = Lazy<Arc<V>>;
+pub struct Objects<K: Ord, V>(PagedMap<K, Arc<V>>);
 
 impl<K: Ord, V> Default for Objects<K, V> {
     fn default() -> Self {
@@ -27,10 +23,10 @@ impl<K: Ord, V> Default for Objects<K, V> {
     }
 }
 
-pub(crate) type Entries<'a, K, V> = Map<paged_map::Entries<'a, K, Object<V>>, fn(&'a (K, Object<V>)) -> (&'a K, &'a V)>;
+pub(crate) type Entries<'a, K, V> = Map<paged_map::Entries<'a, K, Arc<V>>, fn(&'a (K, Arc<V>)) -> (&'a K, &'a V)>;
 
-fn entry<K, V>((id, object): &(K, Object<V>)) -> (&K, &V) {
-    (id, object.get())
+fn entry<K, V>((id, object): &(K, Arc<V>)) -> (&K, &V) {
+    (id, object)
 }
 
 impl<K: Ord, V> Objects<K, V> {
@@ -50,11 +46,8 @@ impl<K: Ord, V> Objects<K, V> {
         self.get_key_value(id).map(|(_, object)| object)
     }
 
-    pub(crate) fn shared<Q: Ord + ?Sized>(&self, id: &Q) -> Option<&Arc<V>>
-    where
-        K: Borrow<Q>,
-    {
-        self.0.get(id).map(|(_, object)| object.get())
+    pub(crate) fn shared(&self, id: &K) -> Option<&Arc<V>> {
+        self.0.get(id).map(|(_, object)| object)
     }
 
     pub(crate) fn get_key_value(&self, id: &K) -> Option<(&K, &V)> {
@@ -70,7 +63,7 @@ impl<K: Ord, V> Objects<K, V> {
     }
 
     pub(crate) fn iter_shared(&self) -> impl DoubleEndedIterator<Item = (&K, &Arc<V>)> + Clone {
-        self.0.iter().map(|(id, object)| (id, object.get()))
+        self.0.iter().map(|(id, object)| (id, object))
     }
 
     pub fn iter(&self) -> <&Self as IntoIterator>::IntoIter {
@@ -81,21 +74,15 @@ impl<K: Ord, V> Objects<K, V> {
     pub fn starting_at(&self, id: Bound<&K>) -> Entries<'_, K, V> {
         self.0.starting_at(id).map(entry as fn(_) -> _)
     }
-
-    /// Reads all objects that were not needed since a start.
-    pub(crate) fn read(&self) -> Result<(), DecodeError> {
-        self.0.read()?;
-        self.0.iter().try_for_each(|(_, object)| object.read().map(drop))
-    }
 }
 
 impl<K: Ord + Clone, V: Clone> Objects<K, V> {
     pub(crate) fn insert(&mut self, id: K, object: impl Into<Arc<V>>) {
-        self.0.insert(id, Lazy::new(object.into()));
+        self.0.insert(id, object.into());
     }
 
     pub(crate) fn shared_mut(&mut self, id: &K) -> Option<&mut Arc<V>> {
-        self.0.get_mut(id).map(Lazy::get_mut)
+        self.0.get_mut(id)
     }
 
     #[cfg(test)]
@@ -112,7 +99,7 @@ impl<K: Ord + Clone, V: Clone> Objects<K, V> {
     }
 
     pub(crate) fn remove(&mut self, id: &K) -> Option<Arc<V>> {
-        self.0.remove(id).map(Lazy::into_inner)
+        self.0.remove(id)
     }
 }
 
@@ -155,7 +142,7 @@ impl<'de, K: Ord + Clone + Deserialize<'de>, V: Deserialize<'de>> Deserialize<'d
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
                 let mut entries = Vec::new();
                 while let Some((id, object)) = map.next_entry::<K, V>()? {
-                    entries.push((id, Lazy::new(Arc::new(object))));
+                    entries.push((id, Arc::new(object)));
                 }
                 if !entries.is_sorted_by(|(one, _), (next, _)| one < next) {
                     return Err(A::Error::custom("the objects are not sorted"));

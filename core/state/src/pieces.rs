@@ -8,19 +8,12 @@ pub(crate) const PIECE: usize = 64 << 10;
 /// Passes on each piece as soon as it is complete.
 pub(crate) struct Writer<'a> {
     piece: Vec<u8>,
-    /// Bytes of the earlier pieces.
-    passed: u64,
     take: &'a mut dyn FnMut(&[u8]),
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(take: &'a mut dyn FnMut(&[u8])) -> Self {
-        Self { piece: Vec::with_capacity(PIECE), passed: 0, take }
-    }
-
-    /// The number of bytes so far.
-    pub(crate) fn written(&self) -> u64 {
-        self.passed + self.piece.len() as u64
+        Self { piece: Vec::with_capacity(PIECE), take }
     }
 }
 
@@ -40,7 +33,6 @@ impl ser_flavors::Flavor for Writer<'_> {
     fn try_extend(&mut self, bytes: &[u8]) -> Result<()> {
         if self.piece.len() + bytes.len() > PIECE {
             (self.take)(&self.piece);
-            self.passed += self.piece.len() as u64;
             self.piece.clear();
         }
         self.piece.extend_from_slice(bytes);

@@ -129,7 +129,7 @@ impl State {
 
     /// The operator with that name, and whether its token has ended, so that another operator may get the name.
     pub fn operator_named(&self, name: &str, now_ms: i64) -> Option<(&Operator, bool)> {
-        let operator = self.indexes.operator_names.get(self.operators(), &name.to_lowercase())?;
+        let operator = self.indexes.operator_names.get(&name.to_lowercase())?;
         Some((operator, self.runner(&operator.id).is_some_and(|runner| runner.ends_at_ms <= now_ms)))
     }
 

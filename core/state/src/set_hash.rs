@@ -36,11 +36,6 @@ impl SetHash {
         &*self.0
     }
 
-    /// Returns `None` if the number of words is wrong.
-    pub(crate) fn from_words(words: &[u64]) -> Option<Self> {
-        words.try_into().ok().map(|words| Self(Box::new(words)))
-    }
-
     /// Adds an object to the set, or removes it.
     pub(crate) fn set(&mut self, object: &impl Serialize, is_there: bool) {
         let mut numbers = [[0; 8]; WORDS];

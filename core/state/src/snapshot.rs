@@ -1,8 +1,6 @@
 //! Encodes and decodes states.
 //!
-//! The encoding is canonical: a format byte, the index of the last entry, and the content. A snapshot on a disk also has
-//! an index of the secrets (`snapshot_index.rs`). That is only for this program, so other managers and backups get the
-//! encoding without it.
+//! The encoding is canonical: a format byte, the index of the last entry, and the content.
 
 use postcard::ser_flavors::Flavor;
 use postcard::{Deserializer, Serializer};
@@ -11,29 +9,20 @@ use serde::{Deserialize, Serialize};
 use crate::encoding::{DecodeError, OLDEST_FORMAT, check_end, check_format, damaged};
 use crate::indexes::{Indexes, hash_of};
 use crate::pieces::{PIECE, Reader, Writer};
-use crate::snapshot_index::encode_index;
 use crate::state::{Facts, Format4, Format5, State};
 
-pub(crate) const WHAT: &str = "snapshot";
+const WHAT: &str = "snapshot";
 
 /// A copy of a state that can only be encoded. It shares all objects with the state.
 pub struct StateSnapshot(State);
 
-pub(crate) type Encoder<'a> = Serializer<Writer<'a>>;
-
-/// The places of the secrets in an encoded state.
-pub(crate) struct SecretPlaces {
-    /// Where their map begins.
-    pub(crate) start: u64,
-    /// Where the first one begins, and then where each ends.
-    pub(crate) bounds: Vec<u64>,
-}
+type Encoder<'a> = Serializer<Writer<'a>>;
 
 /// Passes what `encode` writes to `take`, in pieces.
-fn encode_pieces<R>(take: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encoder<'_>) -> postcard::Result<R>) -> R {
+fn encode_pieces(take: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encoder<'_>) -> postcard::Result<()>) {
     let mut out = Serializer { output: Writer::new(take) };
-    let encoded = encode(&mut out).and_then(|encoded| out.output.finalize().map(|()| encoded));
-    encoded.expect("our types have no unsized sequences and the writer takes every byte")
+    let encoded = encode(&mut out).and_then(|()| out.output.finalize());
+    encoded.expect("our types have no unsized sequences and the writer takes every byte");
 }
 
 impl State {
@@ -47,7 +36,7 @@ impl State {
         bytes
     }
 
-    fn encode_whole(&self, out: &mut Encoder<'_>) -> postcard::Result<SecretPlaces> {
+    fn encode_whole(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
         (self.format(), self.index).serialize(&mut *out)?;
         self.encode_content(out)
     }
@@ -56,11 +45,11 @@ impl State {
     pub(crate) fn encode_without_index(&self, take: &mut dyn FnMut(&[u8])) {
         encode_pieces(take, |out| {
             self.format().serialize(&mut *out)?;
-            self.encode_content(out).map(drop)
+            self.encode_content(out)
         });
     }
 
-    fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<SecretPlaces> {
+    fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
         // All fields are listed, so that a new one cannot be forgotten here.
         let Facts {
             at_ms,
@@ -79,15 +68,7 @@ impl State {
             audit_head,
             keys,
         } = &self.facts;
-        (at_ms, cluster, nodes, operators, removed, retired_raft_ids).serialize(&mut *out)?;
-        let start = out.output.written();
-        secrets.len().serialize(&mut *out)?;
-        let mut bounds = Vec::with_capacity(secrets.len() + 1);
-        bounds.push(out.output.written());
-        for entry in secrets {
-            entry.serialize(&mut *out)?;
-            bounds.push(out.output.written());
-        }
+        (at_ms, cluster, nodes, operators, removed, retired_raft_ids, secrets).serialize(&mut *out)?;
         (services, tasks, rotations, holdings, audit, audit_length, audit_head, keys).serialize(&mut *out)?;
         if self.format() >= 4 {
             self.format4.serialize(&mut *out)?;
@@ -95,7 +76,7 @@ impl State {
         if self.format() >= 5 {
             self.format5.serialize(&mut *out)?;
         }
-        Ok(SecretPlaces { start, bounds })
+        Ok(())
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
@@ -104,12 +85,6 @@ impl State {
 
     /// Decodes a state from pieces of any size, and frees each as soon as it is read.
     pub fn decode_pieces(pieces: &mut dyn Iterator<Item = Vec<u8>>) -> Result<Self, DecodeError> {
-        let mut state = Self::decode_without_hash(pieces)?;
-        state.indexes.hash = hash_of(&state);
-        Ok(state)
-    }
-
-    pub(crate) fn decode_without_hash(pieces: &mut dyn Iterator<Item = Vec<u8>>) -> Result<Self, DecodeError> {
         let mut source = Deserializer::from_flavor(Reader::new(pieces));
         let format = u8::deserialize(&mut source).map_err(|_| DecodeError::Empty { what: WHAT })?;
         check_format(WHAT, format)?;
@@ -121,52 +96,28 @@ impl State {
             Ok(Self { index, raised_by: format - OLDEST_FORMAT, facts, format4, format5, indexes })
         };
         let read = read().and_then(|state| Ok((state, source.finalize()?)));
-        let (state, rest) = read.map_err(|error| damaged(WHAT, &error))?;
+        let (mut state, rest) = read.map_err(|error| damaged(WHAT, &error))?;
         check_end(WHAT, rest)?;
+        state.indexes.hash = hash_of(&state);
         Ok(state)
     }
 
     /// The state as it is now.
     pub fn snapshot(&self) -> StateSnapshot {
-        let Indexes { secret_names, secrets, hash, .. } = &self.indexes;
-        let (secret_names, secrets, hash) = (secret_names.clone(), secrets.clone(), hash.clone());
         StateSnapshot(Self {
             index: self.index,
             raised_by: self.raised_by,
             facts: self.facts.clone(),
             format4: self.format4.clone(),
             format5: self.format5.clone(),
-            indexes: Indexes { secret_names, secrets, hash, ..Indexes::default() },
+            indexes: Indexes::default(),
         })
     }
 }
 
 impl StateSnapshot {
-    /// Passes the state's encoding and then an index for [`crate::StoredState`] to `take`, in pieces. Returns where the
-    /// index begins.
-    pub fn encode(&self, take: &mut dyn FnMut(&[u8])) -> u64 {
-        encode_pieces(take, |out| {
-            let places = self.0.encode_whole(out)?;
-            let state_end = out.output.written();
-            encode_index(&self.0, &places, out).map(|()| state_end)
-        })
-    }
-
-    /// Reads the secrets that were not needed since a start.
-    pub fn read(&self) -> Result<(), DecodeError> {
-        self.0.facts.secrets.read()?;
-        self.0.indexes.secret_names.0.read()?;
-        // Lets each name share its secret, so that no list has to search for it.
-        self.0.secrets_by_name("", "").for_each(drop);
-        Ok(())
-    }
-
-    /// Reads everything, and checks that the state has the objects that its digest includes.
-    pub fn check(&self) -> Result<(), DecodeError> {
-        self.read()?;
-        if hash_of(&self.0) != self.0.indexes.hash {
-            return Err(damaged(WHAT, &"its objects do not match its digest"));
-        }
-        Ok(())
+    /// Passes the state's encoding to `take`, in pieces.
+    pub fn encode(&self, take: &mut dyn FnMut(&[u8])) {
+        encode_pieces(take, |out| self.0.encode_whole(out));
     }
 }

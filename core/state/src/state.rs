@@ -329,7 +329,7 @@ impl State {
 
     /// The node with that public key (sha256 of its DER form, hex).
     pub fn node_by_key(&self, fingerprint: &str) -> Option<&Node> {
-        self.indexes.nodes_by_key.get(&self.facts.nodes, fingerprint)
+        self.indexes.nodes_by_key.get(fingerprint)
     }
 
     /// Names of the nodes and operators with a certificate of that root (key id, hex) that is still valid at that time,

@@ -11,8 +11,8 @@ use wardroom_log_testing::MemDisk;
 const CHUNK: usize = 4 << 10;
 const SEALED: usize = CHUNK + 16;
 const HEADER: usize = 38 + 9 + 6;
-/// The index, and the size of the data.
-const INDEX: usize = 5 + 8;
+/// The size of the data.
+const TRAILER: usize = 8;
 
 fn open(machine: &Machine, disk: &MemDisk) -> Snapshots {
     let (identity, keyring) = (machine.identity.clone(), Arc::clone(&machine.keyring));
@@ -72,7 +72,7 @@ fn flipped(good: &[u8], bit: usize) -> Vec<u8> {
 #[test]
 fn every_flipped_bit_and_every_truncation_is_refused() {
     let (machine, [good]) = saved([300]);
-    assert_eq!(good.len(), HEADER + 4 + 20 + 300 + INDEX + 16);
+    assert_eq!(good.len(), HEADER + 4 + 20 + 300 + TRAILER + 16);
     each(0..good.len() * 8, |bit| {
         assert_eq!(refused(&machine, flipped(&good, bit), bit), (1, 0));
     });
@@ -102,7 +102,7 @@ fn a_flipped_bit_is_refused_with_the_number_of_its_chunk() {
 
 #[test]
 fn moved_repeated_and_missing_chunks_are_refused() {
-    let (machine, [good]) = saved([4 * CHUNK - 24 - INDEX]); // four full chunks, so that they can be exchanged
+    let (machine, [good]) = saved([4 * CHUNK - 24 - TRAILER]); // four full chunks, so that they can be exchanged
     let (header, body) = good.split_at(HEADER);
     let chunks: Vec<&[u8]> = body.chunks(SEALED).collect();
     assert!(chunks.len() == 4 && chunks.iter().all(|chunk| chunk.len() == SEALED));

@@ -27,7 +27,7 @@ fn snapshots_of_every_size_around_a_chunk_can_be_read() {
     let snapshots = open(&machine).unwrap();
     assert_eq!(newest(&snapshots).unwrap(), None);
     for len in
-        [0, 1, CHUNK - 38, CHUNK - 37, CHUNK - 36, CHUNK - 24, CHUNK, 3 * CHUNK - 37, 16 * CHUNK - 37, 33 * CHUNK + 5]
+        [0, 1, CHUNK - 33, CHUNK - 32, CHUNK - 31, CHUNK - 24, CHUNK, 3 * CHUNK - 32, 16 * CHUNK - 32, 33 * CHUNK + 5]
     {
         save(&snapshots, &snapshot(1, len)).unwrap();
         assert_eq!(newest(&open(&machine).unwrap()).unwrap(), Some(snapshot(1, len)), "{len}");

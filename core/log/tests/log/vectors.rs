@@ -13,7 +13,7 @@ use wardroom_keys::{Keyring, KeyringFile, MemKeyStore, SealingRoot, SeededRandom
 use wardroom_log::{Disk, Identity, Log, LogOptions, RealDisk, Record, Snapshots};
 use wardroom_log_testing::MemDisk;
 
-/// With a snapshot of format 3. The others have the formats 1 and 2.
+/// With a snapshot of format 3 that has an index. The others have the formats 1 and 2.
 const NEWEST: &str = "small-chunks";
 
 fn folder(name: &str) -> PathBuf {

@@ -12,21 +12,8 @@ use super::Consensus;
 use crate::propose_error::ProposeError;
 use crate::replica::Replica;
 
-/// When the snapshot is checked after a start, so that the first answers do not wait for it.
-const CHECK_DELAY: Duration = Duration::from_secs(2);
 /// Pause before a snapshot is requested again.
 const RETRY: Duration = Duration::from_secs(1);
-
-/// Reads the secrets that a start has left in the snapshot, and compares all objects with the digest. Raft stops if they
-/// are damaged, because it could not write another snapshot.
-pub(crate) async fn check(consensus: Consensus, replica: Replica) {
-    sleep(CHECK_DELAY).await;
-    let state = replica.read(State::snapshot);
-    if let Err(error) = consensus.run_blocking(|| state.check()) {
-        consensus.snapshots.abandon(&error.to_string());
-        let _ = consensus.snapshot().await; // fails if Raft has stopped already
-    }
-}
 
 /// Takes a snapshot whenever as many entries were applied as the cluster's settings say. openraft's own interval is fixed
 /// at the start. Ends when Raft has stopped.

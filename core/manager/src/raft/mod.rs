@@ -55,7 +55,7 @@ use crate::propose_error::{BYTES_MAX, ProposeError};
 use crate::shared_answer::SharedAnswer;
 
 pub(crate) use self::append_calls::AppendCalls;
-pub(crate) use self::compaction::{check as check_snapshot, run as run_snapshots};
+pub(crate) use self::compaction::run as run_snapshots;
 pub(crate) use self::election_timer::run as run_elections;
 pub use self::force_new_cluster::{ForceNewClusterError, NewClusterPosition, NewClusterSource, force_new_cluster};
 pub(crate) use self::log_store::Room;
@@ -245,7 +245,7 @@ impl Consensus {
 
     /// Runs file operations without blocking the runtime's other tasks.
     pub(crate) fn run_blocking<R>(&self, work: impl FnOnce() -> R) -> R {
-        self.snapshots.aside(work)
+        self.snapshots.run_blocking(work)
     }
 
     /// Stops Raft, writes the log's last commit mark and closes the log.

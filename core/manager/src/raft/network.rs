@@ -237,7 +237,7 @@ fn messages(
     failure: Arc<OnceLock<AnyError>>,
 ) -> impl Iterator<Item = v1::SnapshotChunk> + use<> {
     let header = Some(wire::snapshot_header(vote, meta, found.bytes));
-    let data = iter::from_fn(move || match snapshots.aside(|| found.next())? {
+    let data = iter::from_fn(move || match snapshots.run_blocking(|| found.next())? {
         Ok(data) => Some(v1::SnapshotChunk { header: None, data }),
         Err(error) => {
             let _ = failure.set(AnyError::new(&error)); // nothing is read after the first one

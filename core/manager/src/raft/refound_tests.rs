@@ -240,11 +240,7 @@ fn a_membership_older_than_the_snapshot_is_ignored() {
 }
 
 fn save(snapshots: &Snapshots, meta: &[u8], data: &[u8]) {
-    let encode = |take: &mut dyn FnMut(&[u8])| {
-        take(data);
-        data.len() as u64
-    };
-    snapshots.save(meta, encode).unwrap();
+    snapshots.save(meta, |take| take(data)).unwrap();
 }
 
 fn state() -> State {

@@ -4,8 +4,6 @@
 //! file operation runs at a time, and none blocks the runtime. The figures are readable without waiting for a file.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
 use openraft::AnyError;
 use parking_lot::Mutex;
@@ -26,8 +24,8 @@ pub(crate) struct SnapshotStore {
     reserve: Arc<DiskReserve>,
 }
 
-/// Passes on the data and its index in pieces, and returns the size of the data.
-type Encode<'a> = &'a (dyn Fn(&mut dyn FnMut(&[u8])) -> u64 + Sync);
+/// Passes on the data in pieces.
+type Encode<'a> = &'a (dyn Fn(&mut dyn FnMut(&[u8])) + Sync);
 
 /// The result of saving a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +61,7 @@ impl SnapshotStore {
 
     /// Makes a snapshot durable unless a newer one exists. Only then may the entries that it covers be purged.
     pub(crate) fn save(&self, meta: &SnapshotMeta, encode: Encode<'_>) -> Result<Saved, StorageError> {
-        self.aside(|| {
+        self.run_blocking(|| {
             let files = self.files.lock();
             if self.newest.borrow().covers > meta.last_log_id {
                 return Ok(Saved::Durable);
@@ -76,7 +74,7 @@ impl SnapshotStore {
                 saved = save();
             }
             match saved {
-                Ok(bytes) => self.note(&files, meta, bytes, at_ms),
+                Ok(bytes) => self.note(&files, meta, bytes, at_ms)?,
                 Err(SnapshotError::NoSpace) => {
                     // Space that was free before belongs to the log first.
                     if released {
@@ -100,17 +98,16 @@ impl SnapshotStore {
 
     /// Opens the newest snapshot on the disk.
     pub(crate) fn newest(&self) -> Result<Option<(SnapshotMeta, SnapshotReader)>, StorageError> {
-        self.aside(|| {
+        self.run_blocking(|| {
             let files = self.files.lock();
-            let read = |error: AnyError| StorageIoError::read_snapshot(None, error);
-            let Some(found) = files.newest().map_err(|error| read(AnyError::new(&error)))? else {
+            let Some(found) = files.newest().map_err(|error| unreadable(None, &error))? else {
                 return Ok(None);
             };
             let header = decode_snapshot_header(&found.meta);
-            let (meta, at_ms) = header.map_err(|error| read(AnyError::new(&error)))?;
+            let (meta, at_ms) = header.map_err(|error| unreadable(None, &error))?;
             // After the start the figures are known, and whoever waits for the next snapshot must not take this one for it.
             if self.newest.borrow().saved == 0 {
-                self.note(&files, &meta, found.bytes, at_ms);
+                self.note(&files, &meta, found.bytes, at_ms)?;
             }
             Ok(Some((meta, found)))
         })
@@ -134,9 +131,8 @@ impl SnapshotStore {
 
     /// Whether the disk has room for another snapshot with that much data. Releases the reserve only if that is enough.
     pub(crate) fn has_room(&self, bytes: u64) -> bool {
-        let bytes = bytes + bytes / 2; // an index takes less than half as much as its data
         let has_room = || self.files.lock().has_room(bytes);
-        self.aside(|| {
+        self.run_blocking(|| {
             if has_room() {
                 return true;
             }
@@ -175,7 +171,7 @@ impl SnapshotStore {
     /// Runs `work` if every snapshot on the disk is encrypted under the DEK of that epoch. No snapshot is written
     /// meanwhile.
     pub(crate) fn when_under<R>(&self, epoch: u32, work: impl FnOnce() -> R) -> Option<R> {
-        self.aside(|| {
+        self.run_blocking(|| {
             let files = self.files.lock();
             files.epochs().ok()?.iter().all(|found| *found == epoch).then(work)
         })
@@ -186,8 +182,8 @@ impl SnapshotStore {
         Coverage(Some(self.newest.subscribe()))
     }
 
-    fn note(&self, files: &Snapshots, meta: &SnapshotMeta, bytes: u64, at_ms: i64) {
-        let epochs = files.epochs().unwrap_or_default();
+    fn note(&self, files: &Snapshots, meta: &SnapshotMeta, bytes: u64, at_ms: i64) -> Result<(), StorageError> {
+        let epochs = files.epochs().map_err(|error| unreadable(Some(meta), &error))?;
         self.newest.send_modify(|newest| {
             newest.covers = meta.last_log_id;
             newest.bytes = bytes;
@@ -196,30 +192,11 @@ impl SnapshotStore {
             newest.saved += 1;
             newest.unsaved_bytes = 0;
         });
-    }
-
-    /// Why no other snapshot will follow; `None` as long as one may.
-    pub(crate) fn abandoned(&self) -> Option<String> {
-        self.newest.borrow().abandoned.clone()
-    }
-
-    /// Runs `work`, and as many of the `steps` in another thread as fit into that time. A simulation has only one thread.
-    pub(crate) fn beside<R>(&self, steps: impl Iterator<Item = ()> + Send, work: impl FnOnce() -> R) -> R {
-        let is_done = AtomicBool::new(false);
-        thread::scope(|scope| {
-            if self.spawn == Spawn::Thread {
-                let steps = || steps.take_while(|()| !is_done.load(Ordering::Relaxed)).for_each(drop);
-                // Ignore the result: the steps only save time.
-                let _ = thread::Builder::new().name("wardroom-read".to_owned()).spawn_scoped(scope, steps);
-            }
-            let result = work();
-            is_done.store(true, Ordering::Relaxed);
-            result
-        })
+        Ok(())
     }
 
     /// Runs file operations without blocking the runtime's other tasks.
-    pub(crate) fn aside<R>(&self, work: impl FnOnce() -> R) -> R {
+    pub(crate) fn run_blocking<R>(&self, work: impl FnOnce() -> R) -> R {
         run_blocking(self.spawn, work)
     }
 }
@@ -271,6 +248,10 @@ impl Coverage {
         };
         Err(AnyError::error(format!("no snapshot covers the entries to purge: {reason}")))
     }
+}
+
+pub(crate) fn unreadable(meta: Option<&SnapshotMeta>, error: &(impl std::error::Error + 'static)) -> StorageError {
+    StorageIoError::read_snapshot(meta.map(SnapshotMeta::signature), AnyError::new(error)).into()
 }
 
 /// Names a snapshot after the last entry in it.
@@ -333,11 +314,6 @@ mod tests {
         }
     }
 
-    fn pass(take: &mut dyn FnMut(&[u8]), data: &[u8]) -> u64 {
-        take(data);
-        data.len() as u64
-    }
-
     fn store(disk: Arc<dyn Disk>) -> SnapshotStore {
         let random = Arc::new(SeededRandom::new(3));
         let keyring = Keyring::create(&*random, "c", "n", &SealingRoot::generate(&*random), 0);
@@ -357,16 +333,15 @@ mod tests {
         let large = vec![1; 8 << 20];
         assert!(!snapshots.has_room(large.len() as u64));
         assert!(snapshots.reserve.is_there());
-        assert_eq!(snapshots.save(&SnapshotMeta::default(), &|take| pass(take, &large)).unwrap(), Saved::NoSpace);
+        assert_eq!(snapshots.save(&SnapshotMeta::default(), &|take| take(&large)).unwrap(), Saved::NoSpace);
         assert!(snapshots.reserve.is_there());
-        assert!(!snapshots.has_room(4 << 20), "the reserve is enough for the data, but not for an index");
         assert!(snapshots.has_room(3 << 20), "the reserve is enough for a smaller one");
     }
 
     #[test]
     fn a_snapshot_that_is_only_read_is_not_the_next_one() {
         let snapshots = store(Arc::new(MemDisk::new()));
-        let save = || snapshots.save(&SnapshotMeta::default(), &|take| pass(take, &[1, 2, 3])).unwrap();
+        let save = || snapshots.save(&SnapshotMeta::default(), &|take| take(&[1, 2, 3])).unwrap();
         save();
         let mut next = snapshots.watch();
         snapshots.newest().unwrap().unwrap();
@@ -381,7 +356,7 @@ mod tests {
         let snapshots = Arc::new(store(Arc::new(Slow { disk: MemDisk::new(), reached, go_on: Mutex::new(go_on) })));
         let saving = tokio::spawn({
             let snapshots = Arc::clone(&snapshots);
-            async move { snapshots.save(&SnapshotMeta::default(), &|take| pass(take, &[1, 2, 3])) }
+            async move { snapshots.save(&SnapshotMeta::default(), &|take| take(&[1, 2, 3])) }
         });
         tokio::task::spawn_blocking(move || at_sync.recv().unwrap()).await.unwrap();
 

@@ -10,11 +10,11 @@ use std::time::Duration;
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StoredMembership as Stored};
 use wardroom_log::SnapshotReader;
-use wardroom_state::{ReadPart, State, StateSnapshot, StoredState, decode_proposal};
+use wardroom_state::{State, StateSnapshot, decode_proposal};
 
 use super::log_store::LogStore;
 use super::pending::Pending;
-use super::snapshot_store::{Saved, SnapshotStore, name};
+use super::snapshot_store::{Saved, SnapshotStore, name, unreadable};
 use super::types::{
     Entry, LogId, Outcome, SnapshotData, SnapshotMeta, StorageError, StorageIoError, StoredMembership, TypeConfig,
 };
@@ -50,28 +50,10 @@ impl StateMachine {
             pending: Pending::default(),
         };
         if let Some((meta, found)) = machine.snapshots.newest()? {
-            let state = machine.snapshots.aside(|| machine.open(&meta, found))?;
+            let state = machine.snapshots.run_blocking(|| decode(&meta, found))?;
             machine.adopt(&meta, state);
         }
         Ok(machine)
-    }
-
-    /// Opens a snapshot on the disk. Its secrets are read when they are needed. The entries after it need parts from all
-    /// over the file, so another thread reads those meanwhile.
-    fn open(&self, meta: &SnapshotMeta, found: SnapshotReader) -> Result<State, StorageError> {
-        let index = found.index();
-        let read: ReadPart = Arc::new(move |part| found.part(part).map_err(|error| error.to_string()));
-        let stored = StoredState::open(read, index).map_err(|error| unreadable(meta, &error))?;
-        let later = meta.last_log_id.map_or(0, |id| id.index + 1)..=self.log.pointers().last;
-        let entries = later.map_while(|index| self.log.entries(index..=index, usize::MAX).ok()?.pop());
-        let read_ahead = entries.map(|entry| {
-            if let EntryPayload::Normal(proposed) = entry.payload
-                && let Ok(proposal) = decode_proposal(&proposed.0)
-            {
-                stored.read_ahead(&proposal.command);
-            }
-        });
-        self.snapshots.beside(read_ahead, || stored.decode()).map_err(|error| unreadable(meta, &error))
     }
 
     fn adopt(&mut self, meta: &SnapshotMeta, state: State) {
@@ -84,7 +66,7 @@ impl StateMachine {
     fn install(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), StorageError> {
         self.agrees(meta)?;
         let state = match snapshot {
-            SnapshotData::OnDisk(found) => self.open(meta, found)?,
+            SnapshotData::OnDisk(found) => self.snapshots.run_blocking(|| decode(meta, found))?,
             SnapshotData::InMemory(state) => state,
         };
         // Save the snapshot first, so that a restart finds the new state from here on, and the old one before.
@@ -151,8 +133,16 @@ impl Drop for StateMachine {
     }
 }
 
-fn unreadable(meta: &SnapshotMeta, error: &(impl std::error::Error + 'static)) -> StorageError {
-    StorageIoError::read_snapshot(Some(meta.signature()), AnyError::new(error)).into()
+/// Reads a snapshot on the disk to its end.
+fn decode(meta: &SnapshotMeta, found: SnapshotReader) -> Result<State, StorageError> {
+    let mut failure = None;
+    let mut pieces = found.map_while(|piece| piece.map_err(|error| failure = Some(error)).ok());
+    let state = State::decode_pieces(&mut pieces);
+    // After a failed read the state seems to be cut off, which is not the cause.
+    match failure {
+        Some(error) => Err(unreadable(Some(meta), &error)),
+        None => state.map_err(|error| unreadable(Some(meta), &error)),
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -220,10 +210,6 @@ pub(crate) struct Builder {
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
         let state = self.state.take().expect("openraft builds each snapshot once");
-        if let Some(reason) = self.snapshots.abandoned() {
-            return Err(StorageIoError::read_snapshot(None, AnyError::error(reason)).into());
-        }
-        self.snapshots.aside(|| state.read()).map_err(|error| unreadable(&self.meta, &error))?;
         if self.snapshots.save(&self.meta, &|take| state.encode(take))? == Saved::NoSpace {
             tracing::warn!("no space left on the device for a snapshot; free space on the manager's disk");
             tokio::time::sleep(AGAIN).await;

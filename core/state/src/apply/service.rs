@@ -21,7 +21,7 @@ pub(super) fn create(step: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceS
     if step.state.services().contains_key(id) {
         return Err(Refusal::IdTaken { noun: Noun::Service, id: id.to_string() });
     }
-    if step.state.indexes.service_names.get(step.state.services(), &spec.name.to_lowercase()).is_some() {
+    if step.state.indexes.service_names.get(&spec.name.to_lowercase()).is_some() {
         return Err(Refusal::NameTaken { noun: Noun::Service, name: spec.name });
     }
     let name = spec.name.clone();

@@ -114,22 +114,17 @@ pub(crate) struct Snapshot {
     pub(crate) data: Vec<u8>,
 }
 
-/// Saves the data with an index of five bytes.
 pub(crate) fn save(snapshots: &Snapshots, meta: &[u8], data: &[u8]) -> Result<u64, SnapshotError> {
-    snapshots.save(meta, |take| {
-        take(data);
-        take(b"index");
-        data.len() as u64
-    })
+    snapshots.save(meta, |take| take(data))
 }
 
 pub(crate) fn newest(snapshots: &Snapshots) -> Result<Option<Snapshot>, SnapshotError> {
     let read = |found: SnapshotReader| {
         let (meta, bytes) = (found.meta.clone(), found.bytes);
-        found.check()?;
-        assert!(found.part(found.index())? == b"index");
-        assert!(found.part(bytes + 1..bytes + 4)? == b"nde");
-        let data = found.read_all()?;
+        let checked = found.check();
+        let data = found.read_all();
+        assert_eq!(checked.is_ok(), data.is_ok());
+        let data = data?;
         assert_eq!(bytes, data.len() as u64);
         Ok(Snapshot { meta, data })
     };
