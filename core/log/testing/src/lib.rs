@@ -4,7 +4,7 @@ mod inode;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use wardroom_keys::SeededRandom;
 use wardroom_log::{Disk, DiskFile, checked, parent_of};
@@ -38,6 +38,8 @@ pub struct MemDisk(Arc<Mutex<Inner>>);
 struct Inner {
     inodes: BTreeMap<u64, Inode>,
     next_inode: u64,
+    /// The files that were opened since the last crash, with their inodes.
+    opened: Vec<(u64, Weak<MemFile>)>,
     dirs: Vec<String>,
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
@@ -170,16 +172,19 @@ impl Inner {
     }
 
     fn forget_unnamed(&mut self) {
-        // Keep files that have a name now, or that a crash could restore. Other open files lose their content, but the
-        // log never uses such files.
+        // Keep files that have a name now, or that a crash could restore. As in POSIX, a removed file also stays while it
+        // is open: a leader may be sending a snapshot that the next one has replaced.
+        self.opened.retain(|(_, file)| file.strong_count() > 0);
+        let open = self.opened.iter().map(|(inode, _)| *inode);
         let pending = self.unsynced_names.iter().filter_map(|change| match change {
             NameChange::Add { inode, .. } => Some(*inode),
             _ => None,
         });
-        let named: Vec<u64> = self.names.values().chain(self.durable_names.values()).copied().chain(pending).collect();
+        let named = self.names.values().chain(self.durable_names.values()).copied();
+        let kept: Vec<u64> = named.chain(pending).chain(open).collect();
         let freed = &mut self.freed;
         self.inodes.retain(|inode, file| {
-            let stays = named.contains(inode);
+            let stays = kept.contains(inode);
             if let (false, Some(freed)) = (stays, freed.as_mut()) {
                 freed.push(file.durable());
             }
@@ -205,6 +210,7 @@ impl MemDisk {
         for file in inner.inodes.values_mut() {
             file.crash(&random);
         }
+        inner.opened.clear();
         inner.forget_unnamed();
         inner.fault = None;
         inner.powered_off = false;
@@ -275,8 +281,10 @@ impl MemDisk {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn file(&self, inode: u64, boot: u64) -> Arc<dyn DiskFile> {
-        Arc::new(MemFile { disk: self.clone(), inode, boot })
+    fn file(&self, inner: &mut Inner, inode: u64) -> Arc<dyn DiskFile> {
+        let file = Arc::new(MemFile { disk: self.clone(), inode, boot: inner.boot });
+        inner.opened.push((inode, Arc::downgrade(&file)));
+        file
     }
 }
 
@@ -311,12 +319,13 @@ impl Disk for MemDisk {
         inner.next_inode += 1;
         inner.inodes.insert(inode, Inode::default());
         inner.change(NameChange::Add { path: path.to_owned(), inode })?;
-        Ok(self.file(inode, inner.boot))
+        Ok(self.file(&mut inner, inode))
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let inner = self.inner();
-        Ok(self.file(inner.find(checked(path)?)?, inner.boot))
+        let mut inner = self.inner();
+        let inode = inner.find(checked(path)?)?;
+        Ok(self.file(&mut inner, inode))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

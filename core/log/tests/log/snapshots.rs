@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::support::{self, Machine, Snapshot, machine, newest};
-use wardroom_log::{SnapshotError, Snapshots};
+use wardroom_log::{Disk, RealDisk, SnapshotError, Snapshots};
 use wardroom_log_testing::Fault;
 
 const CHUNK: usize = 4 << 10;
@@ -33,6 +33,22 @@ fn snapshots_of_every_size_around_a_chunk_can_be_read() {
         assert_eq!(newest(&open(&machine).unwrap()).unwrap(), Some(snapshot(1, len)), "{len}");
     }
     assert_eq!(machine.disk.dump().len(), 1, "only the newest is kept");
+}
+
+/// A leader sends a snapshot while it saves the next one. The simulated disk must behave as a real one.
+#[test]
+fn a_replaced_snapshot_can_be_read_to_its_end() {
+    let (machine, scratch) = (machine(), tempfile::tempdir().unwrap());
+    let disks: [Arc<dyn Disk>; 2] = [Arc::new(RealDisk::new(scratch.path()).unwrap()), Arc::new(machine.disk.clone())];
+    for disk in disks {
+        let (keyring, random) = (Arc::clone(&machine.keyring), Arc::clone(&machine.random));
+        let snapshots = Snapshots::open(disk, machine.identity.clone(), keyring, random).unwrap();
+        let first = snapshot(1, 40 * CHUNK);
+        save(&snapshots, &first).unwrap();
+        let sent = snapshots.newest().unwrap().unwrap();
+        save(&snapshots, &snapshot(2, 9)).unwrap();
+        assert_eq!(sent.read_all().unwrap(), first.data);
+    }
 }
 
 #[test]
