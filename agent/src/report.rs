@@ -107,7 +107,7 @@ impl Read {
 enum Kind {
     Plain,
     Inventory,
-    Lapsed,
+    First,
 }
 
 /// The state of all reports: known, owed and in flight. Does no I/O.
@@ -117,8 +117,9 @@ pub(crate) struct Ledger {
     known: Batch,
     /// What is not acknowledged yet and not in flight.
     owed: Batch,
-    /// Files that were erased because their lease expired. A later receipt for such a file does not replace this one.
-    lapsed: BTreeMap<ReceiptKey, Receipt>,
+    /// Receipts that are sent before all others, and that no later one replaces: of files that were erased because their
+    /// lease expired, and of files that outlast their task.
+    first: BTreeMap<ReceiptKey, Receipt>,
     /// The report that was sent and is not acknowledged yet.
     under_way: Option<(Batch, Kind)>,
     inventory_owed: bool,
@@ -193,7 +194,14 @@ impl Ledger {
         self.known.receipts.remove(&key);
         self.owed.receipts.remove(&key);
         self.owed.reads.remove(&key);
-        self.lapsed.insert(key, receipt);
+        self.first.insert(key, receipt);
+    }
+
+    /// Repeats the receipts of the files of `task` that could not be erased. Call it before the task's end is queued: with
+    /// that, the manager counts each file as erased that it does not know to be present.
+    pub(crate) fn files_remain(&mut self, task: &TaskId) {
+        let present = self.known.receipts.iter().filter(|((of, ..), _)| of == task.as_str());
+        self.first.extend(present.map(|(key, receipt)| (key.clone(), receipt.clone())));
     }
 
     /// Notes that files of `task` are being written or erased. No inventory is sent until [`Self::end_file_change`].
@@ -247,10 +255,10 @@ impl Ledger {
     }
 
     fn next(&mut self, now: Instant) -> Option<(Batch, Kind)> {
-        if !self.lapsed.is_empty() {
-            let receipts = Budget { items: ITEMS_MAX, bytes: BYTES_MAX }.split_first(&mut self.lapsed, |item| item);
+        if !self.first.is_empty() {
+            let receipts = Budget { items: ITEMS_MAX, bytes: BYTES_MAX }.split_first(&mut self.first, |item| item);
             let batch = Batch { receipts, ..Batch::default() };
-            return Some((batch, Kind::Lapsed));
+            return Some((batch, Kind::First));
         }
         if self.inventory_owed {
             if !self.unsettled.is_empty() {
@@ -329,9 +337,9 @@ impl Ledger {
             self.owed.tasks.entry(id).or_insert(report);
         }
         for (key, receipt) in batch.receipts {
-            if kind == Kind::Lapsed {
-                self.lapsed.entry(key).or_insert(receipt);
-            } else if !self.lapsed.contains_key(&key) {
+            if kind == Kind::First {
+                self.first.entry(key).or_insert(receipt);
+            } else if !self.first.contains_key(&key) {
                 self.owed.receipts.entry(key).or_insert(receipt);
             }
         }
@@ -341,7 +349,7 @@ impl Ledger {
     }
 
     fn is_silent(&self) -> bool {
-        let owes = !self.owed.is_empty() || !self.lapsed.is_empty() || self.inventory_owed;
+        let owes = !self.owed.is_empty() || !self.first.is_empty() || self.inventory_owed;
         self.under_way.is_none() && !owes
     }
 }

@@ -156,3 +156,25 @@ async fn an_order_back_to_the_previous_files_is_carried_out() {
     let visible = test.files.read(&TaskId::new("t1"), &Target::parse("a").unwrap());
     assert!(visible.unwrap().equals(&value(1)));
 }
+
+/// With the end of a task, the manager counts each file as erased that it does not know to be present.
+#[tokio::test(start_paused = true)]
+async fn a_file_that_outlasts_its_task_is_reported_as_present_before_the_end() {
+    // The task is stopped, or it is rejected because its next files cannot be written.
+    let cases = [(Desired::Stopped, 1, TaskState::Shutdown), (Desired::Ready, 2, TaskState::Failed)];
+    for (desired, version, ends_as) in cases {
+        let mut test = test_worker();
+        test.bring(Desired::Ready, vec![file("db", 1)]);
+        // No manager answers meanwhile. The paused clock advances once the task waits.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        test.files.fail_publish(1);
+        test.files.fail_erase(u32::MAX);
+        test.bring(desired, vec![file("db", version)]);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        test.until(|heard| heard.holding("t1", 1, "db").is_some()).await;
+        assert_eq!((test.heard.holding("t1", 1, "db"), test.heard.state("t1")), (Some(HoldingState::Present), None));
+        test.until(|heard| heard.state("t1") == Some(ends_as)).await;
+        assert_eq!(test.heard.holding("t1", 1, "db"), Some(HoldingState::Failed));
+        assert!(test.files.contains(&value(1)));
+    }
+}

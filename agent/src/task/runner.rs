@@ -336,7 +336,15 @@ impl Runner {
         self.receipts.begin_file_change();
         let erased = self.file_sets.erase_all();
         reach(FAILPOINT);
-        self.shared.outbox.change(|ledger| ledger.task(end.report(&self.task.id)));
+        let mut report = end.report(&self.task.id);
+        if erased.is_err() && !self.file_sets.held().is_empty() {
+            self.shared.outbox.change(|ledger| ledger.files_remain(&self.task.id));
+            if end.state == TaskState::Rejected {
+                // The manager takes a rejected task for one that never had files.
+                report.set_state(TaskState::Failed);
+            }
+        }
+        self.shared.outbox.change(|ledger| ledger.task(report));
         match erased {
             Ok(gone) => self.erased(&gone),
             Err(error) => {
