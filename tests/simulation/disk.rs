@@ -87,6 +87,14 @@ impl SimDisk {
         self.knobs.struck.load(Ordering::Relaxed)
     }
 
+    /// Deletes all files and folders, as a daemon does with those of a previous Raft id.
+    pub(crate) fn wipe(&self) {
+        if let Some(mut held) = self.knobs.held() {
+            held.clear();
+        }
+        self.memory.wipe();
+    }
+
     /// Simulates a power failure.
     pub(crate) fn crash(&self, seed: u64) {
         self.knobs.fails.store(false, Ordering::Relaxed);

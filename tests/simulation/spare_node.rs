@@ -6,13 +6,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use wardroom_keys::SeededRandom;
-use wardroom_log::Disk;
 use wardroom_state::State;
 use wardroom_state::command::{Actor, Command};
 use wardroom_state::ids::NodeId;
 use wardroom_state::node::{Node, Role};
 
-use crate::disk::SimDisk;
 use crate::hosts::start;
 use crate::node_setup::ManagerSeat;
 use crate::world::{RunningManager, World};
@@ -24,7 +22,7 @@ pub(crate) async fn run(place: usize, world: Rc<World>) -> turmoil::Result {
         let raft_id = wait_for_promotion(&seat, &world).await;
         let life = world.next_life(&seat.name);
         if seat.raft_id.replace(raft_id) != raft_id {
-            wipe(&seat.disk);
+            seat.disk.wipe();
             let known = world.lives.borrow().values().map(|life| life.manager.replica().index()).max();
             let random = SeededRandom::new(world.seed).derive(&format!("certificate {life}"));
             world.cluster.certify(&seat, known.unwrap_or_default(), &random);
@@ -92,16 +90,6 @@ async fn tell_address(seat: &ManagerSeat, world: &World) {
     // The leader's host proposes it, because each host counts its own elapsed time from its last start. Ignore a failure,
     // because the caller tries again after the next change. Each new leader makes one.
     let _ = host.spawn(async move { leader.proposer().propose(actor, command).await }).await;
-}
-
-/// Deletes the log and the snapshots of the previous Raft id.
-fn wipe(disk: &SimDisk) {
-    for dir in ["log", "snapshots"] {
-        for name in disk.list(dir).unwrap_or_default() {
-            disk.unlink(&format!("{dir}/{name}")).expect("a file in memory can be deleted");
-        }
-        let _ = disk.sync_dir(dir); // the directory does not exist before the first start
-    }
 }
 
 /// The reason why a node does not have the role that the cluster wants, or `None` if all have it. Records which nodes

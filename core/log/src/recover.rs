@@ -92,6 +92,14 @@ pub(crate) fn open(
 }
 
 impl Log {
+    /// Whether the disk has any segment.
+    pub fn exists(disk: &dyn Disk) -> Result<bool, RecoverError> {
+        match SEGMENTS.numbers(disk) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            numbers => Ok(!numbers.map_err(io_error("listing"))?.is_empty()),
+        }
+    }
+
     fn recover(&mut self, numbers: &[u64]) -> Result<Option<Cut>, RecoverError> {
         let mut torn: Option<(Found, usize)> = None;
         for (position, number) in numbers.iter().enumerate() {

@@ -1,30 +1,41 @@
-//! Runs the manager's background tasks, and waits for them when it stops.
+//! Runs the manager's background tasks, and waits for them when it stops. A panic in one is a failure of the manager,
+//! which would otherwise look healthy without doing that work.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use wardroom_keys::failpoint::reach;
 
 use crate::context::Context;
+use crate::failure::ManagerFailure;
 
 /// How long connections may take to finish when the manager stops.
 const LEAVE: Duration = Duration::from_secs(2);
 
-#[derive(Default)]
 pub(crate) struct BackgroundTasks {
     stop: CancellationToken,
+    failure: ManagerFailure,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl BackgroundTasks {
-    pub(crate) fn new(stop: CancellationToken) -> Self {
-        Self { stop, tasks: Mutex::default() }
+    pub(crate) fn new(stop: CancellationToken, failure: ManagerFailure) -> Self {
+        Self { stop, failure, tasks: Mutex::default() }
     }
 
     /// Starts a task that ends by itself when the manager stops.
     pub(crate) fn start(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let task = tokio::spawn(task);
+        let failure = self.failure.clone();
+        let task = tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |ended| {
+            if ended.is_err() {
+                failure
+                    .report("one of its tasks has panicked; that is a bug, please report it with the log".to_owned());
+            }
+        }));
         self.tasks.lock().push(task);
     }
 
@@ -45,6 +56,7 @@ impl BackgroundTasks {
         self.run(async move {
             let mut leadership = context.leadership.clone();
             while leadership.wait_for(|known| known.mine).await.is_ok() {
+                reach("manager.leads");
                 tokio::select! {
                     biased;
                     _ = leadership.wait_for(|known| !known.mine) => {}

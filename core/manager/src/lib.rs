@@ -23,6 +23,7 @@ pub(crate) mod control;
 mod disk_keys;
 mod disk_space;
 pub(crate) mod dispatcher;
+mod failure;
 mod hooks;
 mod identify;
 mod key_transfer;
@@ -76,8 +77,8 @@ pub use proposal_forwarding::Proposer;
 pub use propose::Committed;
 pub use propose_error::{NO_LEADER, ProposeError};
 pub use raft::{
-    ForceNewClusterError, InitializeError, Leadership, NewClusterPosition, NewClusterSource, OpenError, Peer,
-    SnapshotGone, force_new_cluster,
+    ForceNewClusterError, InitializeError, Leadership, LostEntries, NewClusterPosition, NewClusterSource, OpenError,
+    Peer, SnapshotGone, force_new_cluster,
 };
 pub use replica::{Applied, Replica};
 pub use root_ca::{RootError, open as open_root};
@@ -87,6 +88,7 @@ pub use wardroom_state as state;
 
 use background_tasks::BackgroundTasks;
 use context::{Context, SharedTables};
+use failure::ManagerFailure;
 use propose::LocalProposer;
 use raft::Opening;
 
@@ -140,12 +142,14 @@ impl Manager {
 
             let (config, replica, managers) = (Arc::new(config), Replica::new(), ManagerStatuses::new());
             let links = channel_pool::ChannelPool::new(Arc::clone(&seams.net), tls.clone());
+            let failure = ManagerFailure::default();
             let opening = Opening {
                 config: Arc::clone(&config),
                 keyring: Arc::clone(&keyring),
                 links: links.clone(),
                 replica: replica.clone(),
                 managers: managers.clone(),
+                failure: failure.clone(),
                 seams: seams.clone(),
             };
             let mark = new_cluster_marker::NewClusterMarker::read(Arc::clone(&seams.disk)).map_err(StartError::Disk)?;
@@ -187,8 +191,8 @@ impl Manager {
                 clock_trouble,
                 leadership: told,
             };
-            let reports = reporter.start();
-            let tasks = BackgroundTasks::new(context.stop.clone());
+            let tasks = BackgroundTasks::new(context.stop.clone(), failure);
+            let reports = reporter.start(&tasks);
             let manager = Self(Arc::new(Inner { context, reports, troubles, address, tasks }));
             manager.run_tasks(listener, progress, clock_told);
             Ok(manager)
@@ -274,10 +278,10 @@ impl Manager {
         self.0.context.leadership.clone()
     }
 
-    /// Why Raft stopped on its own, for example because its disk failed or its log is inconsistent. `None` while it
-    /// runs. After a failure, the process must exit.
+    /// Why this manager cannot go on: its disk has failed, its log is inconsistent, or a task has panicked. `None` while
+    /// it runs. After a failure, the process must exit.
     pub fn failure(&self) -> channel::Receiver<Option<String>> {
-        self.0.reports.failure.clone()
+        self.0.context.consensus.failure.subscribe()
     }
 
     /// Records a lock event in the audit chain, in the background. Retries until a leader has recorded it or this
@@ -330,6 +334,7 @@ impl Manager {
         tasks.start(server::serve_tls(listener, acceptor, routes, context.stop.clone()));
         let (managers, links) = (context.managers.clone(), context.links.clone());
         tasks.run(peer::follow_all(managers.clone(), self.status(), reports.members.clone(), links.clone()));
+        tasks.run(raft::check_quorum(context.consensus.clone(), links.clone()));
         tasks.run(raft::run_elections(context.consensus.clone(), managers, links, Arc::clone(&context.random)));
         tasks.run(raft::run_snapshots(context.consensus.clone(), context.replica.clone()));
         tasks.run(disk_space::run(own()));

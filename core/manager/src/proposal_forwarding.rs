@@ -131,14 +131,15 @@ impl Proposer {
             proposal.at_ms = leader_ms.take().unwrap_or(proposal.at_ms);
             let bytes: Arc<[u8]> = fitting(encode_proposal(&proposal))?.into();
             let led = leadership.wait_for(|known| known.leader.is_some());
-            let (term, leader) = match timeout_at(deadline, led).await {
-                Ok(Ok(known)) => (known.term, known.leader.clone().expect("`wait_for` returned a known leader")),
+            let (leader_id, leader) = match timeout_at(deadline, led).await {
+                Ok(Ok(known)) => (known.leader_id, known.leader.clone().expect("`wait_for` returned a known leader")),
                 Ok(Err(_)) | Err(_) => return Err(ProposeError::NotLeader { leader: None }),
             };
+            let term = leader_id.term;
             if matches!(self.route, Route::Unread { term: only, .. } if only != term) {
                 return Err(ProposeError::NotLeader { leader: None });
             }
-            let mut fate = self.local.consensus.pending.follow(&bytes, term);
+            let mut fate = self.local.consensus.pending.follow(&bytes, leader_id);
             // Boxed, because this future would otherwise make the future of every call larger.
             let mut said = Box::pin(async {
                 if leader.node_id == self.local.config.node_id {

@@ -11,7 +11,9 @@ use tokio::time::Instant;
 use wardroom_api::v1;
 use wardroom_keys::{KeyMemory, hex};
 use wardroom_state::FORMAT;
+use wardroom_state::ids::NodeId;
 
+use crate::background_tasks::BackgroundTasks;
 use crate::context::Context;
 use crate::disk_keys::{KeyProgress, due_ms};
 use crate::raft::{Leadership, Peer, RaftStatus};
@@ -40,14 +42,11 @@ pub(crate) struct Reporter {
 pub(crate) struct Reports {
     pub(crate) status: watch::Receiver<v1::ManagerStatus>,
     pub(crate) members: watch::Receiver<Vec<Peer>>,
-    /// Why Raft stopped on its own. `None` while it runs.
-    pub(crate) failure: watch::Receiver<Option<String>>,
 }
 
 struct Senders {
     status: watch::Sender<v1::ManagerStatus>,
     members: watch::Sender<Vec<Peer>>,
-    failure: watch::Sender<Option<String>>,
 }
 
 /// What the reporter has seen and published so far.
@@ -63,21 +62,16 @@ struct Memory {
 
 impl Reporter {
     /// Starts publishing, until the manager stops.
-    pub(crate) fn start(self) -> Reports {
+    pub(crate) fn start(self, tasks: &BackgroundTasks) -> Reports {
         let mut memory = Memory { elections: Elections::default(), seen: None, confirmed_until: None, disk_look: None };
         let view = self.context.consensus.view();
         let senders = Senders {
             status: watch::Sender::new(self.status(&view, &mut memory)),
             members: watch::Sender::new(view.members()),
-            failure: watch::Sender::new(None),
         };
-        let reports = Reports {
-            status: senders.status.subscribe(),
-            members: senders.members.subscribe(),
-            failure: senders.failure.subscribe(),
-        };
+        let reports = Reports { status: senders.status.subscribe(), members: senders.members.subscribe() };
         self.leadership.send_replace(view.leadership(self.confirmed_until(&view).is_some()));
-        tokio::spawn(self.run(senders, memory));
+        tasks.start(self.run(senders, memory));
         reports
     }
 
@@ -85,6 +79,8 @@ impl Reporter {
         let mut changes = self.context.consensus.changes();
         let (mut keeping, mut troubles) = (self.keeping.clone(), self.troubles.clone());
         let mut clock_trouble = self.clock_trouble.clone();
+        let mut lost_entries = self.context.consensus.acknowledgements.changes();
+        let failure = &self.context.consensus.failure;
         let mut next = Instant::now();
         let mut next_data = next;
         let mut pending = true;
@@ -93,40 +89,45 @@ impl Reporter {
             let waits_to_lead = self.context.consensus.leads() && !self.leadership.borrow().mine;
             let with_data = waits_to_lead || Instant::now() >= next_data;
             tokio::select! {
-                biased;
-                () = self.context.stop.cancelled() => return,
-                moved = changes.next_of(with_data) => match moved {
-                    Ok(()) => {
-                        next_data = Instant::now() + DATA_PACE;
-                        pending |= self.take_in(&senders, &mut memory);
-                    }
-                    Err(reason) => return self.ended(&senders, reason),
-                },
-                () = tokio::time::sleep_until(next_data), if !with_data => {}
-                // Other managers wait for these changes, so publish them at once.
-                told = keeping.changed() => match told {
-                    Ok(()) => (pending, next) = (true, Instant::now()),
-                    Err(_) => return,
-                },
-                Ok(()) = troubles.changed() => pending = true,
-                Ok(()) = clock_trouble.changed() => pending = true,
-                () = at(memory.disk_look) => {
-                    // `room` updates whether the disk is full.
-                    self.context.consensus.log.room(0).await;
-                    memory.disk_look = None;
-                    pending = true;
-                }
-                () = at(memory.confirmed_until) => {
-                    memory.confirmed_until = None;
-                    pending |= self.tell_news(&senders, &mut memory, self.context.consensus.view());
-                }
-                () = tokio::time::sleep_until(next), if pending => {
-                    pending = false;
-                    next = Instant::now() + PACE;
-                    let status = self.status(&self.context.consensus.view(), &mut memory);
-                    senders.status.send_replace(status);
-                }
+                           biased;
+                           () = self.context.stop.cancelled() => return,
+                           () = failure.reported() => return self.ended(&senders),
+                           moved = changes.next_of(with_data) => match moved {
+                               Ok(()) => {
+                                   next_data = Instant::now() + DATA_PACE;
+                                   pending |= self.take_in(&senders, &mut memory);
+                               }
+                               Err(reason) => {
+            self.ended(&senders);
+            return failure.report(reason);
             }
+                           },
+                           () = tokio::time::sleep_until(next_data), if !with_data => {}
+                           // Other managers wait for these changes, so publish them at once.
+                           told = keeping.changed() => match told {
+                               Ok(()) => (pending, next) = (true, Instant::now()),
+                               Err(_) => return,
+                           },
+                           Ok(()) = lost_entries.changed() => pending = true,
+                           Ok(()) = troubles.changed() => pending = true,
+                           Ok(()) = clock_trouble.changed() => pending = true,
+                           () = at(memory.disk_look) => {
+                               // `room` updates whether the disk is full.
+                               self.context.consensus.log.room(0).await;
+                               memory.disk_look = None;
+                               pending = true;
+                           }
+                           () = at(memory.confirmed_until) => {
+                               memory.confirmed_until = None;
+                               pending |= self.tell_news(&senders, &mut memory, self.context.consensus.view());
+                           }
+                           () = tokio::time::sleep_until(next), if pending => {
+                               pending = false;
+                               next = Instant::now() + PACE;
+                               let status = self.status(&self.context.consensus.view(), &mut memory);
+                               senders.status.send_replace(status);
+                           }
+                       }
         }
     }
 
@@ -167,8 +168,7 @@ impl Reporter {
         Some(now + view.confirmation_left(self.context.consensus.timing.now())?)
     }
 
-    fn ended(&self, senders: &Senders, reason: String) {
-        tracing::error!(%reason, "raft has stopped on this manager");
+    fn ended(&self, senders: &Senders) {
         let at_ms = self.context.clock.now_ms();
         senders.status.send_modify(|status| {
             "stopped".clone_into(&mut status.role);
@@ -176,7 +176,6 @@ impl Reporter {
             status.at_ms = at_ms;
         });
         tell(&self.leadership, Leadership::default());
-        tell(&senders.failure, Some(reason));
     }
 
     fn status(&self, view: &RaftStatus, memory: &mut Memory) -> v1::ManagerStatus {
@@ -214,16 +213,30 @@ impl Reporter {
             election_min_ms: timing.election_min_ms,
             election_max_ms: timing.election_max_ms,
             quorum_acked_ms: view.quorum_acked_ms_ago.map(acked).unwrap_or_default(),
-            troubles: self.troubles(is_full, &log),
+            troubles: self.troubles(view, is_full, &log),
             answer_us: u64::try_from(self.context.consensus.timing.answer_time().as_micros()).unwrap_or(u64::MAX),
             is_disk_full: is_full,
         }
     }
 
-    fn troubles(&self, is_disk_full: bool, log: &v1::LogStatus) -> Vec<String> {
+    fn troubles(&self, view: &RaftStatus, is_disk_full: bool, log: &v1::LogStatus) -> Vec<String> {
         let clock = self.clock_trouble.borrow().clone();
         let disk = disk_troubles(&self.context.config.hostname, is_disk_full, log);
-        disk.into_iter().chain(clock).chain(self.troubles.borrow().iter().cloned()).collect()
+        let others = self.with_lost_entries(view);
+        disk.into_iter().chain(clock).chain(others).chain(self.troubles.borrow().iter().cloned()).collect()
+    }
+
+    /// Names the other managers that have lost entries which they had confirmed to this one.
+    fn with_lost_entries(&self, view: &RaftStatus) -> Vec<String> {
+        let describe = |raft_id| {
+            let node_id = NodeId::new(view.node_id_of(raft_id));
+            let name = self.context.replica.read(|state| Some(state.nodes().get(&node_id)?.hostname.clone()))?;
+            Some(format!(
+                "manager {name} has lost entries that it had confirmed, as after a restore of its disk; it must join the \
+                 managers again: run `wardroom node demote {name}`, and then `wardroom node promote {name}`"
+            ))
+        };
+        self.context.consensus.acknowledgements.broken().into_iter().filter_map(describe).collect()
     }
 
     fn keys(&self) -> v1::KeyStatus {

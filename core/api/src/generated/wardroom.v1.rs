@@ -2571,6 +2571,9 @@ pub struct AppendRequest {
     pub committed: ::core::option::Option<LogPosition>,
     #[prost(message, repeated, tag = "4")]
     pub entries: ::prost::alloc::vec::Vec<Entry>,
+    /// the receiver has told this leader that it has `previous`; without it, it has lost entries
+    #[prost(bool, tag = "5")]
+    pub previous_is_acknowledged: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendResponse {

@@ -217,6 +217,16 @@ impl MemDisk {
         inner.boot += 1;
     }
 
+    /// Removes all files and directories durably.
+    pub fn wipe(&self) {
+        let mut inner = self.inner();
+        inner.dirs.clear();
+        inner.names.clear();
+        inner.durable_names.clear();
+        inner.unsynced_names.clear();
+        inner.forget_unnamed();
+    }
+
     /// Copies the disk as it is now. Unsynced writes are also unsynced in the copy.
     #[must_use]
     pub fn copy(&self) -> Self {

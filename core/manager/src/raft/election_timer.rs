@@ -273,6 +273,25 @@ impl Consensus {
     /// Asks the other voters whether they would vote for this manager. `leader`: the vote of the leader that this
     /// manager no longer hears.
     async fn ask_voters(&self, leader: &Vote, links: &ChannelPool, patience: Duration) -> Asked {
+        let mut is_led = false;
+        let counts = |answer: &v1::VoteResponse, ballot: &v1::VoteRequest| {
+            // A voter that hears another leader may belong to a new cluster, which was forced after this one was lost.
+            is_led |= answer.is_led && answer.vote == Some(wire::vote(leader));
+            is_willing(answer, ballot)
+        };
+        if self.collect_pre_votes(links, patience, counts).await {
+            return Asked::Quorum;
+        }
+        if is_led { Asked::Led } else { Asked::NoQuorum }
+    }
+
+    /// Sends a pre-vote to the other voters. Returns whether this manager and those whose answer `counts` are a quorum.
+    pub(super) async fn collect_pre_votes(
+        &self,
+        links: &ChannelPool,
+        patience: Duration,
+        mut counts: impl FnMut(&v1::VoteResponse, &v1::VoteRequest) -> bool,
+    ) -> bool {
         let server = self.raft.server_metrics().borrow().clone();
         let membership = server.membership_config.membership();
         let mut granted = BTreeSet::from([server.id]);
@@ -282,7 +301,7 @@ impl Consensus {
             configs.all(|voters| voters.intersection(granted).count() > voters.len() / 2)
         };
         if is_quorum(&granted) {
-            return Asked::Quorum;
+            return true;
         }
         let vote = VoteRequest::new(Vote::new(0, server.id), self.log.head().last);
         let ballot = v1::VoteRequest { pre_vote: true, ..wire::ballot(&vote) };
@@ -291,19 +310,15 @@ impl Consensus {
         let mut answers: FuturesUnordered<_> = voters
             .map(|(id, peer)| async move { (id, links.call(peer, Lane::Urgent, ballot, patience).await) })
             .collect();
-        let mut is_led = false;
         while let Some((id, answer)) = answers.next().await {
-            let Ok(answer) = answer else { continue };
-            // A voter that hears another leader may belong to a new cluster, which was forced after this one was lost.
-            is_led |= answer.is_led && answer.vote == Some(wire::vote(leader));
-            if is_willing(&answer, &ballot) {
+            if answer.is_ok_and(|answer| counts(&answer, &ballot)) {
                 granted.insert(id);
             }
             if is_quorum(&granted) {
-                return Asked::Quorum;
+                return true;
             }
         }
-        if is_led { Asked::Led } else { Asked::NoQuorum }
+        false
     }
 }
 

@@ -17,6 +17,7 @@ use wardroom_log::{Log, LogError, Purged, Record, SnapshotError, SnapshotReader,
 use wardroom_state::State;
 
 use super::encode::{self, DecodeError};
+use super::lost_entries;
 use super::open::{OpenError, open_disk, snapshot_reaches};
 use super::snapshot_store::name;
 use super::types::{Entry, LogId, Membership, Peer, SnapshotMeta, StoredMembership, Vote};
@@ -99,6 +100,7 @@ pub fn force_new_cluster<'a>(
             };
             done.and_then(|end| {
                 NewClusterMarker::set(&*survivor.seams.disk)?;
+                lost_entries::accept_loss(&*survivor.seams.disk)?;
                 Ok(end)
             })
         });

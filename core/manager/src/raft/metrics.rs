@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use wardroom_api::v1;
 
 use super::log_store::{LogStore, Pointers};
-use super::types::{Peer, StoredMembership, Vote};
+use super::types::{LeaderId, LogId, Peer, StoredMembership, Vote};
 use crate::Timing;
 
 /// The current leader, as this manager knows it.
@@ -21,6 +21,8 @@ pub struct Leadership {
     /// Whether this manager leads, a quorum has confirmed that recently, and everything committed before its term is
     /// applied here. Only then may it make decisions from the state.
     pub mine: bool,
+    /// The leader's term and Raft id, if `leader` is known.
+    pub(crate) leader_id: LeaderId,
 }
 
 /// Raft's status at one moment.
@@ -32,8 +34,8 @@ pub(crate) struct RaftStatus {
     pub(crate) voted_for: u64,
     leader: Option<u64>,
     me: u64,
-    /// Index and term of the last applied entry.
-    applied: (u64, u64),
+    /// The last applied entry.
+    applied: Option<LogId>,
     pub(crate) snapshot: u64,
     pub(crate) pointers: Pointers,
     pub(crate) is_disk_full: bool,
@@ -70,7 +72,7 @@ impl RaftStatus {
             voted_for: server.vote.leader_id.node_id,
             leader: server.current_leader.filter(|_| role != "stopped" && role != "candidate"),
             me: server.id,
-            applied: data.last_applied.map_or((0, 0), |id| (id.index, id.leader_id.term)),
+            applied: data.last_applied,
             snapshot: data.snapshot.map_or(0, |id| id.index),
             pointers: log.pointers(),
             is_disk_full: log.is_full(),
@@ -106,8 +108,9 @@ impl RaftStatus {
     /// `confirmed`: a quorum has answered this manager recently. It is needed because openraft restores the role of
     /// leader after a restart, and keeps it without any answer.
     pub(crate) fn leadership(&self, confirmed: bool) -> Leadership {
-        let mine = self.role == "leader" && self.applied.1 == self.term && confirmed;
-        Leadership { term: self.term, leader: self.leader_peer(), mine }
+        let leader_id = LeaderId::new(self.term, self.voted_for);
+        let mine = self.role == "leader" && self.applied.is_some_and(|entry| entry.leader_id == leader_id) && confirmed;
+        Leadership { term: self.term, leader: self.leader_peer(), mine, leader_id }
     }
 
     pub(crate) fn members(&self) -> Vec<Peer> {

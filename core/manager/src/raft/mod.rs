@@ -11,6 +11,7 @@
 
 #![allow(clippy::result_large_err, reason = "openraft's storage error is that large, and its traits ask for it")]
 
+mod acknowledgements;
 mod append_calls;
 mod compaction;
 mod disk_reserve;
@@ -18,11 +19,13 @@ mod election_timer;
 mod encode;
 mod force_new_cluster;
 mod log_store;
+mod lost_entries;
 mod members;
 mod metrics;
 mod network;
 mod open;
 mod pending;
+mod quorum_check;
 mod service;
 mod snapshot_store;
 mod state_machine;
@@ -44,13 +47,17 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wardroom_api::v1;
 use wardroom_api::v1::raft_server::RaftServer;
+use wardroom_log::Disk;
 
+use self::acknowledgements::Acknowledgements;
 use self::election_timer::Elections;
 use self::log_store::LogStore;
 use self::pending::Pending;
+use self::quorum_check::Silence;
 use self::snapshot_store::SnapshotStore;
 use self::timing::AdaptiveTiming;
-use self::types::{LogId, Proposed, Raft};
+use self::types::{LeaderId, LogId, Proposed, Raft};
+use crate::failure::ManagerFailure;
 use crate::propose_error::{BYTES_MAX, ProposeError};
 use crate::shared_answer::SharedAnswer;
 
@@ -59,6 +66,7 @@ pub(crate) use self::compaction::run as run_snapshots;
 pub(crate) use self::election_timer::run as run_elections;
 pub use self::force_new_cluster::{ForceNewClusterError, NewClusterPosition, NewClusterSource, force_new_cluster};
 pub(crate) use self::log_store::Room;
+pub use self::lost_entries::LostEntries;
 pub use self::members::InitializeError;
 pub(crate) use self::members::Members;
 pub use self::metrics::Leadership;
@@ -66,6 +74,7 @@ pub(crate) use self::metrics::{Changes, RaftStatus};
 pub use self::open::{OpenError, SnapshotGone};
 pub(crate) use self::open::{Opening, open};
 pub(crate) use self::pending::CommitResult;
+pub(crate) use self::quorum_check::run as check_quorum;
 pub use self::types::Peer;
 pub(crate) use self::types::{MemberChange, Outcome};
 
@@ -119,11 +128,15 @@ pub(crate) struct Consensus {
     confirmations: Arc<SharedAnswer<Result<u64, ProposeError>>>,
     /// The last entry in the log when this manager started.
     end_at_start: Option<LogId>,
+    pub(crate) acknowledgements: Acknowledgements,
+    silence: Silence,
+    pub(crate) failure: ManagerFailure,
+    disk: Arc<dyn Disk>,
 }
 
-/// The last entry that a read needs on a leader of this term.
-fn read_index(read: Option<LogId>, end_at_start: Option<LogId>, term: u64) -> Option<u64> {
-    read.max(end_at_start.filter(|end| end.leader_id.term == term)).map(|id| id.index)
+/// The last entry that a read needs on this leader.
+fn read_index(read: Option<LogId>, end_at_start: Option<LogId>, leader: LeaderId) -> Option<u64> {
+    read.max(end_at_start.filter(|end| end.leader_id == leader)).map(|id| id.index)
 }
 
 impl Consensus {
@@ -187,8 +200,8 @@ impl Consensus {
     /// Raft lets a leader go on in its term after an orderly stop, but it does not know yet which entries were committed
     /// before. A read waits for all of them, because each may have been confirmed to a caller.
     async fn with_earlier_entries(&self, read: Option<LogId>) -> Result<u64, ProposeError> {
-        let term = self.raft.server_metrics().borrow().vote.leader_id.term;
-        let index = read_index(read, self.end_at_start, term);
+        let leader = self.raft.server_metrics().borrow().vote.leader_id;
+        let index = read_index(read, self.end_at_start, leader);
         let waited = self.raft.wait(None).applied_index_at_least(index, "entries of before the restart").await;
         waited.map(|_| index.unwrap_or(0)).map_err(|error| ProposeError::Stopped(error.to_string()))
     }
@@ -278,9 +291,10 @@ mod tests {
     #[test]
     fn a_leader_that_goes_on_after_a_restart_reads_its_earlier_entries() {
         let entry = |term, index| Some(LogId::new(CommittedLeaderId::new(term, 1), index));
-        assert_eq!(read_index(entry(3, 180), entry(3, 187), 3), Some(187));
+        assert_eq!(read_index(entry(3, 180), entry(3, 187), LeaderId::new(3, 1)), Some(187));
         // Another leader may have replaced the end of the log in the meantime.
-        assert_eq!(read_index(entry(4, 180), entry(3, 187), 4), Some(180));
-        assert_eq!(read_index(entry(3, 190), entry(3, 187), 3), Some(190));
+        assert_eq!(read_index(entry(4, 180), entry(3, 187), LeaderId::new(4, 1)), Some(180));
+        assert_eq!(read_index(entry(3, 180), entry(3, 187), LeaderId::new(3, 2)), Some(180));
+        assert_eq!(read_index(entry(3, 190), entry(3, 187), LeaderId::new(3, 1)), Some(190));
     }
 }

@@ -21,7 +21,9 @@ use wardroom_api::{channel, v1};
 use wardroom_keys::failpoint::is_planted;
 use wardroom_log::SnapshotReader;
 
+use super::acknowledgements::Acknowledgements;
 use super::log_store::LogStore;
+use super::quorum_check::Silence;
 use super::snapshot_store::SnapshotStore;
 use super::timing::AdaptiveTiming;
 use super::types::{LogId, Peer, SnapshotData, SnapshotMeta, StorageError, StorageIoError, TypeConfig, Vote};
@@ -58,6 +60,8 @@ pub(crate) struct Network {
     pub(crate) managers: ManagerStatuses,
     pub(crate) log: LogStore,
     pub(crate) snapshots: Arc<SnapshotStore>,
+    pub(crate) acknowledgements: Acknowledgements,
+    pub(crate) silence: Silence,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -115,6 +119,9 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
+        if self.shared.silence.is_on() {
+            return Err(unreachable("this leader reaches no quorum"));
+        }
         if self.news.can_wait(rpc.leader_commit) && rpc.entries.is_empty() {
             return Ok(AppendEntriesResponse::Success);
         }
@@ -133,7 +140,9 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let lane = if is_heartbeat { Lane::Urgent } else { Lane::Bulk };
         let ttl = self.shared.timing.answer_deadline() * 2_u32.pow(self.missed.min(DOUBLINGS));
         let began = Instant::now();
-        let answer = self.shared.links.append(&self.peer, lane, wire::append(&rpc), ttl).await;
+        let previous_is_acknowledged = self.shared.acknowledgements.covers(self.target, rpc.vote, rpc.prev_log_id);
+        let message = v1::AppendRequest { previous_is_acknowledged, ..wire::append(&rpc) };
+        let answer = self.shared.links.append(&self.peer, lane, message, ttl).await;
         self.missed = if answer.as_ref().is_err_and(is_late) { self.missed + 1 } else { 0 };
         self.news.patient_since = answer.as_ref().is_ok_and(|answer| answer.commit_can_wait).then_some(began);
         match &answer {
@@ -151,6 +160,14 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         // the entries too.
         self.shared.log.durable(rpc.entries.last().map(|entry| entry.log_id)).await.map_err(failed)?;
         let answer = wire::append_answer_from(answer).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
+        if answer.is_conflict() && previous_is_acknowledged {
+            self.shared.acknowledgements.note_broken(self.target);
+            return Err(unreachable("the manager has lost entries"));
+        }
+        if answer.is_success() {
+            let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+            self.shared.acknowledgements.note(self.target, rpc.vote, last);
+        }
         if answer.is_success() && (!is_heartbeat || rpc.prev_log_id == self.shared.log.head().last) {
             self.shared.managers.note_progress(&self.peer.node_id);
         }
@@ -205,15 +222,23 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let answer = answer.map_err(|status| {
             if is_late(&status) { late() } else { StreamingError::Unreachable(Unreachable::new(&status)) }
         })?;
-        let vote = wire::vote_from(answer.into_inner().vote)
+        let answered = wire::vote_from(answer.into_inner().vote)
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
-        Ok(SnapshotResponse::new(vote))
+        if answered == vote {
+            self.shared.acknowledgements.note(self.target, vote, meta.last_log_id);
+        }
+        Ok(SnapshotResponse::new(answered))
     }
 
     fn backoff(&self) -> Backoff {
         let first = self.shared.pause;
         Backoff::new((0..).map(move |attempt: u32| first * 2_u32.pow(attempt.min(2))))
     }
+}
+
+/// An error after which openraft pauses.
+fn unreachable(reason: &str) -> RpcError {
+    RPCError::Unreachable(Unreachable::new(&AnyError::error(reason)))
 }
 
 /// Returns when no chunk was accepted for `STALL`, or when the answer takes that long after the last one.

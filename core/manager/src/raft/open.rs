@@ -8,15 +8,19 @@ use wardroom_keys::SharedKeyring;
 use wardroom_log::{Cut, Identity, Log, LogOptions, RecoverError, SnapshotError, Snapshots};
 
 use super::Consensus;
+use super::acknowledgements::Acknowledgements;
 use super::disk_reserve::DiskReserve;
 use super::election_timer::Elections;
 use super::log_store::LogStore;
+use super::lost_entries::{self, LostEntries};
 use super::network::Network;
+use super::quorum_check::Silence;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::timing::AdaptiveTiming;
 use super::types::{LogId, Raft, StorageError};
 use crate::channel_pool::ChannelPool;
+use crate::failure::ManagerFailure;
 use crate::peer::ManagerStatuses;
 use crate::replica::Replica;
 use crate::{ManagerConfig, Seams};
@@ -33,6 +37,7 @@ pub(crate) struct Opening {
     pub(crate) links: ChannelPool,
     pub(crate) replica: Replica,
     pub(crate) managers: ManagerStatuses,
+    pub(crate) failure: ManagerFailure,
     pub(crate) seams: Seams,
 }
 
@@ -45,6 +50,10 @@ pub enum OpenError {
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
     SnapshotGone(#[from] SnapshotGone),
+    #[error(transparent)]
+    LostEntries(#[from] LostEntries),
+    #[error("cannot use the manager's directory; check its disk and its permissions")]
+    Disk(#[from] std::io::Error),
     #[error(
         "the timing settings are invalid ({0}); the heartbeat must be shorter than the shortest election timeout, \
          and that must be shorter than the longest"
@@ -76,12 +85,15 @@ pub(crate) fn snapshot_reaches(purged: Option<LogId>, covered: Option<LogId>) ->
 /// Opens the stores and starts Raft on them.
 pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
     let config = settings(&opening.config)?;
+    lost_entries::check_none_lost(&*opening.seams.disk)?;
     let timing = AdaptiveTiming::new(opening.config.timing);
     let (log, snapshots) = stores(&opening, timing.clone())?;
     let machine = StateMachine::recover(opening.replica, Arc::clone(&snapshots), log.clone()).map_err(storage)?;
     let pending = machine.pending.clone();
     snapshot_reaches(log.head().purged, snapshots.covers())?;
     let me = opening.config.raft_id;
+    let acknowledgements = Acknowledgements::default();
+    let silence = Silence::default();
     let network = Network {
         me,
         links: opening.links,
@@ -90,6 +102,8 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
         managers: opening.managers,
         log: log.clone(),
         snapshots: Arc::clone(&snapshots),
+        acknowledgements: acknowledgements.clone(),
+        silence: silence.clone(),
     };
     let end_at_start = log.head().last;
     let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine).await;
@@ -104,6 +118,10 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
         turn: Arc::default(),
         confirmations: Arc::default(),
         end_at_start,
+        acknowledgements,
+        silence,
+        failure: opening.failure,
+        disk: opening.seams.disk,
     };
     // From now on the membership is known, by which the messages of other managers are judged.
     consensus.contact().await.map_err(OpenError::Storage)?;
@@ -118,10 +136,12 @@ pub(super) fn open_disk(
 ) -> Result<(Log, Snapshots), OpenError> {
     let identity = Identity { cluster: config.cluster_id.clone(), node: config.node_id.clone() };
     let (disk, random) = (|| Arc::clone(&seams.disk), || Arc::clone(&seams.random));
+    lost_entries::check_log_exists(&*seams.disk)?;
     let (log, cut) = Log::open(disk(), identity.clone(), Arc::clone(keyring), random(), LogOptions::default())?;
     if let Some(Cut { segment, offset, bytes }) = cut {
         tracing::warn!(segment, offset, bytes, "removed an unfinished write from the end of the log");
     }
+    lost_entries::note_log_begun(&*seams.disk)?;
     Ok((log, Snapshots::open(disk(), identity, Arc::clone(keyring), random())?))
 }
 

@@ -1,8 +1,8 @@
 //! Reports whether this manager's proposals were committed, whichever leader took them.
 //!
 //! A leader can crash after it has replicated a change and before it has answered. The proposer then finds the result
-//! in its own log, because every manager applies the same entries. A proposal sent to the leader of one term is either
-//! applied here before the first entry of a later term, or never committed. So the proposer waits for its own bytes,
+//! in its own log, because every manager applies the same entries. A proposal sent to one leader is either
+//! applied here before the first entry of a later leader, or never committed. So the proposer waits for its own bytes,
 //! and may propose them again once they are known to be lost. The change is made exactly once, without request numbers.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::types::Outcome;
+use super::types::{LeaderId, Outcome};
 
 /// The result of a proposal.
 #[derive(Clone, Debug)]
@@ -29,27 +29,27 @@ pub(crate) struct Pending(Arc<Mutex<Table>>);
 
 #[derive(Default)]
 struct Table {
-    /// The term of the last entry applied here.
-    term: u64,
+    /// The leader that wrote the last entry applied here.
+    leader: LeaderId,
     waiting: Vec<Waiting>,
 }
 
 struct Waiting {
     proposal: Arc<[u8]>,
-    /// The term of the leader that the proposal is sent to.
-    term: u64,
+    /// The leader that the proposal is sent to.
+    leader: LeaderId,
     tell: oneshot::Sender<CommitResult>,
 }
 
 impl Pending {
-    /// Registers a proposal that is about to be sent to the leader of `term`. No leader of another term accepts it.
-    pub(crate) fn follow(&self, proposal: &Arc<[u8]>, term: u64) -> oneshot::Receiver<CommitResult> {
+    /// Registers a proposal that is about to be sent to `leader`. No other leader accepts it.
+    pub(crate) fn follow(&self, proposal: &Arc<[u8]>, leader: LeaderId) -> oneshot::Receiver<CommitResult> {
         let (tell, fate) = oneshot::channel();
         let mut table = self.0.lock();
-        if table.term > term {
+        if table.leader > leader {
             let _ = tell.send(CommitResult::Lost);
         } else {
-            table.waiting.push(Waiting { proposal: Arc::clone(proposal), term, tell });
+            table.waiting.push(Waiting { proposal: Arc::clone(proposal), leader, tell });
         }
         fate
     }
@@ -60,9 +60,9 @@ impl Pending {
     }
 
     /// Reports an applied entry to its proposer; `payload` is empty for Raft's own entries.
-    pub(super) fn applied(&self, term: u64, index: u64, payload: &[u8], outcome: &Outcome) {
+    pub(super) fn applied(&self, leader: LeaderId, index: u64, payload: &[u8], outcome: &Outcome) {
         let mut table = self.0.lock();
-        table.term = term;
+        table.leader = leader;
         // Equal proposals have an entry each, and only the first one may have changed something.
         let mut is_told = false;
         table.settle(|waiting| {
@@ -70,16 +70,16 @@ impl Pending {
                 is_told = true;
                 Some(CommitResult::Applied(index, outcome.clone()))
             } else {
-                (waiting.term < term).then_some(CommitResult::Lost)
+                (waiting.leader < leader).then_some(CommitResult::Lost)
             }
         });
     }
 
-    /// Reports that a snapshot replaced the state up to an entry of `term`. A snapshot does not contain the log's
+    /// Reports that a snapshot replaced the state up to an entry of `leader`. A snapshot does not contain the log's
     /// entries.
-    pub(super) fn skipped(&self, term: u64) {
+    pub(super) fn skipped(&self, leader: LeaderId) {
         let mut table = self.0.lock();
-        table.term = term;
+        table.leader = leader;
         table.settle(|_| Some(CommitResult::Unknown));
     }
 }
@@ -110,14 +110,18 @@ mod tests {
         text.as_bytes().into()
     }
 
+    fn leader(term: u64) -> LeaderId {
+        LeaderId::new(term, 1)
+    }
+
     fn apply(pending: &Pending, term: u64, index: u64, payload: &str) {
-        pending.applied(term, index, payload.as_bytes(), &Outcome::default());
+        pending.applied(leader(term), index, payload.as_bytes(), &Outcome::default());
     }
 
     #[test]
     fn a_proposal_is_applied_even_if_a_later_leader_commits_it() {
         let pending = Pending::default();
-        let mut fate = pending.follow(&proposal("a"), 3);
+        let mut fate = pending.follow(&proposal("a"), leader(3));
         apply(&pending, 3, 10, "b");
         assert!(fate.try_recv().is_err(), "the entry belongs to another proposal");
         // The leader of term 3 crashed. The next leader commits the entries that were replicated.
@@ -129,8 +133,8 @@ mod tests {
     #[test]
     fn each_of_two_equal_proposals_gets_the_result_of_its_own_entry() {
         let pending = Pending::default();
-        drop(pending.follow(&proposal("a"), 3));
-        let mut fates = [(); 2].map(|()| pending.follow(&proposal("a"), 3));
+        drop(pending.follow(&proposal("a"), leader(3)));
+        let mut fates = [(); 2].map(|()| pending.follow(&proposal("a"), leader(3)));
         apply(&pending, 3, 10, "a");
         apply(&pending, 3, 11, "a");
         let indexes = fates.each_mut().map(|fate| match fate.try_recv() {
@@ -143,19 +147,28 @@ mod tests {
     #[test]
     fn a_proposal_is_lost_with_the_first_entry_of_a_later_term() {
         let pending = Pending::default();
-        let (mut old, mut new) = (pending.follow(&proposal("a"), 3), pending.follow(&proposal("b"), 4));
+        let (mut old, mut new) = (pending.follow(&proposal("a"), leader(3)), pending.follow(&proposal("b"), leader(4)));
         apply(&pending, 4, 12, "");
         assert!(matches!(old.try_recv(), Ok(CommitResult::Lost)));
         assert!(new.try_recv().is_err(), "its leader may still accept it");
-        let mut late = pending.follow(&proposal("c"), 3);
+        let mut late = pending.follow(&proposal("c"), leader(3));
         assert!(matches!(late.try_recv(), Ok(CommitResult::Lost)), "that term ended before the proposal was sent");
+    }
+
+    #[test]
+    fn a_proposal_is_lost_with_the_first_entry_of_a_later_leader_in_the_same_term() {
+        let (pending, later) = (Pending::default(), LeaderId::new(5, 2));
+        let (mut old, mut new) = (pending.follow(&proposal("a"), leader(5)), pending.follow(&proposal("b"), later));
+        pending.applied(later, 12, &[], &Outcome::default());
+        assert!(matches!(old.try_recv(), Ok(CommitResult::Lost)));
+        assert!(new.try_recv().is_err(), "its leader may still accept it");
     }
 
     #[test]
     fn a_proposal_covered_by_a_snapshot_has_an_unknown_result() {
         let pending = Pending::default();
-        let mut fate = pending.follow(&proposal("a"), 3);
-        pending.skipped(3);
+        let mut fate = pending.follow(&proposal("a"), leader(3));
+        pending.skipped(leader(3));
         assert!(matches!(fate.try_recv(), Ok(CommitResult::Unknown)));
     }
 }

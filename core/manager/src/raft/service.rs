@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use openraft::Snapshot;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
+use openraft::raft::{AppendEntriesResponse, VoteRequest};
 use tokio_util::sync::CancellationToken;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 use wardroom_api::v1;
@@ -18,7 +18,8 @@ use wardroom_state::State;
 
 use super::encode::DecodeError;
 use super::log_store::Room;
-use super::types::{Membership, SnapshotData, TypeConfig, Vote};
+use super::lost_entries::{self, LostEntries};
+use super::types::{Membership, SnapshotData, Vote};
 use super::{Consensus, election_timer, needed_space, wire};
 use crate::auth::caller::{Caller, Identity};
 
@@ -57,18 +58,37 @@ impl RaftHandler {
         append: v1::AppendRequest,
     ) -> Result<v1::AppendResponse, Status> {
         let vote = wire::vote_from(append.vote).map_err(malformed)?;
-        self.check_sender(sender, &vote)?;
+        self.check_message(sender, &vote)?;
         self.check_may_follow()?;
         let has_room = self.has_room(vote, &append.entries).await;
-        let append = wire::append_from(append).map_err(malformed)?;
+        let is_acknowledged = append.previous_is_acknowledged;
+        let mut append = wire::append_from(append).map_err(malformed)?;
         if !has_room {
-            return self.append_without_entries(append).await;
+            // Raft still gets the request. A leader with entries to send sends no heartbeats, so this manager would start
+            // election after election. The leader retries the entries.
+            append.entries.clear();
         }
         let answer = self.consensus.raft.append_entries(append).await.map_err(stopped)?;
+        if answer.is_conflict() && is_acknowledged {
+            self.stop_for_lost_entries();
+        }
         if answer.is_success() {
             self.consensus.elections.note_lost(None);
+            if !has_room {
+                self.consensus.log.warn_full();
+                return Err(Status::unavailable(wire::DISK_FULL));
+            }
         }
         Ok(self.append_answer(&answer))
+    }
+
+    fn stop_for_lost_entries(&self) {
+        let consensus = &self.consensus;
+        consensus.elections.hold(true);
+        if let Err(error) = consensus.run_blocking(|| lost_entries::note_lost(&*consensus.disk)) {
+            tracing::error!(%error, "cannot record on the disk that this manager has lost entries");
+        }
+        consensus.failure.report(LostEntries::EarlierCopy.to_string());
     }
 
     /// The answer to an append. It tells the leader at once when this disk becomes full.
@@ -79,23 +99,6 @@ impl RaftHandler {
         };
         let commit_can_wait = self.consensus.pending.is_empty();
         v1::AppendResponse { disk_left, commit_can_wait, takes_more: true, ..wire::append_answer(answer) }
-    }
-
-    /// Passes the request to Raft without its entries, which do not fit on this disk. A leader with entries to send
-    /// sends no heartbeats, so without this call the manager would start election after election. The leader retries
-    /// the entries.
-    async fn append_without_entries(
-        &self,
-        mut append: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<v1::AppendResponse, Status> {
-        append.entries.clear();
-        let answer = self.consensus.raft.append_entries(append).await.map_err(stopped)?;
-        if !answer.is_success() {
-            return Ok(self.append_answer(&answer));
-        }
-        self.consensus.elections.note_lost(None);
-        self.consensus.log.warn_full();
-        Err(Status::unavailable(wire::DISK_FULL))
     }
 
     /// Tells a candidate whether this manager would vote for it. Nothing changes.
@@ -113,8 +116,12 @@ impl RaftHandler {
         })
     }
 
-    fn check_sender(&self, request: &Extensions, vote: &Vote) -> Result<(), Status> {
+    /// Checks who sends a message, and that this manager still takes part.
+    fn check_message(&self, request: &Extensions, vote: &Vote) -> Result<(), Status> {
         let node_id = manager(request)?;
+        if let Some(reason) = self.consensus.failure.reason() {
+            return Err(stopped(reason));
+        }
         let raft_id = vote.leader_id.node_id;
         let metrics = self.consensus.raft.server_metrics();
         let known = Arc::clone(&metrics.borrow().membership_config);
@@ -171,7 +178,7 @@ impl RaftService for RaftHandler {
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let vote = wire::vote_from(request.get_ref().vote).map_err(malformed)?;
-        self.check_sender(request.extensions(), &vote)?;
+        self.check_message(request.extensions(), &vote)?;
         let is_pre_vote = request.get_ref().pre_vote;
         let ballot = wire::ballot_from(request.into_inner()).map_err(malformed)?;
         if is_pre_vote {
@@ -192,7 +199,7 @@ impl RaftService for RaftHandler {
         let header = first.header.ok_or_else(|| Status::invalid_argument("the snapshot has no header"))?;
         let size = header.size;
         let (vote, meta) = wire::snapshot_header_from(header).map_err(malformed)?;
-        self.check_sender(&extensions, &vote)?;
+        self.check_message(&extensions, &vote)?;
         self.check_may_follow()?;
         if size <= SNAPSHOT_MAX && !self.consensus.snapshots.has_room(size) {
             // The leader tries again after this answer.

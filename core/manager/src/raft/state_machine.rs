@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StoredMembership as Stored};
+use wardroom_keys::failpoint::reach;
 use wardroom_log::SnapshotReader;
 use wardroom_state::{State, StateSnapshot, decode_proposal};
 
@@ -60,7 +61,7 @@ impl StateMachine {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.replica.replace(meta.last_log_id.map_or(0, |id| id.index), state);
-        self.pending.skipped(meta.last_log_id.map_or(0, |id| id.leader_id.term));
+        self.pending.skipped(meta.last_log_id.map(|id| id.leader_id).unwrap_or_default());
     }
 
     fn install(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), StorageError> {
@@ -80,7 +81,8 @@ impl StateMachine {
     }
 
     fn apply_one(&mut self, entry: &Entry) -> Result<Outcome, StorageError> {
-        let (term, index) = (entry.log_id.leader_id.term, entry.log_id.index);
+        let index = entry.log_id.index;
+        reach("raft.apply");
         let outcome = match &entry.payload {
             EntryPayload::Normal(proposed) => {
                 let proposal = decode_proposal(&proposed.0)
@@ -104,7 +106,7 @@ impl StateMachine {
             EntryPayload::Normal(proposed) => proposed.0.as_slice(),
             EntryPayload::Blank | EntryPayload::Membership(_) => &[],
         };
-        self.pending.applied(term, index, payload, &outcome);
+        self.pending.applied(entry.log_id.leader_id, index, payload, &outcome);
         self.applied = Some(entry.log_id);
         Ok(outcome)
     }

@@ -41,6 +41,7 @@ pub(crate) fn append(request: &AppendEntriesRequest<TypeConfig>) -> v1::AppendRe
             .iter()
             .map(|entry| v1::Entry { position: Some(position(entry.log_id)), payload: encode::payload(&entry.payload) })
             .collect(),
+        previous_is_acknowledged: false,
     }
 }
 

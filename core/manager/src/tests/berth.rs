@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use wardroom_api::net::{Net, TcpNet};
+use wardroom_api::{BoxStream, Listener, Net, TcpNet};
 use wardroom_ca::{Clock, IssueRequest, NODE_LIFETIME, NodeTls, Role, Root, SystemClock};
 use wardroom_keys::{
     Dek, KeyStore, Keyring, KeyringFile, OsRandom, SealingRoot, SecretBytes, SharedKeyring, UnlockKey,
@@ -62,6 +62,25 @@ pub(super) struct ManagerFixture {
     pub(super) memory: Option<MemDisk>,
     /// Milliseconds that a sync takes longer than the disk needs.
     pub(super) sync_ms: Arc<AtomicU64>,
+    pub(super) net: Arc<PartlyCutNet>,
+}
+
+/// A network that refuses new connections to some addresses.
+#[derive(Default)]
+pub(super) struct PartlyCutNet(pub(super) Mutex<Vec<String>>);
+
+#[tonic::async_trait]
+impl Net for PartlyCutNet {
+    async fn bind(&self, address: &str) -> io::Result<Box<dyn Listener>> {
+        TcpNet.bind(address).await
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<BoxStream> {
+        if self.0.lock().unwrap().iter().any(|cut| cut == address) {
+            return Err(io::ErrorKind::HostUnreachable.into());
+        }
+        TcpNet.connect(address).await
+    }
 }
 
 /// A running manager with its own runtime.
@@ -123,6 +142,7 @@ impl ManagerFixture {
             timing: Timing::default(),
             memory: None,
             sync_ms: Arc::default(),
+            net: Arc::default(),
         }
     }
 
@@ -210,6 +230,7 @@ impl ManagerFixture {
             seams.disk = Arc::new(memory.clone());
         }
         seams.disk = Arc::new(SlowDisk { disk: seams.disk, sync_ms: Arc::clone(&self.sync_ms) });
+        seams.net = Arc::clone(&self.net) as _;
         seams
     }
 

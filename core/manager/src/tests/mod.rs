@@ -5,6 +5,7 @@
 mod berth;
 mod fleet;
 mod full_disk;
+mod half_alive;
 mod keys;
 mod many_workers;
 mod membership;
