@@ -1,11 +1,9 @@
 //! Starts a worker and shuts it down; both erase all its files.
 
-use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -196,7 +194,7 @@ async fn run(session: &SessionKeeper) {
         };
         // Restart after a panic: without a session no secret can be revoked here, and without the timer no lease
         // expires.
-        if let Ok(removed) = AssertUnwindSafe(attempt).catch_unwind().await {
+        if let Ok(removed) = crate::panics::catch(attempt).await {
             break removed;
         }
         tracing::error!("the session with the managers panicked; it is restarted");

@@ -26,6 +26,7 @@ pub mod manager_client;
 mod manager_selection;
 pub mod one_off;
 pub mod output;
+mod panics;
 pub mod reads;
 mod report;
 pub mod runner;
@@ -41,5 +42,6 @@ mod worker;
 
 pub use agent::{Agent, AgentConfig, AgentSeams, StartError};
 pub use ids::TaskId;
+pub use panics::recovers_from_panic;
 pub use session::{Instructions, removal};
 pub use task::TaskTimings;

@@ -89,3 +89,23 @@ fn a_manager_killed_during_a_rotation_opens_with_exactly_one_key_and_loses_nothi
     }
     restart(&mut manager, None, replaced.as_deref(), &current);
 }
+
+#[test]
+fn a_panic_in_any_task_of_a_manager_ends_the_daemon() {
+    let folder = scratch();
+    let mut manager = daemon(folder.path(), "m1");
+    manager.run(&["swarm", "init", "--listen-addr", &manager.address.clone()]).ok();
+    assert_eq!(manager.stop(), 0);
+    // One of the manager's own loops, and a task of Raft's library.
+    for (point, message) in [("manager.leads%1", "failpoint manager.leads"), ("raft.apply%1", "failpoint raft.apply")] {
+        manager.failpoint = Some(point);
+        manager.launch();
+        assert_eq!(manager.died().code(), Some(1), "{point}");
+        let log = manager.log();
+        let after = log.split_once(message).map(|(_, after)| after);
+        assert!(after.is_some_and(|after| after.contains("stopped after a panic")), "{log}");
+    }
+    manager.failpoint = None;
+    manager.start();
+    assert_eq!(secrets(&manager), 0);
+}

@@ -6,10 +6,8 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use wardroom_api::v1::TaskState;
@@ -69,7 +67,7 @@ async fn caught<T>(care: impl Future<Output = T>) -> Result<T, String> {
         Ok(words) => *words,
         Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or_default().to_owned(),
     };
-    AssertUnwindSafe(care).catch_unwind().await.map_err(words)
+    crate::panics::catch(care).await.map_err(words)
 }
 
 pub(super) struct Runner {

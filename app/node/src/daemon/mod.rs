@@ -26,6 +26,7 @@ pub(crate) mod manifest;
 mod member;
 pub(crate) mod messages;
 pub(crate) mod node_status;
+mod panics;
 mod reconcile;
 mod renew;
 pub(crate) mod requests;

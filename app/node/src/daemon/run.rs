@@ -7,6 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use wardroom_keys::process_hardening;
 use wardroom_report::{Exit, Report};
 
+use super::panics;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::Supervisor;
@@ -46,6 +47,7 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
 
 async fn serve(options: DaemonOptions) -> Result<(), Report> {
     let asked = asked_to_end()?;
+    let panicked = panics::first();
     let mut environment = DaemonEnvironment::real()?;
     if let Some(hostname) = options.hostname {
         environment.hostname = hostname;
@@ -76,6 +78,7 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
             tell_systemd(NotifyState::Stopping);
             node.stop().await
         }
+        place = panicked => Err(panics::stop_after(&place, node).await),
         begun = async {
             node.begun().await?;
             locks.try_credential(unlocking::credential()).await;
