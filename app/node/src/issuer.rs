@@ -52,9 +52,9 @@ impl Issuer {
     }
 }
 
-/// Issues another certificate for a node, if the managers would refuse its present one: it has expired, or they do not
-/// trust its root any more. That can happen to a node that was stopped before it could save the certificate of a new
-/// root. `present` is `None` if the certificate is useless for another reason.
+/// Issues another certificate for a node, if the managers would refuse its present one: it has expired, a clock was
+/// ahead when it was issued, or they do not trust its root any more. The last can happen to a node that was stopped before
+/// it could save the certificate of a new root. `present` is `None` if the certificate is useless for another reason.
 pub fn replacement(
     manager: &Manager,
     node_id: &str,
@@ -66,7 +66,7 @@ pub fn replacement(
     let is_refused = |facts: &CertificateFacts, cluster: &Cluster| {
         let mut roots = cluster.retiring.iter().map(|root| &root.key_id).chain([&cluster.root_key_id]);
         // Clusters that were created before certificates named their root have no key id.
-        facts.not_after_ms <= now_ms || !roots.any(|root| root.is_empty() || *root == facts.issuer)
+        !facts.is_valid_at(now_ms) || !roots.any(|root| root.is_empty() || *root == facts.issuer)
     };
     let cluster = manager.replica().read(|state| state.cluster().cloned());
     let needs_other = |cluster: &Cluster| present.is_none_or(|facts| is_refused(facts, cluster));

@@ -1,15 +1,16 @@
 //! Picks the time to renew a certificate, at random in the second half of its life. A new random point each time
 //! spreads the renewals of nodes that were created together.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use wardroom_ca::{BACKDATE, CertificateFacts, Clock};
 use wardroom_keys::Random;
 
 /// Range in which the timer renews, in percent of a certificate's lifetime.
-const PERCENT: std::ops::Range<u64> = 50..81;
-/// Timers stop while the machine is suspended, so the clock is checked at least this often.
-const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
+const PERCENT: Range<u64> = 50..81;
+/// The clock is checked at least this often, because it may be set, and timers stop while the machine is suspended.
+const LONGEST_SLEEP: Duration = Duration::from_secs(5);
 
 pub fn random_percent(random: &dyn Random) -> u64 {
     PERCENT.start + random.next_u64() % (PERCENT.end - PERCENT.start)
@@ -25,9 +26,14 @@ pub fn point_ms(facts: &CertificateFacts, percent: u64) -> i64 {
     i64::try_from(point).unwrap_or(i64::MAX)
 }
 
-pub async fn sleep_until(clock: &dyn Clock, due_ms: i64) {
-    while let Ok(left @ 1..) = u64::try_from(due_ms.saturating_sub(clock.now_ms())) {
-        tokio::time::sleep(Duration::from_millis(left).min(LONGEST_SLEEP)).await;
+/// Sleeps while the clock shows a time in that range.
+pub async fn sleep_during(clock: &dyn Clock, range_ms: Range<i64>) {
+    loop {
+        let now_ms = clock.now_ms();
+        if !range_ms.contains(&now_ms) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(range_ms.end.abs_diff(now_ms)).min(LONGEST_SLEEP)).await;
     }
 }
 
@@ -74,12 +80,14 @@ mod tests {
     async fn a_long_wait_checks_the_clock() {
         let clock = Arc::new(ManualClock::new(0));
         let asleep = tokio::time::Instant::now();
-        sleep_until(&*clock, -1).await;
+        sleep_during(&*clock, -9..0).await;
         assert_eq!(asleep.elapsed(), Duration::ZERO);
-        // The machine was suspended for weeks: the runtime's time has not advanced, but the clock has.
-        tokio::join!(sleep_until(&*clock, i64::from(u32::MAX)), async {
-            clock.set(i64::from(u32::MAX));
-        });
-        assert!(asleep.elapsed() <= LONGEST_SLEEP + Duration::from_secs(1));
+        // The clock jumps past the end, as after weeks of suspension, or back before the start.
+        for jumps_to in [i64::from(u32::MAX), -1] {
+            clock.set(0);
+            let asleep = tokio::time::Instant::now();
+            tokio::join!(sleep_during(&*clock, 0..i64::from(u32::MAX)), async { clock.set(jumps_to) });
+            assert_eq!(asleep.elapsed(), LONGEST_SLEEP);
+        }
     }
 }

@@ -139,7 +139,7 @@ const NAMED: usize = 3;
 
 /// What can concern many objects at once: the severity, the beginning of the keys, what is said about all of them, and
 /// the command and the list that show them.
-const MATTERS: [(Severity, &str, &str, &str, About); 10] = [
+const MATTERS: [(Severity, &str, &str, &str, About); 11] = [
     (Severity::Failure, "service", "services have failed", "service ls", About::Services("state=failed|paused|rolled")),
     (Severity::Failure, "down", "nodes are down", "node ls", About::Nodes("state=down|left")),
     (Severity::Failure, "old-value", "secrets still have an old value", "secret ls", About::Secrets("state=erased")),
@@ -150,6 +150,7 @@ const MATTERS: [(Severity, &str, &str, &str, About); 10] = [
     (Severity::Warning, "failed", "rotations have failed", "rotation ls", About::Secrets("state=rolled")),
     (Severity::Warning, "schedule", "scheduled rotations did not begin", "secret ls", About::Secrets("")),
     (Severity::Warning, "certificate", "certificates have expired or end soon", "node ls", About::Keys),
+    (Severity::Warning, "future-certificate", "certificates are not valid yet", "node ls", About::Keys),
 ];
 
 /// The entries for a screen: a value that should be gone comes first, and many entries of one matter are one line, with

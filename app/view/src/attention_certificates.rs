@@ -15,6 +15,7 @@ const MANY_USES: u32 = 100;
 
 pub fn add_findings(view: &ClusterView, now_ms: i64, found: &mut Findings) {
     certificates(view, now_ms, found);
+    future_certificates(view, now_ms, found);
     if let Some(cluster) = &view.cluster {
         roots(view, cluster, now_ms, found);
         tokens(view, now_ms, found);
@@ -26,6 +27,29 @@ pub fn add_findings(view: &ClusterView, now_ms: i64, found: &mut Findings) {
 pub fn is_expiring(now_ms: i64, not_before_ms: i64, not_after_ms: i64) -> bool {
     let life = not_after_ms.saturating_sub(not_before_ms);
     not_after_ms > 0 && not_after_ms.saturating_sub(now_ms) < life / 10
+}
+
+/// Reports certificates that were issued while a clock was ahead. They work only until their connections end.
+fn future_certificates(view: &ClusterView, now_ms: i64, found: &mut Findings) {
+    let mut report = |id: &str, whose: String, remedy: &str, command: &str, about| {
+        let what = format!("the certificate of {whose} is not valid yet");
+        let why = format!("a clock was ahead when it was issued, or this one is behind; {remedy}");
+        found.add(Severity::Warning, format!("future-certificate/{id}"), (what, why), command, about);
+    };
+    let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
+    for node in nodes.filter(|node| node.certificate_not_before_ms > now_ms) {
+        let remedy = if node.role() == Role::Manager {
+            "the manager replaces it once its clock is right"
+        } else {
+            "if the clocks are right, run `wardroom swarm join` there"
+        };
+        report(&node.id, node.hostname.clone(), remedy, "wardroom node ls", About::Keys);
+    }
+    for operator in view.operators.values().filter(|operator| operator.certificate_not_before_ms > now_ms) {
+        let whose = format!("{} {}", members::operator_role(operator), operator.name);
+        let remedy = "if the clocks are right, remove and add the operator again";
+        report(&operator.id, whose, remedy, "wardroom operator ls", About::Operators);
+    }
 }
 
 fn certificates(view: &ClusterView, now_ms: i64, found: &mut Findings) {
@@ -160,6 +184,23 @@ fn about_keys(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_certificate_that_is_not_valid_yet_is_reported() {
+        let reported = |day: i64| {
+            let node = Node {
+                id: "n1".into(),
+                hostname: "w1".into(),
+                certificate_not_before_ms: 100 * DAY_MS,
+                certificate_not_after_ms: 190 * DAY_MS,
+                ..Node::default()
+            };
+            let view = ClusterView { nodes: [("n1".to_owned(), node)].into(), ..ClusterView::default() };
+            crate::attention::attention(&view, day * DAY_MS).into_iter().map(|entry| entry.what).collect::<Vec<_>>()
+        };
+        assert_eq!(reported(99), ["the certificate of w1 is not valid yet"]);
+        assert_eq!(reported(100), Vec::<String>::new());
+    }
 
     #[test]
     fn the_end_of_a_runner_s_token_is_reported_in_time() {

@@ -29,6 +29,12 @@ pub struct CertificateFacts {
     pub state_index: u64,
 }
 
+impl CertificateFacts {
+    pub fn is_valid_at(&self, now_ms: i64) -> bool {
+        (self.not_before_ms..self.not_after_ms).contains(&now_ms)
+    }
+}
+
 /// The content of a root certificate.
 #[derive(Clone)]
 pub(crate) struct RootFacts {

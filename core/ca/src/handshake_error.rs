@@ -76,8 +76,8 @@ pub enum HandshakeError {
     )]
     OwnExpired,
     #[error(
-        "the other node reports that this node's certificate has expired: compare the clocks of both machines; if \
-         they are right, `wardroom swarm join` with a token gives this node a new one and keeps its id"
+        "the other node reports that this node's certificate has expired or is not valid yet: compare the clocks of both \
+         machines; if they are right, `wardroom swarm join` with a token gives this node a new one and keeps its id"
     )]
     ToldExpired,
     #[error(

@@ -82,11 +82,11 @@ impl Supervisor {
         self.install_identity(before, files, answer, listen, &request.remotes).await
     }
 
-    /// Allows to join on a machine without a node, and to rejoin on a node whose certificate has expired.
+    /// Allows to join on a machine without a node, and to rejoin on a node whose certificate has expired or is not valid yet.
     fn rejoining_node(&self) -> Result<Option<Manifest>, Refusal> {
         match &self.node {
             Node::None => Ok(None),
-            Node::Member(member) if member.tls.facts().not_after_ms <= self.environment.clock.now_ms() => {
+            Node::Member(member) if !member.tls.facts().is_valid_at(self.environment.clock.now_ms()) => {
                 Ok(Some(member.manifest.clone()))
             }
             Node::Locked { .. } => {

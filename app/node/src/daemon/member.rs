@@ -21,7 +21,7 @@ use super::start_node::DaemonEnvironment;
 use super::{advertised_address, messages};
 use crate::key_store::OpenManagerKeys;
 use crate::refusal::Reply;
-use crate::renewal_time::{point_ms, random_percent, sleep_until};
+use crate::renewal_time::{point_ms, random_percent, sleep_during};
 
 /// A manager that has not become a voter within this time requests a new certificate, because the answer contains its
 /// desired role.
@@ -217,9 +217,11 @@ impl Member {
     pub fn watch_certificate(&mut self, environment: &DaemonEnvironment) {
         self.stop_timer();
         let due_ms = point_ms(&self.tls.facts(), random_percent(&*environment.random));
+        // Only a manager can replace a certificate that is not valid yet, because the others refuse it.
+        let from_ms = if self.role() == Role::Manager { self.tls.facts().not_before_ms } else { i64::MIN };
         let (clock, tell) = (environment.clock.clone(), self.events.clone());
         self.timer = Some(self.watchers.spawn(async move {
-            sleep_until(&*clock, due_ms).await;
+            sleep_during(&*clock, from_ms..due_ms).await;
             tell.tell(NodeEvent::Due);
         }));
     }

@@ -146,14 +146,15 @@ impl Supervisor {
         let (node_id, random) = (&member.manifest.node_id, &*self.environment.random);
         let shown = match issuer::replacement(manager, node_id, member.role(), Some(&facts), now_ms, random) {
             Ok(None) => return,
-            Ok(Some((files, _))) => show(member, &self.home, &files, NodeRole::Manager),
+            // With a clock that is years behind, the new certificate may not fit its root. It must not be saved then.
+            Ok(Some((files, _))) => {
+                self.environment.tls(&files).and_then(|_| show(member, &self.home, &files, NodeRole::Manager))
+            }
             Err(report) => Err(report),
         };
         match shown {
             Ok(()) => {
-                tracing::warn!(
-                    "the certificate of this manager was not valid any more; it has issued a new one for itself"
-                );
+                tracing::warn!("the certificate of this manager was not valid; it has issued a new one for itself");
                 // The new certificate is not recorded in the cluster yet.
                 member.stop_timer();
             }

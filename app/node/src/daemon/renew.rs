@@ -24,9 +24,7 @@ impl Supervisor {
                 return self.handle_removal(status.message()).await;
             }
             Err(failure) => {
-                if matches!(failure, CallFailure::Expired) {
-                    self.replace_refused_certificate();
-                }
+                self.replace_certificate_out_of_date();
                 Err(Report::failure(failure.to_string()))
             }
         };
@@ -36,9 +34,19 @@ impl Supervisor {
         }
     }
 
+    /// Has a manager replace a certificate that has expired or is not valid yet.
+    fn replace_certificate_out_of_date(&mut self) {
+        let Node::Member(member) = &self.node else { return };
+        if !member.tls.facts().is_valid_at(self.environment.clock.now_ms()) {
+            self.replace_refused_certificate();
+        }
+    }
+
     /// Ends the renewal, or retries if the certificate has not the desired role. A demoted manager gets a worker's
     /// certificate only after it has left Raft.
     fn note_renewal(&mut self) {
+        // If the issuer's clock is far from this one, asking it again would not help.
+        self.replace_certificate_out_of_date();
         let Node::Member(member) = &mut self.node else { return };
         member.watch_certificate(&self.environment);
         let role = member.role();

@@ -33,7 +33,7 @@ use crate::control_router::ControlRouter;
 use crate::daemon::requests::DaemonRequest;
 use crate::initial_state::system;
 use crate::refusal::{Refusal, Reply, ask};
-use crate::renewal_time::sleep_until;
+use crate::renewal_time::sleep_during;
 
 /// How long a manager tries to record that it is being locked. After that its keys are deleted anyway.
 const LAST_WORD: Duration = Duration::from_secs(1);
@@ -149,7 +149,7 @@ impl Locks {
     async fn forget_shares(self) {
         let next_end = || self.attempts.borrow().shares.end_ms();
         while let Some(end_ms) = next_end() {
-            sleep_until(&*self.clock, end_ms).await;
+            sleep_during(&*self.clock, i64::MIN..end_ms).await;
             self.attempts.send_modify(|attempts| attempts.shares.forget_old(self.clock.now_ms()));
         }
     }

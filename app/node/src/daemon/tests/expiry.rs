@@ -1,4 +1,5 @@
-//! Tests expired certificates: a manager issues its own, and a worker rejoins with a token and keeps its id.
+//! Tests certificates that have expired or are not valid yet: a manager issues its own, and a worker rejoins with a token
+//! and keeps its id.
 
 use super::super::messages;
 use super::*;
@@ -34,6 +35,42 @@ async fn a_cluster_starts_after_its_certificates_have_expired() {
     assert_eq!(manager.nodes().await.unwrap().len(), 2);
     worker.stop().await;
     manager.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_from_a_clock_that_was_ahead_are_replaced() {
+    for is_restarted in [false, true] {
+        let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+        let (at, with) = (scratch.path().join("m1"), scratch.path().join("w1"));
+        let mut manager = Machine::start(&at, &clock).await;
+        let worker = Machine::start(&with, &clock).await;
+        let (remote, token) = manager.init().await;
+        let joined = worker.join(&token, &remote).await.unwrap();
+        let right_ms = clock.now_ms();
+        let ends_late = |local: &NodeStatus| local.facts.certificate_not_after_ms > right_ms + 100 * DAY_MS;
+        clock.advance(80 * DAY_MS);
+        manager.is("renewed with the wrong clock", ends_late).await;
+        worker.is("renewed with the wrong clock", ends_late).await;
+        worker.stop().await;
+
+        if is_restarted {
+            manager.stop().await;
+            clock.set(right_ms);
+            manager = Machine::start(&at, &clock).await;
+        } else {
+            clock.set(right_ms);
+        }
+        let is_right = |local: &NodeStatus| local.facts.certificate_not_after_ms > 0 && !ends_late(local);
+        let local = manager.is("renewed with the right clock", is_right).await;
+        manager.is_active().await;
+        let recorded = |view: &ClusterView| view.nodes[&local.facts.node_id].certificate_not_before_ms < right_ms;
+        manager.sees("its new certificate is recorded", recorded).await;
+        let worker = Machine::start(&with, &clock).await;
+        assert_eq!(worker.join(&token, &remote).await.unwrap().node_id, joined.node_id);
+        assert!(!ends_late(&worker.is_active().await));
+        worker.stop().await;
+        manager.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
