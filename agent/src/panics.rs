@@ -10,8 +10,8 @@ tokio::task_local! {
 }
 
 /// Returns the result of `work`, or its panic.
-pub(crate) async fn catch<T>(work: impl Future<Output = T>) -> Result<T, Box<dyn Any + Send>> {
-    AssertUnwindSafe(CAUGHT.scope((), work)).catch_unwind().await
+pub(crate) fn catch<T>(work: impl Future<Output = T>) -> impl Future<Output = Result<T, Box<dyn Any + Send>>> {
+    AssertUnwindSafe(CAUGHT.scope((), work)).catch_unwind()
 }
 
 /// Whether the worker recovers from a panic in the code that runs now.
