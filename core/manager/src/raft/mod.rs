@@ -209,7 +209,7 @@ impl Consensus {
     /// The gRPC service that answers the Raft messages of the other managers until `stop`.
     pub(crate) fn service(&self, stop: CancellationToken) -> RaftServer<impl v1::raft_server::Raft> {
         let limit = wardroom_api::channel::MESSAGE_BYTES_MAX;
-        RaftServer::new(service::RaftHandler { consensus: self.clone(), stop })
+        RaftServer::new(service::RaftHandler { consensus: self.clone(), stop, has_lost_entries: Arc::default() })
             .max_decoding_message_size(limit)
             .max_encoding_message_size(limit)
     }

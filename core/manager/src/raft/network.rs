@@ -150,6 +150,9 @@ impl RaftNetwork<TypeConfig> for PeerClient {
             Err(status) if status.message() == wire::DISK_FULL => {
                 self.shared.managers.note_disk(&self.peer.node_id, Some(KEPT_FOR_SMALL_ENTRIES as u64));
             }
+            Err(status) if status.message() == wire::ENTRIES_LOST => {
+                self.shared.acknowledgements.note_broken(self.target);
+            }
             Err(_) => {}
         }
         let answer = answer.map_err(|status| self.failure(RPCTypes::AppendEntries, ttl, &status))?;
@@ -162,7 +165,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         let answer = wire::append_answer_from(answer).map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
         if answer.is_conflict() && previous_is_acknowledged {
             self.shared.acknowledgements.note_broken(self.target);
-            return Err(unreachable("the manager has lost entries"));
+            return Err(unreachable(wire::ENTRIES_LOST));
         }
         if answer.is_success() {
             let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);

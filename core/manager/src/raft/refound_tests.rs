@@ -107,7 +107,7 @@ fn copy(disk: &MemDisk) -> MemDisk {
         let file = copy.create(&path).unwrap();
         file.write_at(0, &bytes).unwrap();
         file.sync().unwrap();
-        copy.sync_dir(path.rsplit_once('/').unwrap().0).unwrap();
+        copy.sync_dir(wardroom_log::parent_of(&path)).unwrap();
     }
     copy
 }

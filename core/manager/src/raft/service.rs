@@ -4,6 +4,7 @@
 //! its certificate must agree with the membership known here.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
@@ -34,6 +35,7 @@ const SNAPSHOT_MAX: u64 = 512 * 1024 * 1024;
 pub(crate) struct RaftHandler {
     pub(super) consensus: Consensus,
     pub(super) stop: CancellationToken,
+    pub(super) has_lost_entries: Arc<AtomicBool>,
 }
 
 impl RaftHandler {
@@ -82,13 +84,19 @@ impl RaftHandler {
         Ok(self.append_answer(&answer))
     }
 
+    /// Leaves Raft at once. The answer does not wait for the disk, because the leader might not wait for the answer.
     fn stop_for_lost_entries(&self) {
-        let consensus = &self.consensus;
-        consensus.elections.hold(true);
-        if let Err(error) = consensus.run_blocking(|| lost_entries::note_lost(&*consensus.disk)) {
-            tracing::error!(%error, "cannot record on the disk that this manager has lost entries");
+        if self.has_lost_entries.swap(true, Ordering::Relaxed) {
+            return;
         }
-        consensus.failure.report(LostEntries::EarlierCopy.to_string());
+        let consensus = self.consensus.clone();
+        consensus.elections.hold(true);
+        tokio::spawn(async move {
+            if let Err(error) = consensus.run_blocking(|| lost_entries::note_lost(&*consensus.disk)) {
+                tracing::error!(%error, "cannot record on the disk that this manager has lost entries");
+            }
+            consensus.failure.report(LostEntries::EarlierCopy.to_string());
+        });
     }
 
     /// The answer to an append. It tells the leader at once when this disk becomes full.
@@ -119,8 +127,8 @@ impl RaftHandler {
     /// Checks who sends a message, and that this manager still takes part.
     fn check_message(&self, request: &Extensions, vote: &Vote) -> Result<(), Status> {
         let node_id = manager(request)?;
-        if let Some(reason) = self.consensus.failure.reason() {
-            return Err(stopped(reason));
+        if self.has_lost_entries.load(Ordering::Relaxed) {
+            return Err(Status::unavailable(wire::ENTRIES_LOST));
         }
         let raft_id = vote.leader_id.node_id;
         let metrics = self.consensus.raft.server_metrics();

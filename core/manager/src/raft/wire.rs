@@ -11,6 +11,8 @@ use super::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// The error text of a follower whose disk has no space for an append.
 pub(crate) const DISK_FULL: &str = "the disk of this manager is almost full";
+/// The error text of a follower that lacks an entry which it has acknowledged.
+pub(crate) const ENTRIES_LOST: &str = "this manager has lost entries";
 
 pub(crate) fn vote(vote: &Vote) -> v1::VoteId {
     v1::VoteId { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
