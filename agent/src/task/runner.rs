@@ -6,10 +6,8 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use wardroom_api::v1::TaskState;
@@ -69,7 +67,7 @@ async fn caught<T>(care: impl Future<Output = T>) -> Result<T, String> {
         Ok(words) => *words,
         Err(panic) => panic.downcast_ref::<&str>().copied().unwrap_or_default().to_owned(),
     };
-    AssertUnwindSafe(care).catch_unwind().await.map_err(words)
+    crate::panics::catch(care).await.map_err(words)
 }
 
 pub(super) struct Runner {
@@ -337,7 +335,15 @@ impl Runner {
         self.receipts.begin_file_change();
         let erased = self.file_sets.erase_all();
         reach(FAILPOINT);
-        self.shared.outbox.change(|ledger| ledger.task(end.report(&self.task.id)));
+        let mut report = end.report(&self.task.id);
+        if erased.is_err() && !self.file_sets.held().is_empty() {
+            self.shared.outbox.change(|ledger| ledger.files_remain(&self.task.id));
+            if end.state == TaskState::Rejected {
+                // The manager takes a rejected task for one that never had files.
+                report.set_state(TaskState::Failed);
+            }
+        }
+        self.shared.outbox.change(|ledger| ledger.task(report));
         match erased {
             Ok(gone) => self.erased(&gone),
             Err(error) => {
