@@ -24,7 +24,7 @@ use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
 use crate::sandbox;
 
 /// What the file contains.
-pub const CONTENT: &[u8] = b"wardroom has delivered this file to test itself\n";
+pub const CONTENT: &[u8] = b"the daemon has delivered this file to test itself\n";
 const TARGET: &str = "self-test";
 /// The hidden command that is the program of the test's task.
 const READ_COMMAND: &str = "internal-read";
