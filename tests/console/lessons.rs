@@ -102,7 +102,9 @@ fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
         }
     }
     wait(terminal, &format!("lesson {number} is finished"), last, |screen| {
-        screen.contains(&lesson.title) && screen.contains("finished")
+        // The word must follow the title, because audit records have it too.
+        let mut after_title = screen.lines().filter_map(|line| line.split_once(&lesson.title));
+        after_title.any(|(_, progress)| progress.contains("finished"))
     });
 }
 
