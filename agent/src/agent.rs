@@ -1,6 +1,5 @@
 //! Starts a worker and shuts it down; both erase all its files.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,41 +14,26 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use wardroom_api::{Net, TcpNet};
 use wardroom_ca::NodeTls;
+use wardroom_keys::failpoint::is_planted;
 use wardroom_keys::{OsRandom, Random};
 
+use crate::config::AgentConfig;
 use crate::executor::{Containers, Executors, FilesOnly, Processes};
 use crate::files::service_paths::ServicePaths;
 use crate::files::{Files, FilesError, RootError, TmpfsFiles, choose_root, is_in_use};
-use crate::manager_selection::Managers;
 use crate::reads::{Reads, Watcher};
 use crate::report::Outbox;
-use crate::session::{Instructions, SessionKeeper};
-use crate::task::{Shared, TaskTimings};
+use crate::session::{Instructions, Managers, SessionKeeper};
+use crate::task::Shared;
 use crate::template::Node;
 use crate::worker::{Worker, erase_expired_values};
 
 /// How long a killed task may take to end, because an engine may be slow.
-const ENDING: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause before a session that panicked is opened again.
-const AFTER_PANIC: Duration = Duration::from_secs(1);
+const PANIC_RESTART_DELAY: Duration = Duration::from_secs(1);
 /// How long a worker that shuts down may take to send its last receipts.
-const FAREWELL: Duration = Duration::from_secs(3);
-
-#[derive(Clone, Debug)]
-pub struct AgentConfig {
-    pub cluster_id: String,
-    pub node_id: String,
-    pub hostname: String,
-    /// The program's version, which managers display.
-    pub version: String,
-    /// `host:port` of managers' TLS ports. One that answers is enough, because the leader sends the others.
-    pub managers: Vec<String>,
-    /// The program that implements the [`crate::executor::shim::COMMAND`] command.
-    pub shim: PathBuf,
-    pub pace: TaskTimings,
-    /// Facts about this node that the agent reports besides its own.
-    pub facts: BTreeMap<String, String>,
-}
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Error)]
 pub enum StartError {
@@ -85,7 +69,8 @@ impl AgentSeams {
         }
         let root = choose_root(&config.node_id)?;
         if !root.is_swap_free() {
-            tracing::info!(path = %root.path().display(), "secrets are kept in memory that the kernel may write to swap");
+            let path = root.path().display();
+            tracing::info!(%path, "secrets are kept in memory that the kernel may write to swap");
         }
         let service_paths = service_paths.map(|folder| Arc::new(ServicePaths::new(folder)));
         Ok(Self {
@@ -106,7 +91,7 @@ impl AgentSeams {
 pub struct Agent {
     session: Arc<SessionKeeper>,
     stop: CancellationToken,
-    link: JoinHandle<Option<()>>,
+    session_task: JoinHandle<Option<()>>,
 }
 
 impl Agent {
@@ -117,8 +102,8 @@ impl Agent {
         check(&config, &tls)?;
         seams.files.wipe()?;
         let outbox = Arc::new(Outbox::default());
-        let told = Arc::clone(&outbox);
-        let tell = move |file, reading| told.change(|ledger| ledger.reading(&file, reading));
+        let read_outbox = Arc::clone(&outbox);
+        let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.reading(&file, reading));
         let shared = Shared {
             templates: Arc::default(),
             files: seams.files,
@@ -126,9 +111,9 @@ impl Agent {
             values: Arc::default(),
             outbox,
             logs: Arc::default(),
-            reads: Reads::begin(seams.reads, Arc::new(tell)),
+            reads: Reads::begin(seams.reads, Arc::new(report_reading)),
             node: Arc::new(Node { id: config.node_id.clone(), hostname: config.hostname.clone() }),
-            pace: config.pace,
+            timings: config.pace,
         };
         let instructions = Instructions { managers: config.managers.clone(), ..Instructions::default() };
         let session = Arc::new(SessionKeeper {
@@ -138,14 +123,15 @@ impl Agent {
             random: seams.random,
             worker: Mutex::new(Worker::new(shared.clone())),
             shared,
-            managers: Mutex::new(Managers::default()),
+            managers: Mutex::new(Managers::new(Vec::new())),
             followers: Mutex::default(),
             served_by: watch::Sender::new(None),
             instructions: watch::Sender::new(instructions),
         });
-        let (stop, kept) = (CancellationToken::new(), Arc::clone(&session));
-        let link = tokio::spawn(stop.clone().run_until_cancelled_owned(async move { run(&kept).await }));
-        Ok(Self { session, stop, link })
+        let stop = CancellationToken::new();
+        let kept = Arc::clone(&session);
+        let session_task = tokio::spawn(stop.clone().run_until_cancelled_owned(async move { run(&kept).await }));
+        Ok(Self { session, stop, session_task })
     }
 
     pub fn served_by(&self) -> watch::Receiver<Option<String>> {
@@ -156,6 +142,11 @@ impl Agent {
         self.session.instructions.subscribe()
     }
 
+    /// Waits until one of the tasks has failed, and returns why.
+    pub(crate) async fn task_failure(&self) -> String {
+        self.session.shared.outbox.failure().await
+    }
+
     /// Ends every task, erases every file, and sends the last receipts if a manager is connected. After an error, bytes
     /// may be left in memory-backed files; the next start wipes them.
     pub fn shutdown(mut self) -> BoxFuture<'static, Result<(), FilesError>> {
@@ -163,20 +154,20 @@ impl Agent {
             let shared = &self.session.shared;
             let (ending, grace) = {
                 let mut worker = self.session.worker.lock();
-                let grace = worker.longest_grace().max(shared.pace.stop_grace);
+                let grace = worker.longest_grace().max(shared.timings.stop_grace);
                 (join_all(worker.close()), grace)
             };
-            // The timeout is needed because a task retries a failed erasure without end. `leave` erases what such a task
-            // still has.
-            let _ = timeout(grace + ENDING, ending).await;
+            // The timeout is needed because a task retries a failed erasure without end. `leave` erases what such a
+            // task still has.
+            let _ = timeout(grace + KILL_TIMEOUT, ending).await;
             let left = shared.files.leave();
             let is_served = self.session.served_by.borrow().is_some();
             if is_served {
-                let _ = timeout(FAREWELL, shared.outbox.wait_until_acknowledged()).await;
+                let _ = timeout(LAST_REPORT_TIMEOUT, shared.outbox.wait_until_acknowledged()).await;
             }
             self.stop.cancel();
             // Ignore the result: a panic in this task has been reported already.
-            let _ = (&mut self.link).await;
+            let _ = (&mut self.session_task).await;
             left
         })
     }
@@ -206,10 +197,13 @@ async fn run(session: &SessionKeeper) {
         }
         tracing::error!("the session with the managers panicked; it is restarted");
         session.recover();
-        sleep(AFTER_PANIC).await;
+        sleep(PANIC_RESTART_DELAY).await;
     };
     tracing::warn!(words = removed, "this node was removed; its tasks end and its secrets are erased");
     session.instructions.send_modify(|instructions| instructions.removed = Some(removed));
+    if is_planted("agent.removed-keeps-files") {
+        return;
+    }
     let wipe = || {
         let wiped = session.shared.files.wipe();
         wiped.inspect_err(|error| tracing::warn!(%error, "an erasure failed and will be retried"))
@@ -220,7 +214,7 @@ async fn run(session: &SessionKeeper) {
     join_all(ending).await;
     // Erase files that a task was still writing, and files whose erasure failed.
     while wipe().is_err() {
-        sleep(session.shared.pace.erase_retry).await;
+        sleep(session.shared.timings.erase_retry).await;
     }
 }
 

@@ -9,9 +9,16 @@ use std::sync::Arc;
 use thiserror::Error;
 use wardroom_api::v1::RunSpec;
 
-use crate::executor::ServiceInfo;
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::values::Value;
+
+/// The service that a task belongs to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServiceInfo {
+    pub id: String,
+    pub name: String,
+    pub labels: BTreeMap<String, String>,
+}
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AssignedTask {
@@ -57,11 +64,16 @@ pub(crate) struct AssignedFile {
 }
 
 /// Identifies what a receipt is about: a version of a secret at a target of its task.
-pub(crate) type FileKey = (SecretId, u32, String);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FileKey {
+    pub(crate) secret: SecretId,
+    pub(crate) version: u32,
+    pub(crate) target: String,
+}
 
 impl AssignedFile {
-    pub(crate) fn about(&self) -> FileKey {
-        (self.secret.clone(), self.version, self.target.clone())
+    pub(crate) fn key(&self) -> FileKey {
+        FileKey { secret: self.secret.clone(), version: self.version, target: self.target.clone() }
     }
 }
 
@@ -98,7 +110,7 @@ pub(crate) struct Assignments {
 
 impl Assignments {
     /// Handles the end of the stream: everything is kept, and the next message must be a complete one.
-    pub(crate) fn broken_off(&mut self) {
+    pub(crate) fn disconnected(&mut self) {
         self.sequence = None;
     }
 

@@ -81,7 +81,7 @@ fn a_complete_message_is_applied_and_has_no_effect_when_repeated() {
     let a = task("a", Desired::Running, &["v1"]);
     let message = || complete(1, vec![Change::Value(version("v1")), Change::Task(a.clone())]);
     assert_eq!(held.apply(&mut message()).unwrap(), slice::from_ref(&a));
-    held.broken_off();
+    held.disconnected();
     assert_eq!(held.apply(&mut message()).unwrap(), []);
     assert_eq!(versions(&held), [version("v1")]);
 }
@@ -103,14 +103,15 @@ fn a_gap_changes_nothing() {
     let a = Change::Task(task("a", Desired::Running, &[]));
     assert_eq!(held.apply(&mut next(4, vec![a.clone()])), Err(Gap::Sequence { held: 5, applies_to: 4 }));
     assert_eq!(held.apply(&mut next(5, vec![a])).unwrap().len(), 1, "the refused message left no trace");
-    held.broken_off();
+    held.disconnected();
     assert_eq!(held.apply(&mut next(6, vec![])), Err(Gap::NotComplete));
 }
 
 #[test]
 fn a_value_is_wiped_with_the_last_task_that_lists_it() {
     let mut held = Assignments::default();
-    let (a, b) = (task("a", Desired::Running, &["v1"]), task("b", Desired::Running, &["v1"]));
+    let a = task("a", Desired::Running, &["v1"]);
+    let b = task("b", Desired::Running, &["v1"]);
     held.apply(&mut complete(1, vec![Change::Value(version("v1")), Change::Task(a), Change::Task(b)])).unwrap();
     held.apply(&mut next(1, vec![Change::TaskRemoved(TaskId::new("a"))])).unwrap();
     assert_eq!(versions(&held), [version("v1")]);
@@ -164,7 +165,8 @@ fn versions_of(view: &BTreeMap<TaskId, AssignedTask>) -> BTreeSet<VersionId> {
 
 /// The message with which a manager changes one view into another.
 fn changes(before: &BTreeMap<TaskId, AssignedTask>, after: &BTreeMap<TaskId, AssignedTask>) -> Vec<Change> {
-    let (had, has) = (versions_of(before), versions_of(after));
+    let had = versions_of(before);
+    let has = versions_of(after);
     let mut changes: Vec<Change> = has.difference(&had).cloned().map(Change::Value).collect();
     changes.extend(after.values().filter(|task| before.get(&task.id) != Some(*task)).cloned().map(Change::Task));
     changes.extend(before.keys().filter(|id| !after.contains_key(*id)).cloned().map(Change::TaskRemoved));
@@ -174,13 +176,15 @@ fn changes(before: &BTreeMap<TaskId, AssignedTask>, after: &BTreeMap<TaskId, Ass
 
 proptest! {
     #[test]
-    fn the_worker_reaches_every_state_that_the_manager_assigns(views in proptest::collection::vec((any_view(), any::<bool>()), 1..8)) {
+    fn the_worker_reaches_every_state_that_the_manager_assigns(
+        views in proptest::collection::vec((any_view(), any::<bool>()), 1..8),
+    ) {
         let mut held = Assignments::default();
         let mut before = BTreeMap::new();
         for (number, (view, reconnect)) in views.into_iter().enumerate() {
             let at = number as u64;
             let mut update = if at == 0 || reconnect {
-                held.broken_off();
+                held.disconnected();
                 complete(at + 1, changes(&BTreeMap::new(), &view))
             } else {
                 next(at, changes(&before, &view))

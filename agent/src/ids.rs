@@ -37,3 +37,12 @@ impl TaskId {
         &self.0
     }
 }
+
+/// Identifies the receipts of one file. Keys are ordered by their task first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReceiptKey {
+    pub(crate) task: String,
+    pub(crate) secret: String,
+    pub(crate) version: u32,
+    pub(crate) target: String,
+}

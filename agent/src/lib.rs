@@ -8,6 +8,14 @@
 //!  └──> instructions, for the program that started the worker
 //! ```
 //!
+//! - `agent` starts and stops a worker with its `config`, and [`runner`] does so inside `wardroom run`.
+//! - `session` talks to the leader, and [`manager_client`] makes all other calls.
+//! - `assignments` and `values` hold what was received, and `worker` starts and ends a `task` for each assignment.
+//! - [`files`] keeps the plaintext, and `template` expands it with [`template_engine`].
+//! - [`executor`] runs the workloads, and [`one_off`] the container of `wardroom run --image`.
+//! - [`output`] keeps what they print, [`reads`] finds out which files they have read, and `report` queues the results.
+//! - [`self_test`] and [`sandbox`] find what the machine forbids.
+//!
 //! Plaintext is in two places: in `values`, while an assigned task lists it, and in `files`, while the task exists.
 //! Neither keeps it beyond its lease. A worker knows only its own assignments, not the cluster's state, and makes no
 //! scheduling decisions. A manager that runs tasks has an agent like any other node.
@@ -18,12 +26,11 @@ extern crate self as wardroom_agent;
 
 mod agent;
 mod assignments;
+mod config;
 pub mod executor;
 pub mod files;
 mod ids;
-mod log_sender;
 pub mod manager_client;
-mod manager_selection;
 pub mod one_off;
 pub mod output;
 mod panics;
@@ -40,10 +47,10 @@ mod task;
 mod template;
 pub mod template_engine;
 mod values;
-mod wire;
 mod worker;
 
-pub use agent::{Agent, AgentConfig, AgentSeams, StartError};
+pub use agent::{Agent, AgentSeams, StartError};
+pub use config::AgentConfig;
 pub use ids::TaskId;
 pub use panics::recovers_from_panic;
 pub use session::{Instructions, removal};
@@ -53,8 +60,8 @@ pub use task::TaskTimings;
 /// Call this first in `main`, before any thread is started.
 pub fn run_hidden_command() -> Option<std::process::ExitCode> {
     let arguments = std::env::args_os;
-    executor::shim::run_if_asked(arguments())
-        .or_else(|| files::eraser::run_if_asked(arguments()))
-        .or_else(|| files::service_paths::wait_if_asked(arguments()))
-        .or_else(|| self_test::read_if_asked(arguments()))
+    executor::shim::run_if_requested(arguments())
+        .or_else(|| files::erase_after_kill::run_if_requested(arguments()))
+        .or_else(|| files::service_paths::wait_if_requested(arguments()))
+        .or_else(|| self_test::read_if_requested(arguments()))
 }

@@ -38,14 +38,14 @@ pub enum CallFailure {
 }
 
 /// Asks the managers in turn until one accepts or refuses. That answer is final.
-async fn in_turn<T, F>(addresses: &[String], mut ask: impl FnMut(String) -> F) -> Result<T, CallFailure>
+async fn in_turn<T, F>(addresses: &[String], mut call_one: impl FnMut(String) -> F) -> Result<T, CallFailure>
 where
     F: Future<Output = Result<T, CallFailure>>,
 {
     let mut reasons = Vec::new();
     let mut is_unproven = false;
     for address in addresses {
-        match ask(address.clone()).await {
+        match call_one(address.clone()).await {
             Err(CallFailure::Unanswered(reason)) => reasons.push(format!("{address}: {reason}")),
             Err(CallFailure::Unproven(reason)) => {
                 is_unproven = true;
@@ -69,8 +69,8 @@ pub async fn call<M: Method>(
     message: &M,
 ) -> Result<M::Answer, CallFailure> {
     in_turn(addresses, |address| async move {
-        let line = connect(net, tls, &address).await?;
-        answered(channel::call(line, request(message.clone(), CALL_DEADLINE))).await
+        let channel = connect(net, tls, &address).await?;
+        classify(channel::call(channel, request(message.clone(), CALL_DEADLINE))).await
     })
     .await
 }
@@ -78,7 +78,7 @@ pub async fn call<M: Method>(
 /// Connects to a manager with the node's certificate.
 pub(crate) async fn connect(net: &dyn Net, tls: &NodeTls, address: &str) -> Result<Channel, CallFailure> {
     let stream = dial(net, address).await?;
-    over(Box::new(tls.connect(stream, ExpectPeer::AnyManager).await.map_err(handshake)?)).await
+    channel_over(Box::new(tls.connect(stream, ExpectPeer::AnyManager).await.map_err(handshake)?)).await
 }
 
 /// Sends a join request. `check` gets the verified root before anything is sent.
@@ -94,9 +94,9 @@ pub async fn join(
         let stream = dial(net, &address).await?;
         let (secured, root_pem) = tls.connect(stream).await.map_err(handshake)?;
         check(&root_pem).map_err(CallFailure::Refused)?;
-        let line = over(Box::new(secured)).await?;
-        let call = async { channel::join(line).admit(request(message.clone(), CALL_DEADLINE)).await };
-        answered(call).await
+        let channel = channel_over(Box::new(secured)).await?;
+        let call = async { channel::join(channel).admit(request(message.clone(), CALL_DEADLINE)).await };
+        classify(call).await
     })
     .await
 }
@@ -118,7 +118,7 @@ fn handshake(error: HandshakeError) -> CallFailure {
 }
 
 /// Creates a channel over one existing connection, without reconnecting.
-async fn over(stream: BoxStream) -> Result<Channel, CallFailure> {
+async fn channel_over(stream: BoxStream) -> Result<Channel, CallFailure> {
     let stream = Arc::new(Mutex::new(Some(stream)));
     let connector = move || {
         let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -129,7 +129,7 @@ async fn over(stream: BoxStream) -> Result<Channel, CallFailure> {
 }
 
 /// Returns the answer. Distinguishes a final refusal from an error after which the next manager is asked.
-async fn answered<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, CallFailure> {
+async fn classify<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, CallFailure> {
     let answer = match tokio::time::timeout(CALL_DEADLINE, call).await {
         Ok(answer) => answer,
         Err(_elapsed) => return Err(CallFailure::Unanswered("no answer in time".to_owned())),
@@ -148,11 +148,11 @@ mod tests {
 
     use super::*;
 
-    async fn ask(answers: &[(&str, Option<bool>)]) -> (Result<u8, CallFailure>, Vec<String>) {
+    async fn call_one(answers: &[(&str, Option<bool>)]) -> (Result<u8, CallFailure>, Vec<String>) {
         let addresses: Vec<String> = answers.iter().map(|(address, _)| (*address).to_owned()).collect();
-        let asked = Mutex::new(Vec::new());
+        let called = Mutex::new(Vec::new());
         let answer = in_turn(&addresses, |address| {
-            asked.lock().unwrap().push(address.clone());
+            called.lock().unwrap().push(address.clone());
             let (_, answer) = answers.iter().find(|(name, _)| *name == address).unwrap();
             std::future::ready(match answer {
                 None => Err(CallFailure::Unanswered("silent".into())),
@@ -160,23 +160,23 @@ mod tests {
                 Some(false) => Err(CallFailure::Refused(Status::permission_denied("no"))),
             })
         });
-        (answer.await, asked.into_inner().unwrap())
+        (answer.await, called.into_inner().unwrap())
     }
 
     #[tokio::test]
     async fn the_first_answer_is_final() {
-        let (answer, asked) = ask(&[("a", None), ("b", Some(true)), ("c", Some(false))]).await;
-        assert_eq!((answer.unwrap(), asked.join(" ")), (1, "a b".into()));
-        let (answer, asked) = ask(&[("a", Some(false)), ("b", Some(true))]).await;
+        let (answer, called) = call_one(&[("a", None), ("b", Some(true)), ("c", Some(false))]).await;
+        assert_eq!((answer.unwrap(), called.join(" ")), (1, "a b".into()));
+        let (answer, called) = call_one(&[("a", Some(false)), ("b", Some(true))]).await;
         assert!(matches!(answer, Err(CallFailure::Refused(_))));
-        assert_eq!(asked, ["a"]);
+        assert_eq!(called, ["a"]);
     }
 
     #[tokio::test]
     async fn managers_that_do_not_answer_are_listed() {
-        let (answer, _) = ask(&[("a", None), ("b", None)]).await;
+        let (answer, _) = call_one(&[("a", None), ("b", None)]).await;
         assert_eq!(answer.unwrap_err().to_string(), "a: silent; b: silent");
-        let (answer, _) = ask(&[]).await;
+        let (answer, _) = call_one(&[]).await;
         assert_eq!(answer.unwrap_err().to_string(), "no manager's address is known");
     }
 }

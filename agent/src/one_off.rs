@@ -16,25 +16,28 @@ use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::{Duration, sleep};
 use tokio_util::sync::CancellationToken;
 use wardroom_api::v1::RunSpec;
-use wardroom_docker::{Engine as Docker, EngineError, Method, ProgramOutput, escaped, text};
+use wardroom_engine::objects::Created;
+use wardroom_engine::{Engine as Docker, EngineError, Method, ProgramOutput, escaped, json};
 
-use crate::executor::{Engine, Job, attached_body, exit_code, images, inspect, kill, remove_container};
+use crate::executor::{
+    ContainerError, Engine, Job, RegistryError, attached_body, images, inspect, kill, remove_container,
+};
 
 /// The limits for input that was typed and not read yet.
-const PIECES: usize = 16;
+const PIECES_MAX: usize = 16;
 const PIECE_BYTES: usize = 4096;
 
 /// How long to wait for the last output after the container has ended.
-const LAST_OUTPUT: Duration = Duration::from_secs(1);
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of requests to stop after which the container is killed, as in Docker.
-const INSISTED: u32 = 3;
+const STOP_REQUESTS_MAX: u32 = 3;
 
 /// Adds the registry's digest to an image. `None` if this machine has no engine that can ask.
 pub fn resolve_image<'a>(
     engine: &'a Engine,
     image: &'a str,
     login: Option<&'a [u8]>,
-) -> BoxFuture<'a, Result<Option<String>, String>> {
+) -> BoxFuture<'a, Result<Option<String>, RegistryError>> {
     Box::pin(async move {
         // Without an engine here, the nodes resolve the image themselves.
         let Ok(docker) = engine.connect().await else {
@@ -45,35 +48,36 @@ pub fn resolve_image<'a>(
 }
 
 /// Pulls an image that this machine does not have.
-pub fn fetch_image<'a>(engine: &'a Engine, image: &'a str) -> BoxFuture<'a, Result<(), String>> {
+pub fn fetch_image<'a>(engine: &'a Engine, image: &'a str) -> BoxFuture<'a, Result<(), ContainerError>> {
     Box::pin(async move {
         let docker = engine.connect().await?;
         let run = Arc::new(RunSpec { image: image.to_owned(), ..RunSpec::default() });
-        let say = |words: String| tracing::info!(words, "the image is not on this machine yet");
-        images::fetch(&Job { run, ..Job::default() }, &docker, engine, say).await
+        let report = |progress: String| tracing::info!(words = progress, "the image is not on this machine yet");
+        images::fetch(&Job { run, ..Job::default() }, &docker, engine, report).await
     })
 }
 
 /// Runs the container to its end, removes it, and returns its exit code. `signals` are the numbers of those that this
-/// process receives, all of which are passed on. Errors are texts for the caller.
+/// process receives, all of which are passed on.
 pub fn run_attached<'a>(
     engine: &'a Engine,
     run: RunSpec,
     secrets_dir: PathBuf,
     signals: &'a mut UnboundedReceiver<i32>,
-) -> BoxFuture<'a, Result<i32, String>> {
+) -> BoxFuture<'a, Result<i32, ContainerError>> {
     Box::pin(async move {
         let docker = engine.connect().await?;
         let job = Job { run: Arc::new(run), secrets_dir, ..Job::default() };
         let tty = isatty(stdio::stdin()) && isatty(stdio::stdout());
         let created = docker.post("/containers/create", &attached_body(&job, tty)).await;
-        // Its variables can be secret values. The program's allocator wipes them now instead of after the container's end.
+        // Its variables can be secret values. The program's allocator wipes them now instead of after the container's
+        // end.
         drop(job);
-        let id = text(&created.map_err(|error| engine.words(&error))?["Id"]);
+        let Created { id } = json::read(&created.map_err(|error| engine.explain(error))?);
         let container = Container { docker, id, tty };
         let ended = container.run(signals).await;
         container.remove().await;
-        ended.map_err(|trouble| engine.words(&trouble))
+        ended.map_err(|error| engine.explain(error).into())
     })
 }
 
@@ -85,12 +89,12 @@ struct Container {
 
 impl Container {
     async fn run(&self, signals: &mut UnboundedReceiver<i32>) -> Result<i32, EngineError> {
-        // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because the
-        // container would be left without a terminal.
+        // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because
+        // the container would be left without a terminal.
         let keys = escaped(&["ctrl-^"; 16].join(","));
         let path = format!("/containers/{}/attach?stream=1&stdin=1&stdout=1&stderr=1&detachKeys={keys}", self.id);
-        let (printed, mut keyboard) = tokio::io::split(self.docker.attach(&path).await?);
-        let mut printed = ProgramOutput::new(printed, self.tty);
+        let (container_output, mut container_input) = tokio::io::split(self.docker.attach(&path).await?);
+        let mut container_output = ProgramOutput::new(container_output, self.tty);
         let _raw = if self.tty { RawTerminal::take() } else { None };
         self.docker.post(&format!("/containers/{}/start", self.id), &Value::Null).await?;
         self.resize().await;
@@ -98,13 +102,13 @@ impl Container {
         let path = format!("/containers/{}/wait?condition=not-running", self.id);
         let mut ended = self.docker.objects(Method::POST, path, Vec::new());
         let input = async {
-            let mut typed = typed();
-            while let Some(bytes) = typed.recv().await {
-                if keyboard.write_all(&bytes).await.is_err() || keyboard.flush().await.is_err() {
+            let mut pieces = read_stdin();
+            while let Some(bytes) = pieces.recv().await {
+                if container_input.write_all(&bytes).await.is_err() || container_input.flush().await.is_err() {
                     break;
                 }
             }
-            let _ = keyboard.shutdown().await;
+            let _ = container_input.shutdown().await;
             std::future::pending::<()>().await;
         };
         let over = CancellationToken::new();
@@ -113,11 +117,11 @@ impl Container {
                 // Wait for a slow reader without a limit, but not for the engine, which may never end the stream.
                 let last = async {
                     over.cancelled().await;
-                    sleep(LAST_OUTPUT).await;
+                    sleep(LAST_OUTPUT_TIMEOUT).await;
                 };
                 let chunk = tokio::select! {
                     biased;
-                    chunk = printed.next() => chunk,
+                    chunk = container_output.next() => chunk,
                     () = last => None,
                 };
                 let Some((is_error, piece)) = chunk else { return };
@@ -137,11 +141,11 @@ impl Container {
         tokio::select! {
             biased;
             () = over => {}
-            () = self.pass_on(signals) => {}
+            () = self.forward_signals(signals) => {}
             () = input => {}
         }
         let found = inspect(&self.docker, &self.id).await?;
-        Ok(exit_code(&found["State"]))
+        Ok(found.state.exit_code())
     }
 
     async fn resize(&self) {
@@ -156,18 +160,18 @@ impl Container {
 
     /// Passes signals on to the container, without end. The first process of a container ignores signals that it
     /// does not handle, so repeated requests to stop kill the container.
-    async fn pass_on(&self, signals: &mut UnboundedReceiver<i32>) {
-        let mut asked_to_end = 0;
+    async fn forward_signals(&self, signals: &mut UnboundedReceiver<i32>) {
+        let mut stop_requests = 0;
         while let Some(number) = signals.recv().await {
             let Ok(signal) = Signal::try_from(number) else { continue };
             if signal == Signal::SIGWINCH {
                 self.resize().await;
                 continue;
             }
-            asked_to_end += u32::from(matches!(signal, Signal::SIGINT | Signal::SIGTERM));
-            let insists = asked_to_end >= INSISTED;
+            stop_requests += u32::from(matches!(signal, Signal::SIGINT | Signal::SIGTERM));
+            let must_kill = stop_requests >= STOP_REQUESTS_MAX;
             // The container may have just ended. That is noticed elsewhere.
-            let _ = kill(&self.docker, &self.id, if insists { "SIGKILL" } else { signal.as_str() }).await;
+            let _ = kill(&self.docker, &self.id, if must_kill { "SIGKILL" } else { signal.as_str() }).await;
         }
     }
 
@@ -175,7 +179,7 @@ impl Container {
         if let Err(error) = remove_container(&self.docker, &self.id).await {
             tracing::warn!(
                 container = self.id,
-                error = error.message,
+                error = error.to_string(),
                 "the container could not be removed; remove it with docker rm"
             );
         }
@@ -207,8 +211,8 @@ impl Drop for RawTerminal {
 }
 
 /// Reads this process's input until its end. A read cannot be cancelled, so the thread ends with the process.
-fn typed() -> mpsc::Receiver<Vec<u8>> {
-    let (sender, receiver) = mpsc::channel(PIECES);
+fn read_stdin() -> mpsc::Receiver<Vec<u8>> {
+    let (sender, receiver) = mpsc::channel(PIECES_MAX);
     std::thread::spawn(move || {
         let mut input = std::io::stdin().lock();
         loop {

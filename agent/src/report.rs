@@ -22,11 +22,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use wardroom_api::v1::{self, HoldingState, ReadReceipt, Receipt, ReportRequest, TaskReport};
 
-use crate::ids::TaskId;
+use crate::ids::{ReceiptKey, TaskId};
 use crate::reads::Reading;
-
-/// Identifies a receipt: task, secret, version and target.
-pub(crate) type ReceiptKey = (String, String, u32, String);
 
 /// How long a read receipt waits for others, so that one report and one entry of the managers' log contain them all.
 const READS_PAUSE: Duration = Duration::from_millis(200);
@@ -84,13 +81,13 @@ struct Read {
 
 impl Read {
     fn new(key: &ReceiptKey, reading: Reading) -> Self {
-        let word = match reading {
+        let state = match reading {
             Reading::Watched => v1::Reading::Watched,
             Reading::Read(_) => v1::Reading::Read,
             Reading::Unknown => v1::Reading::Unknown,
         };
-        let (task_id, secret_id, version, target) = key.clone();
-        let receipt = ReadReceipt { task_id, secret_id, version, target, reading: word.into(), age_ms: 0 };
+        let ReceiptKey { task: task_id, secret: secret_id, version, target } = key.clone();
+        let receipt = ReadReceipt { task_id, secret_id, version, target, reading: state.into(), age_ms: 0 };
         Self { reading, receipt }
     }
 
@@ -117,22 +114,27 @@ pub(crate) struct Ledger {
     known: Batch,
     /// What is not acknowledged yet and not in flight.
     owed: Batch,
-    /// Receipts that are sent before all others, and that no later one replaces: of files that were erased because their
-    /// lease expired, and of files that outlast their task.
+    /// Receipts that are sent before all others, and that no later one replaces: of files that were erased because
+    /// their lease expired, and of files that outlast their task.
     first: BTreeMap<ReceiptKey, Receipt>,
     /// The report that was sent and is not acknowledged yet.
-    under_way: Option<(Batch, Kind)>,
+    in_flight: Option<(Batch, Kind)>,
     inventory_owed: bool,
     /// When read receipts are sent, if there is nothing else to report until then.
     reads_due: Option<Instant>,
     /// Tasks that are writing or erasing files at this moment.
     unsettled: BTreeSet<TaskId>,
+    /// Why the last task that has failed did so.
+    failure: Option<String>,
 }
 
 impl Ledger {
     /// Queues the state of a task. It replaces an earlier state that was not sent yet.
     pub(crate) fn task(&mut self, report: TaskReport) {
         let id = TaskId::new(report.task_id.clone());
+        if matches!(report.state(), v1::TaskState::Failed | v1::TaskState::Rejected) {
+            self.failure = Some(report.error.clone());
+        }
         self.known.tasks.insert(id.clone(), report.clone());
         self.owed.tasks.insert(id, report);
     }
@@ -159,8 +161,8 @@ impl Ledger {
         self.owed.receipts.insert(key, receipt);
     }
 
-    /// Records whether a file was read. A later reading means that the program has returned to this version. If readings
-    /// cannot be tracked for a file, that stays so when the same file is written again.
+    /// Records whether a file was read. A later reading means that the program has returned to this version. If
+    /// readings cannot be tracked for a file, that stays so when the same file is written again.
     pub(crate) fn reading(&mut self, key: &ReceiptKey, reading: Reading) {
         let before = self.known.reads.get(key).map(|read| read.reading);
         let is_known = match before {
@@ -187,8 +189,8 @@ impl Ledger {
     }
 
     /// Queues the receipt of a file that was erased because its lease expired, and drops what was owed about it before.
-    /// It is sent first, whatever happens to the file later. `known.reads` stays, because the program may still have the
-    /// value.
+    /// It is sent first, whatever happens to the file later. `known.reads` stays, because the program may still have
+    /// the value.
     pub(crate) fn lease_expired(&mut self, receipt: Receipt) {
         let key = key(&receipt);
         self.known.receipts.remove(&key);
@@ -197,10 +199,10 @@ impl Ledger {
         self.first.insert(key, receipt);
     }
 
-    /// Repeats the receipts of the files of `task` that could not be erased. Call it before the task's end is queued: with
-    /// that, the manager counts each file as erased that it does not know to be present.
+    /// Repeats the receipts of the files of `task` that could not be erased. Call it before the task's end is queued:
+    /// with that, the manager counts each file as erased that it does not know to be present.
     pub(crate) fn files_remain(&mut self, task: &TaskId) {
-        let present = self.known.receipts.iter().filter(|((of, ..), _)| of == task.as_str());
+        let present = self.known.receipts.iter().filter(|(key, _)| key.task == task.as_str());
         self.first.extend(present.map(|(key, receipt)| (key.clone(), receipt.clone())));
     }
 
@@ -216,7 +218,7 @@ impl Ledger {
     /// Removes an unassigned task from later inventories. Receipts that are still owed are sent.
     pub(crate) fn forget(&mut self, task: &TaskId) {
         self.known.tasks.remove(task);
-        self.known.reads.retain(|(of, ..), _| of != task.as_str());
+        self.known.reads.retain(|key, _| key.task != task.as_str());
         self.unsettled.remove(task);
     }
 
@@ -238,7 +240,7 @@ impl Ledger {
 
     /// Returns the next report, if there is anything to send. Only one report is in flight at a time.
     fn take(&mut self, session_id: &str) -> Option<ReportRequest> {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return None;
         }
         let now = Instant::now();
@@ -250,7 +252,7 @@ impl Ledger {
             inventory: kind == Kind::Inventory,
             reads: batch.reads.values().map(|read| read.at(now)).collect(),
         };
-        self.under_way = Some((batch, kind));
+        self.in_flight = Some((batch, kind));
         Some(request)
     }
 
@@ -324,12 +326,12 @@ impl Ledger {
 
     /// Notes that the manager has acknowledged the report in flight.
     pub(crate) fn acknowledged(&mut self) {
-        self.under_way = None;
+        self.in_flight = None;
     }
 
     /// Queues the report in flight again, because it may not have arrived.
     pub(crate) fn lost(&mut self) {
-        let Some((batch, kind)) = self.under_way.take() else {
+        let Some((batch, kind)) = self.in_flight.take() else {
             return;
         };
         self.inventory_owed |= kind == Kind::Inventory;
@@ -348,14 +350,19 @@ impl Ledger {
         }
     }
 
-    fn is_silent(&self) -> bool {
+    fn is_idle(&self) -> bool {
         let owes = !self.owed.is_empty() || !self.first.is_empty() || self.inventory_owed;
-        self.under_way.is_none() && !owes
+        self.in_flight.is_none() && !owes
     }
 }
 
 fn key(receipt: &Receipt) -> ReceiptKey {
-    (receipt.task_id.clone(), receipt.secret_id.clone(), receipt.version, receipt.target.clone())
+    ReceiptKey {
+        task: receipt.task_id.clone(),
+        secret: receipt.secret_id.clone(),
+        version: receipt.version,
+        target: receipt.target.clone(),
+    }
 }
 
 fn is_present(receipt: &Receipt) -> bool {
@@ -377,11 +384,19 @@ impl Outbox {
         self.0.send_modify(change);
     }
 
+    /// Waits until a task has failed, and returns why.
+    pub(crate) async fn failure(&self) -> String {
+        let mut changes = self.0.subscribe();
+        let failed = changes.wait_for(|ledger| ledger.failure.is_some()).await;
+        failed.ok().and_then(|ledger| ledger.failure.clone()).unwrap_or_default()
+    }
+
     /// Waits for the next report. Can be cancelled without losing anything.
     pub(crate) async fn next(&self, session_id: &str) -> ReportRequest {
         let mut changes = self.0.subscribe();
         loop {
-            let (mut next, mut due) = (None, None);
+            let mut next = None;
+            let mut due = None;
             self.0.send_if_modified(|ledger| {
                 // From before `take`, or read receipts that become due right after it would wait for another change.
                 let now = Instant::now();
@@ -402,7 +417,7 @@ impl Outbox {
 
     pub(crate) async fn wait_until_acknowledged(&self) {
         // This cannot fail, because the sender exists.
-        let _ = self.0.subscribe().wait_for(Ledger::is_silent).await;
+        let _ = self.0.subscribe().wait_for(Ledger::is_idle).await;
     }
 }
 

@@ -35,7 +35,7 @@ fn the_latest_state_of_a_task_wins() {
     assert_eq!((request.session_id.as_str(), request.inventory), ("s1", false));
     assert!(ledger.take("s1").is_none(), "one report is under way at a time");
     ledger.acknowledged();
-    assert!(ledger.is_silent());
+    assert!(ledger.is_idle());
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_large_inventory_is_sent_last_and_contains_all_files() {
     let present = states(last).into_iter().filter(|(_, state)| *state == HoldingState::Present);
     assert_eq!(present.count(), 3500, "the manager takes what it leaves out as gone");
     assert_eq!(parts.iter().map(|part| part.tasks.len()).sum::<usize>(), 3500);
-    assert!(ledger.is_silent());
+    assert!(ledger.is_idle());
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn files_that_do_not_fit_into_one_inventory_are_sent_in_plain_reports() {
     assert!(last.inventory);
     let present = states(last).iter().filter(|(_, state)| *state == HoldingState::Present).count();
     assert_eq!(present, 1000);
-    assert!(ledger.is_silent());
+    assert!(ledger.is_idle());
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn an_expired_lease_is_reported_first_even_if_the_file_is_back() {
     assert!(inventory.inventory);
     assert_eq!(states(&inventory), [(1, HoldingState::Present), (2, HoldingState::Present)]);
     ledger.acknowledged();
-    assert!(ledger.is_silent());
+    assert!(ledger.is_idle());
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn an_expired_lease_replaces_earlier_receipts_of_the_file() {
     ledger.lease_expired(receipt("a", 1, HoldingState::Erased));
     assert_eq!(states(&ledger.take("s").unwrap()), [(1, HoldingState::Erased)]);
     ledger.acknowledged();
-    assert!(ledger.is_silent());
+    assert!(ledger.is_idle());
 }
 
 #[test]
@@ -311,7 +311,7 @@ enum Step {
     Task(u8, bool),
     Receipt(u8, u32, bool),
     Read(u8, u32, bool),
-    Lapse(u8, u32),
+    Expire(u8, u32),
     Exchange(Outcome),
     Connect,
 }
@@ -330,7 +330,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         (0..3u8, any::<bool>()).prop_map(|(task, runs)| Step::Task(task, runs)),
         (0..3u8, 0..3u32, any::<bool>()).prop_map(|(task, version, there)| Step::Receipt(task, version, there)),
         (0..3u8, 0..3u32, any::<bool>()).prop_map(|(task, version, read)| Step::Read(task, version, read)),
-        (0..3u8, 0..3u32).prop_map(|(task, version)| Step::Lapse(task, version)),
+        (0..3u8, 0..3u32).prop_map(|(task, version)| Step::Expire(task, version)),
         outcome.prop_map(Step::Exchange),
         Just(Step::Connect),
     ];
@@ -338,7 +338,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// Applies a report to the state that the manager stores.
-fn believe(manager: &mut Batch, request: &ReportRequest) {
+fn store(manager: &mut Batch, request: &ReportRequest) {
     for report in &request.tasks {
         manager.tasks.insert(TaskId::new(report.task_id.clone()), report.clone());
     }
@@ -346,7 +346,12 @@ fn believe(manager: &mut Batch, request: &ReportRequest) {
         manager.receipts.insert(key(receipt), receipt.clone());
     }
     for read in &request.reads {
-        let about = (read.task_id.clone(), read.secret_id.clone(), read.version, read.target.clone());
+        let about = ReceiptKey {
+            task: read.task_id.clone(),
+            secret: read.secret_id.clone(),
+            version: read.version,
+            target: read.target.clone(),
+        };
         assert!(manager.receipts.contains_key(&about), "the manager knows no such file");
         let reading = match read.reading() {
             v1::Reading::Read => Reading::Read(Instant::now()),
@@ -359,18 +364,21 @@ fn believe(manager: &mut Batch, request: &ReportRequest) {
 proptest! {
     #[test]
     fn the_manager_ends_up_with_the_latest_state_of_every_task_and_file(steps in steps()) {
-        let (mut ledger, mut manager, mut truth) = (Ledger::default(), Batch::default(), Batch::default());
+        let mut ledger = Ledger::default();
+        let mut manager = Batch::default();
+        let mut expected = Batch::default();
         for step in steps {
             match step {
                 Step::Task(task, runs) => {
-                    let report = report(&format!("t{task}"), if runs { TaskState::Running } else { TaskState::Starting });
-                    truth.tasks.insert(TaskId::new(report.task_id.clone()), report.clone());
+                    let state = if runs { TaskState::Running } else { TaskState::Starting };
+                    let report = report(&format!("t{task}"), state);
+                    expected.tasks.insert(TaskId::new(report.task_id.clone()), report.clone());
                     ledger.task(report);
                 }
                 Step::Receipt(task, version, there) => {
                     let state = if there { HoldingState::Present } else { HoldingState::Erased };
                     let receipt = receipt(&format!("t{task}"), version, state);
-                    truth.receipts.insert(key(&receipt), receipt.clone());
+                    expected.receipts.insert(key(&receipt), receipt.clone());
                     ledger.receipt(receipt);
                 }
                 Step::Read(task, version, read) => {
@@ -378,15 +386,15 @@ proptest! {
                     let reading = if read { Reading::Read(Instant::now()) } else { Reading::Watched };
                     ledger.reading(&about, reading);
                 }
-                Step::Lapse(task, version) => {
+                Step::Expire(task, version) => {
                     let receipt = receipt(&format!("t{task}"), version, HoldingState::Erased);
-                    truth.receipts.insert(key(&receipt), receipt.clone());
+                    expected.receipts.insert(key(&receipt), receipt.clone());
                     ledger.lease_expired(receipt);
                 }
                 Step::Exchange(outcome) => {
                     let Some(request) = ledger.take("s") else { continue };
                     if !matches!(outcome, Outcome::LostOnTheWay) {
-                        believe(&mut manager, &request);
+                        store(&mut manager, &request);
                     }
                     if matches!(outcome, Outcome::Acknowledged) { ledger.acknowledged() } else { ledger.lost() }
                 }
@@ -395,16 +403,16 @@ proptest! {
         }
         ledger.reads_due = None;
         while let Some(request) = ledger.take("s") {
-            believe(&mut manager, &request);
+            store(&mut manager, &request);
             ledger.acknowledged();
         }
-        prop_assert!(ledger.is_silent());
+        prop_assert!(ledger.is_idle());
         for (about, read) in &ledger.known.reads {
             if ledger.known.receipts.contains_key(about) {
                 prop_assert_eq!(manager.reads[about].receipt.reading, read.receipt.reading);
             }
         }
-        prop_assert_eq!(manager.tasks, truth.tasks);
-        prop_assert_eq!(manager.receipts, truth.receipts);
+        prop_assert_eq!(manager.tasks, expected.tasks);
+        prop_assert_eq!(manager.receipts, expected.receipts);
     }
 }

@@ -12,16 +12,17 @@ use wardroom_api::{Method, TcpNet, v1};
 use wardroom_ca::{CredentialError, JoinTls, KeyRequest, NodeTls, RunnerToken, SystemClock};
 use wardroom_keys::{OsRandom, SecretBytes};
 
-use crate::agent::{Agent, AgentConfig, AgentSeams, StartError};
+use crate::agent::{Agent, AgentSeams, StartError};
+use crate::config::AgentConfig;
 use crate::executor::{Executors, FilesOnly};
-use crate::files::eraser::Eraser;
+use crate::files::erase_after_kill::Eraser;
 use crate::files::{RootError, TmpfsFiles, choose_root};
 use crate::manager_client::{self, CallFailure};
 use crate::reads::Watcher;
 use crate::task::TaskTimings;
 
 /// How long a runner that leaves waits for a manager. Without one, the cluster removes it after some heartbeats.
-const FAREWELL: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunnerError {
@@ -35,6 +36,9 @@ pub enum RunnerError {
     Start(#[from] StartError),
     #[error("cannot start the process that erases the secrets after a crash: {0}")]
     Eraser(#[source] std::io::Error),
+    /// `error` is that of the task's report.
+    #[error("{error}")]
+    TaskFailed { error: String },
 }
 
 /// If it is dropped without [`Runner::leave`], the cluster notices its end only after some heartbeats.
@@ -101,11 +105,13 @@ impl Runner {
         manager_client::call(&TcpNet, &self.tls, &self.managers, message).await
     }
 
-    /// Waits until all files are complete, and returns their directory.
-    pub async fn secrets_dir(&mut self) -> PathBuf {
-        match self.secrets_dir.wait_for(Option::is_some).await.map(|dir| dir.clone()) {
-            Ok(Some(dir)) => dir,
-            _ => std::future::pending().await,
+    /// Waits until all files are complete, and returns their directory. The error is why they cannot be written.
+    pub async fn secrets_dir(&mut self) -> Result<PathBuf, RunnerError> {
+        let complete = async { self.secrets_dir.wait_for(Option::is_some).await.ok()?.clone() };
+        tokio::select! {
+            biased;
+            Some(dir) = complete => Ok(dir),
+            error = self.agent.task_failure() => Err(RunnerError::TaskFailed { error }),
         }
     }
 
@@ -125,8 +131,8 @@ impl Runner {
             let Self { agent, tls, managers, eraser, .. } = self;
             // The helper process erases what could not be erased here.
             let _ = agent.shutdown().await;
-            let told = manager_client::call(&TcpNet, &tls, &managers, &v1::DepartRequest {});
-            let _ = timeout(FAREWELL, told).await;
+            let departure = manager_client::call(&TcpNet, &tls, &managers, &v1::DepartRequest {});
+            let _ = timeout(LEAVE_TIMEOUT, departure).await;
             eraser.finish();
         })
     }

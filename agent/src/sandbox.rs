@@ -3,8 +3,8 @@
 //! The kernel only answers "not permitted" or "no such file". The texts here follow such an error, so that a task, the
 //! daemon's journal, `wardroom status` and `wardroom doctor` all name the same line.
 
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 use rustix::process::{Pid, getppid};
 
@@ -24,14 +24,34 @@ pub(crate) const ALLOW_FANOTIFY: &str = "the worker needs `CapabilityBoundingSet
 pub(crate) const MOUNT_ON_HOST: &str = "mount a tmpfs at /run/wardroom/secrets on the host before the daemon starts, \
                                         as `ExecStartPre=` of the package's wardroom.service does";
 
-/// The folders that a unit can hide, with the line that shows them again.
-const HIDDEN_FOLDERS: [(&str, &str); 5] = [
-    ("/home", "ProtectHome=no"),
-    ("/root", "ProtectHome=no"),
-    ("/run/user", "ProtectHome=no"),
-    ("/tmp", "PrivateTmp=no"),
-    ("/var/tmp", "PrivateTmp=no"),
+/// A folder that a unit can hide.
+#[derive(Clone, Copy, Debug)]
+struct HiddenFolder {
+    path: &'static str,
+    /// The line of the unit that shows it again.
+    line: &'static str,
+}
+
+const HIDDEN_FOLDERS: [HiddenFolder; 5] = [
+    HiddenFolder { path: "/home", line: "ProtectHome=no" },
+    HiddenFolder { path: "/root", line: "ProtectHome=no" },
+    HiddenFolder { path: "/run/user", line: "ProtectHome=no" },
+    HiddenFolder { path: "/tmp", line: "PrivateTmp=no" },
+    HiddenFolder { path: "/var/tmp", line: "PrivateTmp=no" },
 ];
+
+/// What the machine's other programs do not see.
+#[derive(Debug, thiserror::Error)]
+pub enum PrivateMountError {
+    #[error("only the daemon sees the mount with its secret files; {MOUNT_ON_HOST}")]
+    Files,
+    #[error(
+        "only the daemon sees what is in {}; remove the line of wardroom.service that mounts it, such as \
+         `TemporaryFileSystem=`",
+        .0.display()
+    )]
+    ServicePaths(PathBuf),
+}
 
 /// Whether the machine's first process, such as systemd, has started this one.
 pub fn is_system_service() -> bool {
@@ -45,16 +65,12 @@ pub(crate) fn has_user_namespace() -> bool {
 
 /// Fails if the machine's programs and its container engine do not see the worker's `files`, or the folder with the
 /// paths of its services.
-pub(crate) fn check_host_sees(files: &Path, service_paths: Option<&Path>) -> Result<(), String> {
+pub(crate) fn check_host_sees(files: &Path, service_paths: Option<&Path>) -> Result<(), PrivateMountError> {
     if !host_sees(files) {
-        return Err(format!("only the daemon sees the mount with its secret files; {MOUNT_ON_HOST}"));
+        return Err(PrivateMountError::Files);
     }
     match service_paths.filter(|folder| !host_sees(folder)) {
-        Some(folder) => Err(format!(
-            "only the daemon sees what is in {}; remove the line of wardroom.service that mounts it, such as \
-             `TemporaryFileSystem=`",
-            folder.display()
-        )),
+        Some(folder) => Err(PrivateMountError::ServicePaths(folder.to_owned())),
         None => Ok(()),
     }
 }
@@ -64,25 +80,34 @@ fn host_sees(path: &Path) -> bool {
     if !is_system_service() {
         return true;
     }
-    let (own, host) = (mount_table("self"), mount_table("1"));
+    let own = mount_table("self");
+    let host = mount_table("1");
     mount_of(&own, path).zip(mount_of(&host, path)).is_none_or(|(own, host)| own.device == host.device)
 }
 
-/// Adds the line that allows one of `paths` to an error about them, if the unit hides it from this process.
-pub(crate) fn explain_hidden(error: String, paths: &[impl AsRef<Path>]) -> String {
-    let table = mount_table("self");
-    match paths.iter().find_map(|path| hidden_folder(&table, path.as_ref())) {
-        Some((folder, line)) => {
-            format!("{error}; wardroom.service hides {folder}, which `{line}` in `systemctl edit wardroom` undoes")
-        }
-        None => error,
+/// The end of an error about paths: the line that allows one of them, if the unit hides it from this process. Empty
+/// otherwise.
+#[derive(Debug, Default)]
+pub struct HiddenFolderHint(Option<HiddenFolder>);
+
+impl HiddenFolderHint {
+    pub(crate) fn of(paths: &[impl AsRef<Path>]) -> Self {
+        let table = mount_table("self");
+        Self(paths.iter().find_map(|path| hidden_folder(&table, path.as_ref())))
     }
 }
 
-fn hidden_folder(table: &str, path: &Path) -> Option<(&'static str, &'static str)> {
+impl fmt::Display for HiddenFolderHint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(HiddenFolder { path, line }) = self.0 else { return Ok(()) };
+        write!(f, "; wardroom.service hides {path}, which `{line}` in `systemctl edit wardroom` undoes")
+    }
+}
+
+fn hidden_folder(table: &str, path: &Path) -> Option<HiddenFolder> {
     let source = mount_of(table, path)?.source;
     let is_hidden = source.contains("/inaccessible/dir") || source.contains("/systemd-private-");
-    HIDDEN_FOLDERS.into_iter().find(|(folder, _)| is_hidden && path.starts_with(folder))
+    HIDDEN_FOLDERS.into_iter().find(|folder| is_hidden && path.starts_with(folder.path))
 }
 
 /// The text of `/proc/PROCESS/mountinfo`. Empty if it cannot be read.
@@ -95,7 +120,7 @@ pub(crate) struct Mount<'a> {
     device: &'a str,
     /// The folder of the device that is mounted.
     source: &'a str,
-    place: &'a str,
+    target: &'a str,
     /// The options of the file system, separated by commas.
     pub(crate) options: &'a str,
 }
@@ -104,10 +129,10 @@ pub(crate) struct Mount<'a> {
 pub(crate) fn mount_of<'a>(table: &'a str, path: &Path) -> Option<Mount<'a>> {
     let parse = |line: &'a str| {
         let mut fields = line.split(' ').skip(2);
-        Some(Mount { device: fields.next()?, source: fields.next()?, place: fields.next()?, options: fields.last()? })
+        Some(Mount { device: fields.next()?, source: fields.next()?, target: fields.next()?, options: fields.last()? })
     };
-    let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(mount.place));
-    above.max_by_key(|mount| mount.place.len())
+    let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(mount.target));
+    above.max_by_key(|mount| mount.target.len())
 }
 
 #[cfg(test)]
@@ -132,7 +157,7 @@ mod tests {
 
     #[test]
     fn only_folders_that_systemd_has_covered_count_as_hidden() {
-        let line = |path| hidden_folder(TABLE, Path::new(path)).map(|(_, line)| line);
+        let line = |path| hidden_folder(TABLE, Path::new(path)).map(|folder| folder.line);
         assert_eq!(line("/home/app/run"), Some("ProtectHome=no"));
         assert_eq!(line("/tmp/app.pid"), Some("PrivateTmp=no"));
         assert_eq!(line("/root/run"), None);

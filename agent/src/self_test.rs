@@ -1,5 +1,5 @@
-//! Delivers a file of its own in the way in which secrets are delivered, and reads it as tasks would. This finds what the
-//! kernel or the daemon's unit forbids before a task does. The file contains no secret.
+//! Delivers a file of its own in the way in which secrets are delivered, and reads it as tasks would. This finds what
+//! the kernel or the daemon's unit forbids before a task does. The file contains no secret.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use rustix::io::Errno;
 use rustix::process::geteuid;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -17,8 +18,8 @@ use wardroom_keys::SecretBytes;
 
 use crate::assignments::AssignedFile;
 use crate::executor::shim::SECRETS_DIR;
-use crate::executor::{Engine, Job, Processes, read_in_container};
-use crate::files::{Files, NewFile, Reach, Target, TmpfsFiles, extra_root};
+use crate::executor::{Engine, Exit, Job, Processes, SpawnError, read_in_container};
+use crate::files::{Files, FilesError, NewFile, Reach, RootError, Target, TargetError, TmpfsFiles, extra_root};
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
 use crate::sandbox;
@@ -36,6 +37,26 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Numbers the tests of this process, because several may run at once.
 static TESTS: AtomicU32 = AtomicU32::new(0);
 
+#[derive(Debug, thiserror::Error)]
+enum TrialError {
+    #[error(transparent)]
+    Root(#[from] RootError),
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error(transparent)]
+    Files(#[from] FilesError),
+    #[error(transparent)]
+    Spawn(#[from] SpawnError),
+    #[error("a process did not find its file: {}", .0.error)]
+    FileNotFound(Exit),
+    #[error("a process has not read its file within {} s", TIMEOUT.as_secs())]
+    Timeout,
+    #[error("cannot open fanotify: {0}; {advice}", advice = sandbox::ALLOW_FANOTIFY)]
+    Fanotify(#[source] Errno),
+    #[error("the kernel did not report a read; {}", sandbox::ALLOW_FANOTIFY)]
+    ReadNotReported,
+}
+
 /// The results of a test. Its file exists until this is dropped.
 pub struct SelfTest {
     pub trials: Vec<Trial>,
@@ -43,7 +64,8 @@ pub struct SelfTest {
 }
 
 impl SelfTest {
-    /// `program` implements the hidden commands of the shim and of this test. Containers are tried only with an `engine`.
+    /// `program` implements the hidden commands of the shim and of this test. Containers are tried only with an
+    /// `engine`.
     pub fn run(program: PathBuf, service_paths: Option<PathBuf>, engine: Option<Engine>) -> BoxFuture<'static, Self> {
         Box::pin(async move {
             match Delivery::new() {
@@ -67,8 +89,8 @@ impl SelfTest {
     }
 }
 
-fn trial(ability: Ability, result: Result<(), String>) -> Trial {
-    Trial { ability: ability.into(), problem: result.err().unwrap_or_default() }
+fn trial(ability: Ability, result: Result<(), impl std::error::Error>) -> Trial {
+    Trial { ability: ability.into(), problem: result.err().map(|error| error.to_string()).unwrap_or_default() }
 }
 
 /// Removes the directory of the test when it is dropped.
@@ -78,7 +100,7 @@ impl Drop for TestFiles {
     fn drop(&mut self) {
         // Where files cannot be opened, none were written. Anything else is removed when the next worker starts.
         if self.0.leave().is_err() {
-            let _ = self.0.root().give_back();
+            let _ = self.0.root().release();
         }
     }
 }
@@ -92,9 +114,9 @@ struct Delivery {
 }
 
 impl Delivery {
-    fn new() -> Result<Self, String> {
+    fn new() -> Result<Self, TrialError> {
         let name = format!("wardroom-self-test-{}-{}", std::process::id(), TESTS.fetch_add(1, Ordering::Relaxed));
-        let files = TestFiles(TmpfsFiles::new(extra_root(&name).map_err(|error| error.to_string())?));
+        let files = TestFiles(TmpfsFiles::new(extra_root(&name)?));
         let task = TaskId::new("test");
         let (report, reading) = watch::channel(Reading::Watched);
         let watcher = Reads::begin(Watcher::Kernel, Arc::new(move |_file, reading| _ = report.send_replace(reading)));
@@ -112,16 +134,14 @@ impl Delivery {
             is_config: true,
         };
         let file = NewFile {
-            target: &Target::parse(TARGET).map_err(|error| error.to_string())?,
+            target: &Target::parse(TARGET)?,
             uid: assigned.uid,
             gid: assigned.gid,
             mode: assigned.mode,
             value: &SecretBytes::new(CONTENT.to_vec()),
             kept_in: None,
         };
-        let published =
-            files.0.publish_and(&task, Reach::Host, &[file], &mut |written| reads.written(&assigned, written.handle));
-        published.map_err(|error| error.to_string())?;
+        files.0.publish_and(&task, Reach::Host, &[file], &mut |written| reads.written(&assigned, written.handle))?;
         let job =
             Job { secrets_dir: files.0.directory(&task), hidden: files.0.hidden(), task, reads, ..Job::default() };
         Ok(Self { name, files, job, reading })
@@ -134,7 +154,7 @@ impl Delivery {
         service_paths: Option<PathBuf>,
         engine: Option<Engine>,
     ) -> Vec<Trial> {
-        let mut trials = vec![trial(Ability::Files, Ok(()))];
+        let mut trials = vec![trial(Ability::Files, Ok::<_, TrialError>(()))];
         trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir, service_paths.as_deref())));
         let processes = Processes::new(program.clone());
         let as_own_user = self.read_in_process(&processes, &program, "").await;
@@ -156,7 +176,7 @@ impl Delivery {
         trials
     }
 
-    async fn read_in_process(&self, processes: &Processes, program: &Path, user: &str) -> Result<(), String> {
+    async fn read_in_process(&self, processes: &Processes, program: &Path, user: &str) -> Result<(), TrialError> {
         let command = vec![program.display().to_string(), READ_COMMAND.to_owned()];
         let run = RunSpec { command, user: user.to_owned(), ..RunSpec::default() };
         let job = Job { run: Arc::new(run), log: Arc::default(), ..self.job.clone() };
@@ -164,24 +184,24 @@ impl Delivery {
         job.reads.started(running.pid());
         match timeout(TIMEOUT, running.wait()).await {
             Ok(exit) if exit.code == 0 => Ok(()),
-            Ok(exit) => Err(format!("a process did not find its file: {}", exit.error)),
-            Err(_elapsed) => Err(format!("a process has not read its file within {} s", TIMEOUT.as_secs())),
+            Ok(exit) => Err(TrialError::FileNotFound(exit)),
+            Err(_elapsed) => Err(TrialError::Timeout),
         }
     }
 
-    async fn wait_for_read_report(&self) -> Result<(), String> {
-        check_fanotify().map_err(|errno| format!("cannot open fanotify: {errno}; {}", sandbox::ALLOW_FANOTIFY))?;
+    async fn wait_for_read_report(&self) -> Result<(), TrialError> {
+        check_fanotify().map_err(TrialError::Fanotify)?;
         let mut reading = self.reading.clone();
         match timeout(TIMEOUT, reading.wait_for(|reading| *reading != Reading::Watched)).await {
             Ok(Ok(reading)) if matches!(*reading, Reading::Read(_)) => Ok(()),
-            _ => Err(format!("the kernel did not report a read; {}", sandbox::ALLOW_FANOTIFY)),
+            _ => Err(TrialError::ReadNotReported),
         }
     }
 }
 
 /// Reads the test's file as a task's program if `args` request it. `args` are the arguments of the process, beginning
 /// with its own name.
-pub fn read_if_asked(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
+pub fn read_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     (args.into_iter().nth(1)? == READ_COMMAND).then(|| {
         let file = PathBuf::from(std::env::var_os(SECRETS_DIR).unwrap_or_default()).join(TARGET);
         if std::fs::read(file).is_ok_and(|content| content == CONTENT) { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -39,6 +39,7 @@ pub(crate) struct Context {
 
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum ExpandError {
+    /// Has no source, because that may contain a value.
     #[error("the template of {target} cannot be expanded: {reason}")]
     Template { target: String, reason: String },
     #[error("this worker does not know template driver '{0}'; update it to the managers' version")]
@@ -49,6 +50,7 @@ impl Context {
     pub(crate) fn of(task: &AssignedTask, node: &Node) -> Self {
         let service = &task.service;
         let slot = if task.slot == 0 { node.id.clone() } else { task.slot.to_string() };
+        let name = format!("{}.{}", task.name, task.id);
         let fields = tmap! {
             "Service" => tmap! { "ID" => service.id, "Name" => service.name, "Labels" => service.labels },
             "Node" => tmap! {
@@ -56,7 +58,7 @@ impl Context {
                 "Hostname" => node.hostname,
                 "Platform" => tmap! { "OS" => std::env::consts::OS, "Architecture" => std::env::consts::ARCH },
             },
-            "Task" => tmap! { "ID" => task.id.as_str(), "Name" => format!("{}.{}", task.name, task.id), "Slot" => slot },
+            "Task" => tmap! { "ID" => task.id.as_str(), "Name" => name, "Slot" => slot },
         };
         let env = task.run.env.iter().filter_map(|variable| variable.split_once('='));
         Self { fields, env: Arc::new(env.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()) }
@@ -70,10 +72,10 @@ impl Context {
         others: &BTreeMap<String, Arc<Secret>>,
         budget: &Budget,
     ) -> Result<SecretBytes, ExpandError> {
-        let expanded = self.execute(template.expose(), others, budget).map_err(|reason| ExpandError::Template {
+        let expanded = self.execute(template.expose(), others, budget).map_err(|error| ExpandError::Template {
             target: target.escape_default().to_string(),
             // The message may contain a value.
-            reason: masked(reason.as_bytes(), others.values().cloned()),
+            reason: masked(reason(&error).as_bytes(), others.values().cloned()),
         })?;
         Ok(SecretBytes::new(expanded))
     }
@@ -98,19 +100,19 @@ impl Context {
         }
         for (target, text) in texts.into_iter().filter(|(_, text)| text.contains("{{")) {
             let expanded = self.execute(text.as_bytes(), &BTreeMap::new(), budget);
-            let expanded = expanded.map_err(|reason| ExpandError::Template { target, reason })?;
+            let expanded = expanded.map_err(|error| ExpandError::Template { target, reason: reason(&error) })?;
             *text = String::from_utf8_lossy(&expanded).into_owned();
         }
         Ok(Arc::new(run))
     }
 
-    /// Returns the result, or the first line of the error.
+    /// The error may contain a value.
     fn execute(
         &self,
         template: &[u8],
         others: &BTreeMap<String, Arc<Secret>>,
         budget: &Budget,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, TemplateError> {
         let env = Arc::clone(&self.env);
         let secrets = Arc::new(Targets { files: others.clone(), source: binary::encode(template).into_owned() });
         let configs = Arc::clone(&secrets);
@@ -124,12 +126,8 @@ impl Context {
             .func("secret", move |args| secrets.value("secret", args))
             .func("config", move |args| configs.value("config", args));
         let mut result = Expansion::default();
-        let parsed = LimitedTemplate::parse(functions, template, budget);
-        match parsed.and_then(|parsed| parsed.execute(&self.fields, &mut result)) {
-            Ok(()) => Ok(result.0),
-            Err(TemplateError::Write) => Err("its result is larger than 500 KiB".to_owned()),
-            Err(error) => Err(first_line(&error)),
-        }
+        LimitedTemplate::parse(functions, template, budget)?.execute(&self.fields, &mut result)?;
+        Ok(result.0)
     }
 }
 
@@ -182,8 +180,12 @@ fn argument<'a>(function: &str, args: &'a [Value]) -> Result<&'a str, TemplateEr
     .ok_or_else(|| TemplateError::Exec(format!("{function} takes one argument, a name in quotes")))
 }
 
-fn first_line(error: &TemplateError) -> String {
-    error.to_string().lines().next().unwrap_or_default().to_owned()
+/// The error in one line.
+fn reason(error: &TemplateError) -> String {
+    match error {
+        TemplateError::Write => "its result is larger than 500 KiB".to_owned(),
+        error => error.to_string().lines().next().unwrap_or_default().to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -194,7 +196,7 @@ mod tests {
 
     use super::*;
     use crate::assignments::Desired;
-    use crate::executor::ServiceInfo;
+    use crate::assignments::ServiceInfo;
     use crate::ids::TaskId;
 
     fn context() -> Context {
@@ -236,7 +238,8 @@ mod tests {
     #[test]
     fn dockers_fields_and_functions_are_expanded() {
         let template = "{{.Service.ID}} {{.Service.Name}} {{.Service.Labels.team}} {{.Node.ID}} {{.Node.Hostname}} \
-                        {{.Node.Platform.OS}} {{.Task.ID}} {{.Task.Name}} {{.Task.Slot}} {{env \"MODE\"}} {{env \"TWO\"}}";
+                        {{.Node.Platform.OS}} {{.Task.ID}} {{.Task.Name}} {{.Task.Slot}} \
+                        {{env \"MODE\"}} {{env \"TWO\"}}";
         assert_eq!(expand(template).as_deref(), Ok("s1 web pay n1 host-a linux t1 web.3.t1 3 fast a=b"));
         assert_eq!(expand("pw={{ secret \"db_password\" }}\n").as_deref(), Ok("pw=c4n4ry\n"));
         assert_eq!(expand("{{ if eq .Service.Labels.team \"pay\" }}yes{{ end }}").as_deref(), Ok("yes"));
@@ -252,7 +255,7 @@ mod tests {
             ("{{ if .Service.Labels.zone }}x{{ end }}", "zone"),
         ] {
             let outcome = expand(template);
-            assert!(outcome.as_ref().is_err_and(|words| words.ends_with(&format!("key: {field}"))), "{outcome:?}");
+            assert!(outcome.as_ref().is_err_and(|error| error.ends_with(&format!("key: {field}"))), "{outcome:?}");
         }
         // Docker returns an empty text here.
         assert_eq!(
@@ -294,11 +297,11 @@ mod tests {
 
     #[test]
     fn errors_contain_no_secret_value() {
-        assert!(expand("{{ secret \"nothing\" }}").is_err_and(|words| words.contains("\"nothing\" is not a target")));
+        assert!(expand("{{ secret \"nothing\" }}").is_err_and(|error| error.contains("\"nothing\" is not a target")));
         let part = expand("{{ secret (slice (secret \"db_password\") 1) }}").unwrap_err();
         assert!(part.ends_with("secret with a computed name is not a target of this task"), "{part}");
-        assert!(expand("{{ config \"x\" }}").is_err_and(|words| words.contains("config \"x\" is not a target")));
-        assert!(expand("{{ .Service").is_err_and(|words| words.contains("app.conf") && words.contains("unclosed")));
+        assert!(expand("{{ config \"x\" }}").is_err_and(|error| error.contains("config \"x\" is not a target")));
+        assert!(expand("{{ .Service").is_err_and(|error| error.contains("app.conf") && error.contains("unclosed")));
         for template in [
             "{{ index (secret \"db_password\") 99 }}",
             "{{ printf \"%d\" (secret \"db_password\") | len | index .Service }}",
@@ -308,7 +311,7 @@ mod tests {
             "{{ lt (secret \"db_password\") 1 }}",
         ] {
             let outcome = expand(template);
-            assert!(!outcome.unwrap_or_else(|words| words).contains("c4n4ry"), "{template}");
+            assert!(!outcome.unwrap_or_else(|error| error).contains("c4n4ry"), "{template}");
         }
     }
 

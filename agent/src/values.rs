@@ -151,7 +151,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lease_counts_from_the_last_contact() {
-        let (begun, values) = (Instant::now(), Values::default());
+        let begun = Instant::now();
+        let values = Values::default();
         assert_eq!(values.next_expiry(), None);
         values.keep(version("long"), leased(Some(30 * SECOND)));
         values.keep(version("short"), leased(Some(10 * SECOND)));

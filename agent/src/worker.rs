@@ -45,7 +45,7 @@ impl Worker {
         let values = Arc::clone(&self.shared.values);
         values.renew_leases(Instant::now());
         let received = incoming.values.into_iter().filter_map(|(version, value)| Some((version, value?)));
-        let back: Vec<VersionId> =
+        let restored: Vec<VersionId> =
             received.filter_map(|(version, value)| values.keep(version.clone(), value).then_some(version)).collect();
         for wanted in changed {
             let was_started = incoming.started.contains(&wanted.id);
@@ -57,12 +57,12 @@ impl Worker {
         }
         values.retain(|version| self.assignments.values.contains_key(version));
         // These tasks may be unchanged in the message, but their expired values are available again.
-        self.update_tasks_with(&back);
+        self.update_tasks_with(&restored);
         for task in &incoming.forgotten {
             self.shared.logs.forget(task);
         }
         self.ending.retain(|_, task| !task.is_over());
-        self.tell_leases();
+        self.publish_leases();
         Ok(())
     }
 
@@ -98,25 +98,25 @@ impl Worker {
     /// Erases the values whose leases have expired. Returns when the next lease expires without further contact.
     fn erase_expired(&mut self) -> Option<Instant> {
         let values = Arc::clone(&self.shared.values);
-        let over = values.expired();
-        if !over.is_empty() {
+        let expired = values.expired();
+        if !expired.is_empty() {
             tracing::warn!(
-                versions = over.len(),
+                versions = expired.len(),
                 "no manager could be reached before the leases expired; these secrets are erased until one answers"
             );
             // Change the tasks first, so that a task that finds a value missing also finds that it must run without it.
-            self.update_tasks_with(&over);
-            for version in &over {
+            self.update_tasks_with(&expired);
+            for version in &expired {
                 values.expire(version);
             }
-            self.tell_leases();
+            self.publish_leases();
         }
         values.next_expiry()
     }
 
-    fn tell_leases(&self) {
+    fn publish_leases(&self) {
         let leases = self.shared.values.leases();
-        self.leases.send_if_modified(|told| std::mem::replace(told, leases) != leases);
+        self.leases.send_if_modified(|published| std::mem::replace(published, leases) != leases);
     }
 
     pub(crate) fn longest_grace(&self) -> Duration {

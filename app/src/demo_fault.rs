@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use wardroom_api::v1::{Fault, FaultRequest};
 use wardroom_api::{SOCKET, UNKNOWN_CALL};
-use wardroom_cli::arguments::{Arguments, DemoFault};
-use wardroom_cli::connect::{self, ClusterEndpoint, EndpointKind};
-use wardroom_cli::output::Output;
+use wardroom_cli::standard_output;
+use wardroom_commands::arguments::{Arguments, DemoFault};
+use wardroom_commands::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
 use wardroom_report::{Exit, Report};
 
 use crate::one_thread;
 
 /// How long the demo may take to elect another leader and to measure that.
-const PATIENCE: Duration = Duration::from_secs(30);
+const FAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run(command: &DemoFault, arguments: &Arguments) -> Result<u8, Report> {
     let target = target(arguments)?;
@@ -22,7 +22,7 @@ pub fn run(command: &DemoFault, arguments: &Arguments) -> Result<u8, Report> {
     let fault = Fault::from_str_name(&name).unwrap_or_default();
     let message = FaultRequest { node: command.node.clone(), fault: fault.into() };
     let caused = one_thread()?.block_on(async {
-        let call = target.client()?.call_within(PATIENCE, message);
+        let call = target.client()?.call_within(FAULT_TIMEOUT, message);
         call.await.map_err(|error| {
             if !error.to_string().starts_with(UNKNOWN_CALL) {
                 return error.into();
@@ -31,7 +31,7 @@ pub fn run(command: &DemoFault, arguments: &Arguments) -> Result<u8, Report> {
                 .hint("start one with `wardroom demo`, and select it with --host if there are several")
         })
     })?;
-    let mut output = Output::standard(arguments.format.clone());
+    let mut output = standard_output(arguments.format.clone());
     output.line(&caused.text)?;
     output.flush()?;
     Ok(Exit::Ok as u8)
@@ -39,7 +39,7 @@ pub fn run(command: &DemoFault, arguments: &Arguments) -> Result<u8, Report> {
 
 /// Returns the selected cluster. Without a selection, that is the only demo in a temporary directory.
 fn target(arguments: &Arguments) -> Result<ClusterEndpoint, Report> {
-    let chosen = ClusterEndpoint::choose(&arguments.selection, &connect::environment)?;
+    let chosen = ClusterEndpoint::choose(&arguments.selection, &endpoint::environment)?;
     let is_selected = arguments.selection.host.is_some() || std::env::var_os("WARDROOM_HOST").is_some();
     if is_selected || chosen.context.is_some() {
         return Ok(chosen);

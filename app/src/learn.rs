@@ -3,17 +3,17 @@
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use wardroom_cli::arguments::{Arguments, Demo, Learn};
-use wardroom_cli::output::Output;
+use wardroom_cli::standard_output;
+use wardroom_commands::arguments::{Arguments, Demo, Learn};
 use wardroom_console::lesson::{self, LESSONS, Opened};
 use wardroom_report::{Exit, Report};
 
 use crate::open_demo;
 
 pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
-    let mut output = Output::standard(arguments.format.clone());
+    let mut output = standard_output(arguments.format.clone());
     if let Some(path) = &learn.check {
-        let lesson = lesson::read_file(path)?;
+        let lesson = lesson::read_file(path, lesson::file::check)?;
         output.line(&format!("{}: no mistakes, {} goals", path.display(), lesson.goals.len()))?;
         output.flush()?;
         return Ok(Exit::Ok as u8);
@@ -40,7 +40,7 @@ pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
 fn chosen(named: Option<&str>) -> Result<Opened, Report> {
     let Some(named) = named else { return Ok(lesson::next_after(&lesson::finished())) };
     let Ok(number) = named.parse() else {
-        return Ok(Opened { lesson: lesson::read_file(Path::new(named))?, number: None });
+        return Ok(Opened { lesson: lesson::read_file(Path::new(named), lesson::file::read)?, number: None });
     };
     let lesson = lesson::numbered(number).ok_or_else(|| {
         Report::new(

@@ -1,4 +1,8 @@
 //! The `wardroom` program: parses the command line, runs the command, and prints errors with the next step.
+//!
+//! Most commands are run by `wardroom_cli`. The modules here have those that need the console or a manager as well:
+//! `own_cluster` and `share` (`wardroom`, `demo`), `demo_fault`, `learn`, `offer_docker_swarm` and `open_backup`.
+//! `c_library` has settings of the process.
 #![allow(unreachable_pub)] // in a binary, `pub` means "for the other modules"
 
 #[cfg(target_env = "gnu")]
@@ -16,20 +20,22 @@ mod share;
 
 use std::alloc::System;
 use std::io::{self, IsTerminal, Write};
+use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 
 use wardroom_api::Client;
-use wardroom_cli::arguments::{self, Arguments, Demo, DemoCommand, Noun, Selection};
 #[cfg(feature = "embedded")]
-use wardroom_cli::backup_key::OPEN_BACKUP;
-use wardroom_cli::command::Command;
+use wardroom_cli::backup::credential::OPEN_BACKUP;
+use wardroom_cli::standard_output;
+use wardroom_commands::advice;
+use wardroom_commands::arguments::{self, Arguments, Demo, DemoCommand, Noun, Selection};
+use wardroom_commands::command::Command;
+use wardroom_commands::connection::context_store::{self, Contexts};
 #[cfg(feature = "embedded")]
-use wardroom_cli::connect::EndpointKind;
-use wardroom_cli::connect::{self, ClusterEndpoint};
-use wardroom_cli::context_store::{self, Contexts};
-use wardroom_cli::output::Output;
-use wardroom_cli::{config, selected_cluster};
-use wardroom_console::lesson::Opened;
+use wardroom_commands::connection::endpoint::EndpointKind;
+use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
+use wardroom_commands::output::config_names;
+use wardroom_console::lesson::{OWN_EXECUTABLE, Opened};
 use wardroom_console::{OperatorIdentity, TuiOptions, settings};
 use wardroom_keys::process_hardening;
 use wardroom_report::{Exit, Report};
@@ -59,14 +65,14 @@ fn main() -> ExitCode {
         Ok(parsed) => parsed,
         Err(error) => return explain(&error),
     };
-    selected_cluster::remember(&arguments.selection);
+    advice::remember(&arguments.selection);
     match check_read_only(&arguments, change).and_then(|()| run(&arguments)) {
         Ok(code) => ExitCode::from(code),
         Err(report) => {
             if !report.quiet {
                 // Ignored, because there is no other place to report an error.
-                let text = config::in_own_words(&report.to_string());
-                let _ = writeln!(io::stderr(), "{}", selected_cluster::complete(&text));
+                let text = config_names::with_config_names(&report.to_string());
+                let _ = writeln!(io::stderr(), "{}", advice::complete(&text));
             }
             ExitCode::from(report.exit as u8)
         }
@@ -111,7 +117,7 @@ fn run(arguments: &Arguments) -> Result<u8, Report> {
         Some(Noun::Learn(learn)) => learn::run(learn, arguments),
         Some(Noun::Daemon(daemon)) => run_daemon(daemon),
         Some(Noun::Settings) => {
-            settings::show(&settings::load(&connect::environment)?, &mut Output::standard(arguments.format.clone()))?;
+            settings::show(&settings::load(&endpoint::environment)?, &mut standard_output(arguments.format.clone()))?;
             Ok(Exit::Ok as u8)
         }
         Some(command) => one_thread()?.block_on(wardroom_cli::run(command, arguments)),
@@ -121,29 +127,43 @@ fn run(arguments: &Arguments) -> Result<u8, Report> {
 /// Opens the console on the chosen cluster. Starts the user's own cluster if it does not run.
 fn open_console(arguments: &Arguments) -> Result<u8, Report> {
     check_terminal()?;
-    go_on(console_on(&arguments.selection, arguments)?, arguments)
+    follow_switches(console_on(&arguments.selection, arguments)?, arguments)
 }
 
 /// Reopens the console whenever the user switches to another cluster, and returns the exit code.
-fn go_on(mut ended: wardroom_console::Exit, arguments: &Arguments) -> Result<u8, Report> {
+fn follow_switches(mut ended: wardroom_console::Exit, arguments: &Arguments) -> Result<u8, Report> {
     while let wardroom_console::Exit::Switch(context) = ended {
         let selection = Selection { context: Some(context), ..Selection::default() };
-        selected_cluster::remember(&selection);
+        advice::remember(&selection);
         ended = console_on(&selection, arguments)?;
+    }
+    if let wardroom_console::Exit::Start(command) = ended {
+        return Err(start_instead(command, arguments));
     }
     Ok(code(&ended))
 }
 
+/// Replaces this process by `wardroom COMMAND`, with the same look. Returns only if that fails.
+fn start_instead(command: &str, arguments: &Arguments) -> Report {
+    let theme = arguments.theme.map(|theme| format!("--theme={theme:?}").to_lowercase());
+    let mut program = std::process::Command::new(OWN_EXECUTABLE);
+    let error = program.arg0("wardroom").args(arguments.ascii.then_some("--ascii")).args(theme).arg(command).exec();
+    Report::failure(format!("cannot start again: {error}")).hint(format!("run `wardroom {command}`"))
+}
+
 fn console_on(selection: &Selection, arguments: &Arguments) -> Result<wardroom_console::Exit, Report> {
-    let chosen = ClusterEndpoint::choose(selection, &connect::environment)?;
+    let chosen = ClusterEndpoint::choose(selection, &endpoint::environment)?;
     let target = offer_docker_swarm::offer(&chosen)?.unwrap_or(chosen);
-    let look = TuiOptions { myself: myself(&target), ..look(arguments, target.context.clone())? };
+    let bundle = selection.bundle.clone();
+    let options = TuiOptions { myself: myself(&target), bundle, ..console_options(arguments, target.context.clone())? };
     #[cfg(feature = "embedded")]
     if let EndpointKind::Own(_) = target.place {
-        return own_cluster::run_own_cluster(|client, is_own| console(client, TuiOptions { is_own, ..look }));
+        return own_cluster::run_own_cluster(|client, is_own| {
+            console(client, TuiOptions { is_own, offers_demo: is_own, ..options })
+        });
     }
     one_thread()?.block_on(async {
-        let ended = console(target.client()?, look).await?;
+        let ended = console(target.client()?, options).await?;
         if !matches!(ended, wardroom_console::Exit::Signal(_)) {
             wardroom_cli::resume_swarm_rotations().await?;
         }
@@ -154,7 +174,9 @@ fn console_on(selection: &Selection, arguments: &Arguments) -> Result<wardroom_c
 /// The exit code, as in a shell.
 fn code(ended: &wardroom_console::Exit) -> u8 {
     match ended {
-        wardroom_console::Exit::Quit | wardroom_console::Exit::Switch(_) => Exit::Ok as u8,
+        wardroom_console::Exit::Quit | wardroom_console::Exit::Switch(_) | wardroom_console::Exit::Start(_) => {
+            Exit::Ok as u8
+        }
         wardroom_console::Exit::Signal(number) => u8::try_from(128 + number).unwrap_or(u8::MAX),
     }
 }
@@ -185,13 +207,13 @@ fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opene
     if !demo.headless {
         check_terminal()?;
     }
-    let mut output = Output::standard(arguments.format.clone());
+    let mut output = standard_output(arguments.format.clone());
     let shared = demo.sharing.share.then(share::SharedFolder::create).transpose()?;
     let notice = shared.as_ref().map_or_else(Vec::new, share::SharedFolder::lines);
-    let look = TuiOptions { lesson, notice, ..look(arguments, None)? };
-    go_on(
+    let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
+    follow_switches(
         own_cluster::demo(demo, shared.as_ref(), &mut output, |client, is_own| {
-            console(client, TuiOptions { is_own, ..look })
+            console(client, TuiOptions { is_own, ..options })
         })?,
         arguments,
     )
@@ -209,14 +231,15 @@ fn check_terminal() -> Result<(), Report> {
         return Ok(());
     }
     Err(Report::failure("the console needs a terminal").hint(
-        "use the commands instead (`wardroom --help` lists them), or `wardroom demo --headless` for a cluster without a console",
+        "use the commands instead (`wardroom --help` lists them), or `wardroom demo --headless` for a cluster \
+         without a console",
     ))
 }
 
 /// The options of the console: from the command line, otherwise from the settings.
-fn look(arguments: &Arguments, context: Option<String>) -> Result<TuiOptions, Report> {
-    let settings = settings::load(&connect::environment)?;
-    let folder = context_store::folder(&connect::environment);
+fn console_options(arguments: &Arguments, context: Option<String>) -> Result<TuiOptions, Report> {
+    let settings = settings::load(&endpoint::environment)?;
+    let folder = context_store::folder(&endpoint::environment);
     // Without readable contexts, the console can still open this cluster.
     let known = folder.and_then(|folder| Contexts::load(&folder).ok());
     let contexts = known.map_or_else(Vec::new, |known| known.names().into_iter().map(str::to_owned).collect());
@@ -240,8 +263,8 @@ fn myself(target: &ClusterEndpoint) -> Option<OperatorIdentity> {
     (!role.is_node()).then(|| OperatorIdentity { id, role: role.word() })
 }
 
-async fn console(client: Client, look: TuiOptions) -> Result<wardroom_console::Exit, Report> {
-    wardroom_console::run(client, look).await.map_err(|error| Report::failure(error.to_string()))
+async fn console(client: Client, options: TuiOptions) -> Result<wardroom_console::Exit, Report> {
+    wardroom_console::run(client, options).await.map_err(|error| Report::failure(error.to_string()))
 }
 
 fn one_thread() -> Result<tokio::runtime::Runtime, Report> {

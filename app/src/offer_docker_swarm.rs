@@ -4,7 +4,9 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use wardroom_api::EngineHost;
-use wardroom_cli::connect::{ClusterEndpoint, EndpointKind};
+use wardroom_commands::advice;
+use wardroom_commands::arguments::Selection;
+use wardroom_commands::connection::endpoint::{ClusterEndpoint, EndpointKind};
 use wardroom_report::Report;
 
 use crate::one_thread;
@@ -35,5 +37,10 @@ pub fn offer(chosen: &ClusterEndpoint) -> Result<Option<ClusterEndpoint>, Report
     let mut answer = String::new();
     let read = asked.and_then(|()| out.flush()).and_then(|()| io::stdin().read_line(&mut answer));
     read.map_err(|error| Report::failure(format!("cannot read from the terminal: {error}")))?;
-    Ok((answer.trim() != "2").then_some(swarm))
+    if answer.trim() == "2" {
+        return Ok(None);
+    }
+    // A shell does not make this offer, so the command lines that the console shows have to name the swarm.
+    advice::remember(&Selection { host: Some(swarm.to_string()), ..Selection::default() });
+    Ok(Some(swarm))
 }

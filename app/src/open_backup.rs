@@ -1,10 +1,10 @@
-//! Opens a backup for `wardroom backup verify`.
+//! Opens a backup for `wardroom backup verify` and `export`.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use wardroom_cli::backup_key::{BackupContents, BackupCredential};
+use wardroom_cli::backup::credential::{BackupContents, BackupCredential, TakeValue};
 use wardroom_manager::backup::{self, BackupKey};
 use wardroom_report::{Report, sanitize};
 
@@ -12,7 +12,11 @@ use wardroom_report::{Report, sanitize};
 const BACKUP_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Uses the manager's own code, and stores nothing.
-pub fn open_backup(path: &Path, credential: BackupCredential) -> Result<BackupContents, Report> {
+pub fn open_backup(
+    path: &Path,
+    credential: BackupCredential,
+    take: Option<TakeValue<'_>>,
+) -> Result<BackupContents, Report> {
     let shown = path.display().to_string();
     let file = read(path).map_err(|error| {
         Report::failure(format!("cannot read {}: {error}", sanitize(&shown))).hint("check the path and its permissions")
@@ -21,8 +25,14 @@ pub fn open_backup(path: &Path, credential: BackupCredential) -> Result<BackupCo
         BackupCredential::Passphrase(passphrase) => BackupKey::Passphrase(passphrase),
         BackupCredential::Identity(identity) => BackupKey::Identity(identity),
     };
-    let opened =
-        backup::open(&file, &key).map_err(|error| Report::failure(format!("{}: {error}", sanitize(&shown))))?;
+    let failed = |error| Report::failure(format!("{}: {error}", sanitize(&shown)));
+    let opened = backup::open(&file, &key).map_err(failed)?;
+    if let Some(take) = take {
+        for value in opened.current_values() {
+            let (name, value) = value.map_err(failed)?;
+            take(name, &value)?;
+        }
+    }
     let state = &opened.state;
     Ok(BackupContents {
         cluster_id: opened.cluster_id.clone(),

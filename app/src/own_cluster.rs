@@ -5,17 +5,18 @@ use std::path::Path;
 
 use tokio::task::JoinError;
 use wardroom_api::{Client, SOCKET};
-use wardroom_cli::arguments::Demo;
-use wardroom_cli::connect;
-use wardroom_cli::output::Output;
-use wardroom_cli::selected_cluster::quoted;
+use wardroom_commands::advice::quoted;
+use wardroom_commands::arguments::Demo;
+use wardroom_commands::connection::endpoint;
+use wardroom_commands::output::Output;
+use wardroom_console::lesson::{self, Request};
 use wardroom_keys::{OsRandom, Random, SeededRandom, process_hardening};
 use wardroom_node::daemon::asked_to_end;
 use wardroom_node::embedded::cluster_dir::{self, ClusterDir, Opened};
 use wardroom_node::embedded::create_cluster::{NewCluster, cannot_write};
 use wardroom_node::embedded::embedded_cluster::{self, DemoOptions, Embedded};
+use wardroom_node::embedded::in_process_client;
 use wardroom_node::embedded::temp_dir::{self, TempClusterDir};
-use wardroom_node::embedded::{demo_samples, in_process_client};
 use wardroom_node::logging;
 use wardroom_report::{Exit, Report};
 
@@ -23,15 +24,16 @@ use crate::share::{self, SharedFolder};
 
 pub type Ended = Result<wardroom_console::Exit, Report>;
 
-/// Number of managers and workers in the cluster that `wardroom` creates.
-const OWN: (u8, u8) = (3, 2);
+/// The size of the cluster that `wardroom` creates.
+const MANAGERS: u8 = 3;
+const WORKERS: u8 = 2;
 
 /// Implements `wardroom`: opens the console on the user's own cluster, and starts that cluster unless it is running.
 /// The second argument of `console` tells whether the managers run in this process.
 pub fn run_own_cluster<F: Future<Output = Ended>>(console: impl FnOnce(Client, bool) -> F) -> Ended {
     process_hardening::lock_all_memory();
-    let home = connect::own_cluster_dir(&|name| std::env::var_os(name))?;
-    let wanted = NewCluster { name: "local".to_owned(), managers: OWN.0, workers: OWN.1 };
+    let home = endpoint::own_cluster_dir(&|name| std::env::var_os(name))?;
+    let wanted = NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS };
     match cluster_dir::open(&home, &wanted, &OsRandom)? {
         Opened::Mine(cluster_dir) => {
             runtime()?.block_on(with_console(cluster_dir, DemoOptions::default(), false, None, console))
@@ -180,7 +182,7 @@ fn start_result(started: Result<Result<Embedded, Report>, JoinError>) -> Result<
 }
 
 async fn create_samples(client: &Client) {
-    if let Err(error) = demo_samples::create_samples(client).await {
+    if let Err(error) = lesson::execute(client, Request::Samples { before: Vec::new() }).await {
         tracing::warn!(%error, "some sample secrets or services could not be created");
     }
 }
@@ -194,8 +196,8 @@ async fn headless(
     output: &mut Output,
 ) -> Result<(), Report> {
     logging::to_stderr();
-    let over = asked_to_end()?;
-    tokio::pin!(over);
+    let stop_signal = asked_to_end()?;
+    tokio::pin!(stop_signal);
     let address = format!("unix://{}", cluster_dir.socket().display());
     let host = quoted(&address);
     let (client, streams) = in_process_client::open(address.clone());
@@ -219,16 +221,16 @@ async fn headless(
         output.line(&format!("wardroom is ready: export WARDROOM_HOST={host}"))?;
         output.flush()
     };
-    let told = tokio::select! {
+    let announcement = tokio::select! {
         biased;
-        () = &mut over => None,
+        () = &mut stop_signal => None,
         report = &mut failure => Some(Err(report)),
-        told = announced => Some(told),
+        announcement = announced => Some(announcement),
     };
-    let ended = match told {
+    let ended = match announcement {
         Some(Ok(())) => tokio::select! {
             biased;
-            () = over => Ok(()),
+            () = stop_signal => Ok(()),
             report = failure => Err(report),
         },
         Some(Err(report)) => Err(report),

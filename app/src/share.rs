@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use wardroom_cli::selected_cluster::quoted;
+use wardroom_commands::advice::quoted;
 use wardroom_console::lesson::{WATCHER, run_command};
 use wardroom_report::Report;
 
 /// How long the end of a demo waits for the removal of the operator. A demo without a quorum cannot remove it.
-const REMOVAL: Duration = Duration::from_secs(5);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A folder that all users of this machine can read. It is removed when this is dropped.
 pub struct SharedFolder(TempDir);
@@ -51,7 +51,7 @@ fn bundle(folder: &Path) -> PathBuf {
 /// Removes the operator from the cluster at this address, which may be opened again later. Ignores errors, because
 /// [`admit`] replaces an operator that has stayed.
 pub async fn dismiss(address: &str, folder: &Path) {
-    let _ = tokio::time::timeout(REMOVAL, run_command(address, folder, &words("operator rm --yes"))).await;
+    let _ = tokio::time::timeout(REMOVAL_TIMEOUT, run_command(address, folder, &words("operator rm --yes"))).await;
 }
 
 fn words(command: &str) -> Vec<String> {
@@ -63,8 +63,8 @@ pub async fn admit(address: String, folder: PathBuf) -> Result<(), Report> {
     // The operator of an earlier demo in this directory may have stayed, but nobody has its key any more.
     dismiss(&address, &folder).await;
     let add = words("operator add --role viewer");
-    let failed = |why: String| Report::failure(format!("others cannot watch this demo: {why}"));
-    run_command(&address, &folder, &add).await.map_err(|(_, why)| failed(why))?;
+    let failed = |reason: String| Report::failure(format!("others cannot watch this demo: {reason}"));
+    run_command(&address, &folder, &add).await.map_err(|error| failed(error.to_string()))?;
     let readable = fs::set_permissions(bundle(&folder), Permissions::from_mode(0o644));
     readable.map_err(|error| failed(error.to_string()))
 }

@@ -103,8 +103,9 @@ fn hand_over(runtime: &Runtime, daemons: &[Daemon], number: usize) -> Duration {
     let other = (leading + 1) % daemons.len();
     runtime.block_on(async {
         let busy = Client::unix(&daemons[other].socket);
-        let asking = Client::unix(&daemons[leading].socket);
-        let handing = tokio::spawn(async move { asking.control().step_down(v1::StepDownRequest::default()).await });
+        let leader_client = Client::unix(&daemons[leading].socket);
+        let handing =
+            tokio::spawn(async move { leader_client.control().step_down(v1::StepDownRequest::default()).await });
         let mut longest = Duration::ZERO;
         let mut written = 0;
         loop {
@@ -125,7 +126,8 @@ fn hand_over(runtime: &Runtime, daemons: &[Daemon], number: usize) -> Duration {
 /// Measures the time until the task of a new worker has its file, from the start and from the end of `swarm join`.
 fn newcomer(daemons: &[Daemon], folder: &Path, number: usize) -> (Duration, Duration) {
     let manager = &daemons[0];
-    let (secret, service) = (format!("new-{number}"), format!("for-w{number}"));
+    let secret = format!("new-{number}");
+    let service = format!("for-w{number}");
     let name = format!("w{number}");
     manager.feed(&["secret", "create", &secret, "-"], BYTES).ok();
     let constraint = format!("node.hostname=={name}");

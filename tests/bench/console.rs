@@ -14,7 +14,8 @@ const IDLE: Duration = Duration::from_secs(10);
 const USER_HZ: u64 = 100;
 
 pub(crate) fn report() {
-    let (mut frames, mut leaders) = (Vec::new(), Vec::new());
+    let mut frames = Vec::new();
+    let mut leaders = Vec::new();
     for _ in 0..RUNS {
         let (frame, leader) = start();
         frames.push(frame);
@@ -59,7 +60,8 @@ fn at_rest() {
     terminal.until("the demo has a full quorum", |screen| screen.contains("3 of 3 managers"));
     let pid = terminal.pid();
     terminal.is_quiet_for(SETTLED);
-    let (mut before, mut paintings) = (cpu(pid), 0);
+    let mut before = cpu(pid);
+    let mut paintings = 0;
     // The console repaints its clock every minute. Measure an interval without a repaint.
     while terminal.writes_within(IDLE) {
         paintings += 1;

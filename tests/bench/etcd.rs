@@ -1,11 +1,10 @@
 //! Runs etcd with mutual TLS on loopback, for comparison, and calls its gRPC API.
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 
+use harness::ports::reserved_address;
 use harness::until::until;
 use prost::Message;
 use rcgen::CertifiedKey;
@@ -58,7 +57,8 @@ impl Etcd {
         std::fs::create_dir_all(folder).unwrap();
         // One self-signed certificate is the root and the identity of all members and clients.
         let CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        let (certificate, key) = (folder.join("certificate.pem"), folder.join("key.pem"));
+        let certificate = folder.join("certificate.pem");
+        let key = folder.join("key.pem");
         std::fs::write(&certificate, cert.pem()).unwrap();
         std::fs::write(&key, signing_key.serialize_pem()).unwrap();
         let mut roots = RootCertStore::empty();
@@ -71,12 +71,14 @@ impl Etcd {
             .unwrap();
         config.alpn_protocols = vec![b"h2".to_vec()];
 
-        let peers: Vec<String> = (0..members).map(|_| free_address()).collect();
+        let peers: Vec<String> = (0..members).map(|_| reserved_address()).collect();
         let named = peers.iter().enumerate().map(|(number, peer)| format!("m{number}=https://{peer}"));
         let all = named.collect::<Vec<_>>().join(",");
-        let (certificate, key) = (certificate.display(), key.display());
+        let certificate = certificate.display();
+        let key = key.display();
         let members = peers.iter().enumerate().map(|(number, peer)| {
-            let (address, data) = (free_address(), folder.join(format!("m{number}")));
+            let address = reserved_address();
+            let data = folder.join(format!("m{number}"));
             let arguments = vec![
                 format!("--name=m{number}"),
                 format!("--data-dir={}", data.display()),
@@ -103,9 +105,11 @@ impl Etcd {
 
     /// A client with its own connection to a member.
     pub(crate) fn client(&self, member: usize) -> Channel {
-        let (tls, address) = (self.tls.clone(), self.members[member % self.members.len()].address.clone());
+        let tls = self.tls.clone();
+        let address = self.members[member % self.members.len()].address.clone();
         channel::lazy(move || {
-            let (tls, address) = (tls.clone(), address.clone());
+            let tls = tls.clone();
+            let address = address.clone();
             async move {
                 let name = ServerName::try_from("127.0.0.1").expect("this is an IP address");
                 tls.connect(name, TcpNet.connect(&address).await?).await
@@ -119,11 +123,11 @@ impl Etcd {
         let clients: Vec<Channel> = (0..self.members.len()).map(|member| self.client(member)).collect();
         until("etcd has a leader", || {
             let asked = clients.iter().map(|client| runtime.block_on(status(client)).ok());
-            let told = asked.collect::<Option<Vec<StatusAnswer>>>()?;
-            let leader = told.first()?.leader;
-            let agree = told.iter().all(|member| member.leader == leader);
+            let statuses = asked.collect::<Option<Vec<StatusAnswer>>>()?;
+            let leader = statuses.first()?.leader;
+            let agree = statuses.iter().all(|member| member.leader == leader);
             let is_it = |member: &StatusAnswer| member.header.as_ref().is_some_and(|own| own.member_id == leader);
-            told.iter().position(is_it).filter(|_| agree)
+            statuses.iter().position(is_it).filter(|_| agree)
         })
     }
 
@@ -151,13 +155,6 @@ fn run(arguments: &[String]) -> Child {
     let mut etcd = Command::new("etcd");
     etcd.args(arguments).args(["--logger=zap", "--log-level=fatal"]).stdin(Stdio::null()).stdout(Stdio::null());
     etcd.stderr(Stdio::null()).spawn().unwrap()
-}
-
-/// A free address, whose port lies below the range for outgoing connections, so that a member can bind it again.
-fn free_address() -> String {
-    static NEXT: AtomicU16 = AtomicU16::new(21_000);
-    let addresses = std::iter::repeat_with(|| format!("127.0.0.1:{}", NEXT.fetch_add(1, Ordering::Relaxed)));
-    addresses.take(10_000).find(|address| TcpListener::bind(address).is_ok()).expect("a port is free")
 }
 
 pub(crate) async fn put(client: &Channel, key: &str, value: &[u8]) -> Result<(), Status> {

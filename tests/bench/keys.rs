@@ -17,7 +17,7 @@ use crate::{binary, ms, percentile, row};
 
 const ROTATIONS: usize = 20;
 /// How long writes are measured without DEK rotations, as a reference.
-const CALM: Duration = Duration::from_secs(3);
+const IDLE: Duration = Duration::from_secs(3);
 
 pub(crate) fn report() {
     let runtime = Runtime::new().unwrap();
@@ -32,15 +32,16 @@ pub(crate) fn report() {
         &ms(percentile(&mut taken, 0.5)),
         &format!("worst {}; goal 200 ms", ms(percentile(&mut taken, 1.0))),
     );
-    let (mut calm, mut rotating, orders) = runtime.block_on(writes_beside_rotations(&client));
-    let (before, during) = (percentile(&mut calm, 1.0), percentile(&mut rotating, 1.0));
+    let (mut idle, mut rotating, orders) = runtime.block_on(writes_beside_rotations(&client));
+    let before = percentile(&mut idle, 1.0);
+    let during = percentile(&mut rotating, 1.0);
     row(
         &format!("longest write while DEKs rotate ({orders} times)"),
         &ms(during),
         &format!(
             "{} before; p50 {} and {}; goal: 50 ms more",
             ms(before),
-            ms(percentile(&mut calm, 0.5)),
+            ms(percentile(&mut idle, 0.5)),
             ms(percentile(&mut rotating, 0.5))
         ),
     );
@@ -88,7 +89,8 @@ impl FullManager {
 async fn remove_all(client: &Client, prefix: &str, each: usize) {
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        let (mut control, prefix) = (client.control(), format!("{prefix}-{writer}"));
+        let mut control = client.control();
+        let prefix = format!("{prefix}-{writer}");
         writers.spawn(async move {
             for number in 0..each {
                 let reference = format!("{prefix}-{number}");
@@ -164,11 +166,12 @@ async fn rotate_unlock_key(client: &Client) -> Duration {
 
 /// Measures a client's writes before and during DEK rotations. Also returns the number of rotations.
 async fn writes_beside_rotations(client: &Client) -> (Vec<Duration>, Vec<Duration>, usize) {
-    let calm = write_until(client, "calm", Instant::now() + CALM, Arc::default()).await;
+    let idle = write_until(client, "calm", Instant::now() + IDLE, Arc::default()).await;
     let is_over = Arc::new(AtomicBool::new(false));
     let writing = tokio::spawn({
-        let (client, is_over) = (client.clone(), Arc::clone(&is_over));
-        async move { write_until(&client, "rotating", Instant::now() + 10 * CALM, is_over).await }
+        let client = client.clone();
+        let is_over = Arc::clone(&is_over);
+        async move { write_until(&client, "rotating", Instant::now() + 10 * IDLE, is_over).await }
     });
     let orders = 10;
     for _ in 0..orders {
@@ -177,7 +180,7 @@ async fn writes_beside_rotations(client: &Client) -> (Vec<Duration>, Vec<Duratio
         follow(client, |keys| keys.managers.iter().all(|manager| manager.order >= number)).await;
     }
     is_over.store(true, Ordering::Relaxed);
-    (calm, writing.await.unwrap(), orders)
+    (idle, writing.await.unwrap(), orders)
 }
 
 /// Creates secrets one after the other, and returns the time of each call.

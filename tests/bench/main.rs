@@ -16,6 +16,7 @@ mod stacks;
 mod store;
 mod supervisor;
 mod swarm;
+mod teams;
 mod thousand;
 mod turns;
 mod workloads;
@@ -28,7 +29,7 @@ use std::time::Duration;
 /// The name of a part, its title, and the function that runs it.
 type Part = (&'static str, &'static str, fn());
 
-const PARTS: [Part; 8] = [
+const PARTS: [Part; 9] = [
     ("console", "console", console::report),
     ("cluster", "a cluster of daemons", cluster::report),
     ("writes", "writes", writes::report),
@@ -36,6 +37,7 @@ const PARTS: [Part; 8] = [
     ("stacks", "deployments", stacks::report),
     ("growth", "a manager that grows", growth::report),
     ("size", "many secrets", size::report),
+    ("teams", "many teams", teams::report),
     ("thousand", "a thousand workers", thousand::report),
 ];
 
@@ -45,8 +47,8 @@ fn binary() -> PathBuf {
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
-    if arguments.next_if(|first| first == harness::crowd::COMMAND).is_some() {
-        harness::crowd::run(arguments);
+    if arguments.next_if(|first| first == harness::worker_group::COMMAND).is_some() {
+        harness::worker_group::run(arguments);
         return ExitCode::SUCCESS;
     }
     let arguments: Vec<String> = arguments.collect();
@@ -88,8 +90,8 @@ fn report(names: &[&str]) {
     }
 }
 
-pub(crate) fn row(what: &str, figure: &str, beside: &str) {
-    println!("{what:<58} {figure:>12}  {beside}");
+pub(crate) fn row(what: &str, figure: &str, comparison: &str) {
+    println!("{what:<58} {figure:>12}  {comparison}");
 }
 
 pub(crate) fn ms(duration: Duration) -> String {

@@ -6,8 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use harness::daemon::Daemon;
+use harness::engine::{IMAGE, image_or_skip};
 use tokio::runtime::Runtime;
-use wardroom_api::{Client, v1};
+use wardroom_api::Client;
 use wardroom_ca::NodeTls;
 
 use crate::console::rss_mib;
@@ -16,7 +17,7 @@ use crate::keys::FullManager;
 use crate::store::{BYTES, Store, WRITERS, create_all, next_write};
 use crate::swarm::Swarm;
 use crate::turns::{Better, System, section, turns};
-use crate::workloads::{self, IMAGE, wait};
+use crate::workloads::{self, Reader, wait};
 use crate::{anchor, cluster, ms};
 
 pub(crate) const OPTION: &str = "--race";
@@ -46,20 +47,13 @@ const FULL: Extent = Extent {
     rounds: 5,
     creates: 400,
     full: 20_000,
-    services: &[(1, 5), (10, 3), (100, 2)],
+    services: &[(10, 3), (100, 1)],
     replaced: 8,
     kills: [20, 5, 20],
     stored: 10_000,
 };
-const QUICK: Extent = Extent {
-    rounds: 3,
-    creates: 100,
-    full: 3_000,
-    services: &[(1, 2), (10, 2)],
-    replaced: 2,
-    kills: [3, 2, 3],
-    stored: 1_000,
-};
+const QUICK: Extent =
+    Extent { rounds: 3, creates: 100, full: 3_000, services: &[(10, 1)], replaced: 2, kills: [3, 2, 3], stored: 1_000 };
 
 /// The running systems.
 struct Race<'a> {
@@ -102,14 +96,15 @@ impl<'a> Race<'a> {
     /// Starts the systems, and prints what is compared.
     fn start(runtime: &'a Runtime, extent: &'static Extent, folder: &'a Path) -> Self {
         let anchors = anchor::measure();
-        let (fdatasync, round_trip) = (ms(anchors.fdatasync), ms(anchors.round_trip));
+        let fdatasync = ms(anchors.fdatasync);
+        let round_trip = ms(anchors.round_trip);
         println!("This machine: fdatasync {fdatasync}, round trip {round_trip}. All systems and clients share it.\n");
         println!("wardroom      three managers, called by gRPC over mutual TLS; values are encrypted on the disks");
         let swarm = Swarm::start(folder, 3);
         match &swarm {
             Ok(swarm) => println!(
-                "Docker Swarm  {}, three managers with an engine each, called by HTTP over their sockets, for services by \
-                 the command line; values are encrypted on the disks",
+                "Docker Swarm  {}, three managers with an engine each, called by HTTP over their sockets, for \
+                 services by the command line; values are encrypted on the disks",
                 swarm.version()
             ),
             Err(reason) => println!("Docker Swarm  left out, as are containers of wardroom: {reason}"),
@@ -117,14 +112,15 @@ impl<'a> Race<'a> {
         let etcd = etcd::is_installed().then(|| Etcd::start(runtime, &folder.join("etcd"), 3));
         match &etcd {
             Some(etcd) => println!(
-                "etcd          {}, three members, called by gRPC over mutual TLS; values are not encrypted on the disks",
+                "etcd          {}, three members, called by gRPC over mutual TLS; values are not encrypted on the \
+                 disks",
                 etcd.version(runtime)
             ),
             None => println!("etcd          left out, because it is not installed (Debian's package is etcd-server)"),
         }
         println!(
-            "\nEach figure is the median of several turns (lowest-highest). `x` is how many times better wardroom is: the \
-             median of the rounds."
+            "\nEach figure is the median of several turns (lowest-highest). `x` is how many times better wardroom is: \
+             the median of the rounds."
         );
         let daemons = cluster::three(folder);
         let tls = cluster::operator(&daemons[0], folder);
@@ -201,11 +197,13 @@ impl<'a> Race<'a> {
             System::Swarm => self.swarm().place(leader),
             System::Etcd => self.etcd().place(leader),
         };
-        let (mut last, mut since) = (rss_mib(process), Instant::now());
+        let mut last = rss_mib(process);
+        let mut since = Instant::now();
         wait("the memory is stable", || {
             let now = rss_mib(process);
             if (now - last).abs() > last / 100.0 {
-                (last, since) = (now, Instant::now());
+                last = now;
+                since = Instant::now();
             }
             since.elapsed() > STABLE
         });
@@ -252,27 +250,33 @@ impl<'a> Race<'a> {
     /// Measures services. etcd has none.
     fn services(&self) {
         let client = Client::unix(&self.daemons[0].socket);
-        let of = |run: fn(&Path) -> v1::RunSpec, tasks| {
-            workloads::tasks(self.runtime, &client, tasks, run).map(in_ms).to_vec()
+        let both = |measure: &dyn Fn(Reader) -> [Duration; 3]| {
+            let [_, read_again, _] = measure(Reader::ReadsAgain);
+            let [created, restarted, revoked] = measure(Reader::MustRestart);
+            [created, read_again, restarted, revoked].map(in_ms).to_vec()
         };
+        let of =
+            |run: workloads::Run, tasks| both(&|reader| workloads::tasks(self.runtime, &client, tasks, run, reader));
         let rows = [
-            "create: until each task has read its secret",
-            "rotate: until each has the next version",
+            "create: until each program has read its secret",
+            "rotate: programs that can read again",
+            "rotate: programs that must restart",
             "revoke: until it is erased",
         ];
         let rows = rows.map(str::to_owned);
         section("A service of 10 processes, milliseconds");
         turns([self.extent.rounds, 0, 0], Better::Lower, &rows, |_, _| of(workloads::process, 10));
         let Some(swarm) = &self.swarm else { return };
-        assert!(workloads::image(), "containers need a static busybox (Debian's package is busybox-static)");
+        image_or_skip("the race").expect("containers need a static busybox (Debian's package is busybox-static)");
         for &(tasks, rounds) in self.extent.services {
             section(&format!("A service of {tasks} container{}, milliseconds", plural(tasks)));
             turns([rounds, rounds, 0], Better::Lower, &rows, |system, _| match system {
                 System::Wardroom => of(workloads::container, tasks),
-                _ => swarm.tasks(tasks).map(in_ms).to_vec(),
+                _ => both(&|reader| swarm.tasks(tasks, reader)),
             });
         }
-        println!("  Docker Swarm rotates by replacing all containers at once, and revokes by removing the service.");
+        println!("  A rotation ends when every program has read the new value. Both systems change all tasks at once.");
+        println!("  Docker Swarm can only replace the containers, and revokes by removing the service.");
     }
 
     /// Measures an update that replaces the containers of a service one by one, with the same command line for both.
@@ -289,7 +293,7 @@ impl<'a> Race<'a> {
                 ["service", "create", "--quiet", "--no-resolve-image", "--name", "web", "--replicas", &replicas];
             let place = swarm.first_only();
             let only_there: &[&str] = if matches!(system, System::Swarm) { &["--constraint", &place] } else { &[] };
-            run(&[&create[..], only_there, &["--stop-signal", "SIGKILL", IMAGE, "sleep", "100000"]].concat());
+            run(&[&create[..], only_there, &["--stop-signal", "SIGKILL", &IMAGE, "sleep", "100000"]].concat());
             let started = Instant::now();
             run(&["service", "update", "--quiet", "--no-resolve-image", "--force", "web"]);
             let taken = started.elapsed();
@@ -384,7 +388,7 @@ fn in_ms(duration: Duration) -> f64 {
 }
 
 fn disk_mib(folder: &Path) -> f64 {
-    let told = Command::new("du").arg("-sk").arg(folder).output().unwrap();
-    let text = String::from_utf8(told.stdout).unwrap();
+    let output = Command::new("du").arg("-sk").arg(folder).output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
     text.split_whitespace().next().unwrap().parse::<f64>().unwrap() / 1024.0
 }

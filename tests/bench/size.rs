@@ -1,5 +1,5 @@
-//! Measures whether work takes longer if there are more secrets: the same work on a manager with few and on one with many.
-//! Both have created as many, so their audit and their memory have the same past.
+//! Measures whether work takes longer if there are more secrets: the same work on a manager with few and on one with
+//! many. Both have created as many, so their audit and their memory have the same past.
 
 use std::time::{Duration, Instant};
 
@@ -19,11 +19,15 @@ const ROUNDS: usize = 11;
 /// The calls of one client in a round.
 const CALLS: usize = 25;
 const PAGE: u32 = 1_000;
+/// What the title of the secrets says once they are all read.
+const ALL_READ: &str = "4 again";
+/// A console that writes nothing for so long has drawn its answer.
+const DRAWN: Duration = Duration::from_millis(150);
 
 /// Does the work once on this manager, and returns how long it took.
 type Work = fn(&Runtime, &mut FullManager, usize) -> Duration;
 
-const WORK: [(&str, Work); 9] = [
+const WORK: [(&str, Work); 11] = [
     ("create a secret", create),
     ("rotate a secret", rotate),
     ("list a page of 1,000 secrets", |runtime, manager, _| pages(runtime, manager, |_| "secret-".to_owned())),
@@ -39,8 +43,10 @@ const WORK: [(&str, Work); 9] = [
     ("open the console: first page of secrets", |_, manager, _| console(manager, "4", "new-0-0-12")),
     ("open the console: all secrets, for each 1,000", |runtime, manager, _| {
         let secrets = runtime.block_on(Store::Wardroom(manager.client.clone()).list());
-        console(manager, "4", " in all").mul_f64(1_000.0 / secrets as f64)
+        console(manager, "4", ALL_READ).mul_f64(1_000.0 / secrets as f64)
     }),
+    ("console: the slowest list to open", |_, manager, _| slowest_key(manager, "")),
+    ("console: the slowest step in a list", |_, manager, _| slowest_key(manager, "j")),
 ];
 
 /// A start reads all secrets, so it has a goal of its own.
@@ -124,4 +130,27 @@ fn console(manager: &FullManager, keys: &str, text: &str) -> Duration {
     let taken = spin(|| terminal.contents().contains(text).then(|| started.elapsed()));
     quit(terminal);
     taken
+}
+
+/// Visits every list once all secrets are read. Returns the longest time until a frame begins: for the key that opens a
+/// list, or for `step` if there is one.
+fn slowest_key(manager: &FullManager, step: &str) -> Duration {
+    let host = format!("unix://{}", manager.daemon.socket.display());
+    let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
+    terminal.keys("4");
+    terminal.shows(ALL_READ);
+    let mut answer = |key: &str| {
+        terminal.is_quiet_for(DRAWN);
+        let pressed = Instant::now();
+        terminal.press_and_await_output(key).then(|| pressed.elapsed())
+    };
+    let mut slowest = Duration::ZERO;
+    for digit in "4444333355566777".split_inclusive(|_| true) {
+        let opened = answer(digit);
+        // A step in an empty list draws nothing.
+        let taken = if step.is_empty() { opened } else { answer(step) };
+        slowest = slowest.max(taken.unwrap_or_default());
+    }
+    quit(terminal);
+    slowest
 }

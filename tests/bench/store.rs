@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use wardroom_api::{Client, Net, TcpNet, v1};
 use wardroom_ca::{ExpectPeer, NodeTls};
-use wardroom_docker::Engine;
+use wardroom_engine::Engine;
 
 use crate::etcd;
 
@@ -32,9 +32,11 @@ pub(crate) enum Store {
 impl Store {
     /// Connects to a manager over TLS, as an operator does from another machine.
     pub(crate) fn wardroom(address: &str, tls: &NodeTls) -> Self {
-        let (address, tls) = (address.to_owned(), tls.clone());
+        let address = address.to_owned();
+        let tls = tls.clone();
         Self::Wardroom(Client::over(address.clone(), move || {
-            let (address, tls) = (address.clone(), tls.clone());
+            let address = address.clone();
+            let tls = tls.clone();
             async move { tls.connect(TcpNet.connect(&address).await?, ExpectPeer::AnyManager).await }
         }))
     }
@@ -49,7 +51,7 @@ impl Store {
             Self::Swarm(engine) => {
                 // Docker accepts its keys in any case. After a request with `Data`, the client closes its connection.
                 let body = json!({ "Name": name, "data": STANDARD.encode(bytes) });
-                engine.post("/secrets/create", &body).await.map(drop).map_err(|error| error.message)
+                engine.post("/secrets/create", &body).await.map(drop).map_err(|error| error.to_string())
             }
             Self::Etcd(client) => etcd::put(client, &name, &bytes).await.map_err(|error| error.to_string()),
         }
@@ -92,7 +94,8 @@ pub(crate) fn next_write(runtime: &Runtime, client: &Store, prefix: &str) -> Dur
     runtime.block_on(async {
         let mut attempts = JoinSet::new();
         for number in 0.. {
-            let (client, name) = (client.clone(), format!("{prefix}-{number}"));
+            let client = client.clone();
+            let name = format!("{prefix}-{number}");
             attempts.spawn(async move { client.create(name, vec![b'v'; BYTES]).await });
             let acknowledged = async {
                 while let Some(answer) = attempts.join_next().await {

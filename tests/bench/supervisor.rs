@@ -98,11 +98,11 @@ fn reap() -> UnboundedReceiver<(Pid, WaitStatus)> {
 /// Ends all children, and then the children that these leave behind.
 async fn end_all(ended: &mut UnboundedReceiver<(Pid, WaitStatus)>) {
     let started = Instant::now();
-    let mut told = BTreeSet::new();
+    let mut signalled = BTreeSet::new();
     loop {
         for child in children() {
             let is_late = started.elapsed() > GRACE;
-            if told.insert(child.as_raw_pid()) || is_late {
+            if signalled.insert(child.as_raw_pid()) || is_late {
                 // It may have ended already.
                 let _ = kill_process(child, if is_late { Signal::KILL } else { Signal::TERM });
             }

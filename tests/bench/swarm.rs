@@ -1,48 +1,31 @@
 //! Runs Docker Swarm for comparison. Each manager is a Docker Engine of its own in a network namespace, so this
 //! machine's engine stays unchanged.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use harness::netns::{Host, Lab};
+use harness::engine::IMAGE;
+use harness::netns::Namespaces;
+use harness::own_engine::{OwnEngine, lacks};
 use harness::until::until;
-use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde_json::json;
 use tokio::runtime::Runtime;
-use wardroom_docker::Engine;
+use wardroom_engine::Engine;
 
-use crate::workloads::{IMAGE, marked, wait};
+use crate::workloads::{Reader, marked, wait};
 
 const SERVICE: &str = "bench";
 
 /// The managers of one swarm. They end when this value is dropped.
 pub(crate) struct Swarm {
-    managers: Vec<Manager>,
+    managers: Vec<OwnEngine>,
     /// Removed last.
-    _lab: Lab,
-}
-
-struct Manager {
-    folder: PathBuf,
-    host: Host,
-    engine: Child,
+    _lab: Namespaces,
 }
 
 /// The socket of a manager of the swarm in this folder.
 pub(crate) fn socket(folder: &Path, manager: usize) -> PathBuf {
     folder.join(format!("docker{manager}")).join("socket")
-}
-
-/// What this machine lacks to run a swarm.
-fn lacks() -> Option<&'static str> {
-    let is_there = |program: &&str| {
-        let asked = Command::new(program).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status();
-        asked.is_ok()
-    };
-    let needed = ["dockerd", "docker", "ip", "nsenter"];
-    if geteuid().is_root() { needed.into_iter().find(|program| !is_there(program)) } else { Some("root") }
 }
 
 impl Swarm {
@@ -51,23 +34,18 @@ impl Swarm {
         if let Some(lacked) = lacks() {
             return Err(format!("it needs {lacked}"));
         }
-        let lab = Lab::new(managers);
-        let managers = (0..managers).map(|number| {
-            let (folder, host) = (folder.join(format!("docker{number}")), lab.host(number).clone());
-            std::fs::create_dir_all(&folder).unwrap();
-            // This machine's configuration would apply otherwise.
-            std::fs::write(folder.join("daemon.json"), "{}").unwrap();
-            Manager { engine: run(&folder, &host), folder, host }
-        });
-        let mut swarm = Self { managers: managers.collect(), _lab: lab };
+        let namespaces = Namespaces::new(managers);
+        let start = |number| OwnEngine::start(folder.join(format!("docker{number}")), namespaces.host(number).clone());
+        let managers = (0..managers).map(start);
+        let mut swarm = Self { managers: managers.collect(), _lab: namespaces };
         for manager in &mut swarm.managers {
             manager.answers()?;
         }
         let (first, others) = swarm.managers.split_first().expect("a swarm has a manager");
-        first.enter(&["init"]);
+        first.enter_swarm("init", &[]);
         let token = first.docker(&["swarm", "join-token", "--quiet", "manager"]);
         for manager in others {
-            manager.enter(&["join", "--token", &token, &format!("{}:2377", first.host.address)]);
+            manager.enter_swarm("join", &["--token", &token, &format!("{}:2377", first.host.address)]);
         }
         swarm.leader();
         Ok(swarm)
@@ -79,7 +57,7 @@ impl Swarm {
 
     /// A client with its own connection to a manager.
     pub(crate) fn client(&self, manager: usize) -> Engine {
-        self.managers[manager % self.managers.len()].client()
+        client(&self.managers[manager % self.managers.len()])
     }
 
     /// Waits until all managers can be reached and one leads, and returns its index.
@@ -97,18 +75,18 @@ impl Swarm {
     /// The process and the directory of a manager's data.
     pub(crate) fn place(&self, manager: usize) -> (u32, PathBuf) {
         let manager = &self.managers[manager];
-        (manager.engine.id(), manager.folder.join("data/swarm"))
+        (manager.process.id(), manager.folder.join("data/swarm"))
     }
 
     pub(crate) fn kill(&mut self, manager: usize) {
-        let engine = &mut self.managers[manager].engine;
+        let engine = &mut self.managers[manager].process;
         engine.kill().unwrap();
         engine.wait().unwrap();
     }
 
     pub(crate) fn restart(&mut self, manager: usize) {
         let manager = &mut self.managers[manager];
-        manager.engine = run(&manager.folder, &manager.host);
+        manager.restart();
         manager.answers().unwrap();
     }
 
@@ -119,7 +97,7 @@ impl Swarm {
 
     /// Measures the time until the containers of a new service have read their secret, until they have been replaced
     /// and have read the next one, and until they are removed.
-    pub(crate) fn tasks(&self, tasks: usize) -> [Duration; 3] {
+    pub(crate) fn tasks(&self, tasks: usize, reader: Reader) -> [Duration; 3] {
         let folder = tempfile::tempdir().unwrap();
         for (name, value) in [("bench_v1", "one"), ("bench_v2", "two")] {
             let file = folder.path().join("value");
@@ -127,19 +105,19 @@ impl Swarm {
             self.docker(&["secret", "create", name, file.to_str().unwrap()]);
             std::fs::remove_file(file).unwrap();
         }
-        let taken = [self.created(folder.path(), tasks), self.rotated(folder.path(), tasks), self.removed()];
+        let taken = [self.created(folder.path(), tasks, reader), self.rotated(folder.path(), tasks), self.removed()];
         self.docker(&["secret", "rm", "bench_v1", "bench_v2"]);
         taken
     }
 
-    fn created(&self, folder: &Path, tasks: usize) -> Duration {
+    fn created(&self, folder: &Path, tasks: usize, reader: Reader) -> Duration {
         let mount = format!("type=bind,source={},target=/out", folder.display());
-        let script = "cat /run/secrets/bench > /out/$HOSTNAME; exec sleep 100000";
+        let script = reader.container_script();
         let create = ["service", "create", "--detach", "--quiet", "--no-resolve-image", "--name", SERVICE];
         let shape = ["--replicas", &tasks.to_string(), "--secret", "source=bench_v1,target=bench", "--mount", &mount];
         // Only the first engine has the image. The first process of a container ignores signals without a handler, so
         // SIGKILL keeps the ten seconds of grace out of the result.
-        let rest = ["--constraint", &self.first_only(), "--stop-signal", "SIGKILL", IMAGE, "sh", "-c", script];
+        let rest = ["--constraint", &self.first_only(), "--stop-signal", "SIGKILL", &IMAGE, "sh", "-c", &script];
         let started = Instant::now();
         self.docker(&[&create[..], &shape, &rest].concat());
         wait("all containers have read it", || marked(folder, "one") >= tasks);
@@ -188,8 +166,9 @@ impl Swarm {
         let manager = &mut self.managers[0];
         manager.end();
         let started = Instant::now();
-        manager.engine = run(&manager.folder, &manager.host);
-        let (client, key) = (manager.client(), json!({ "UnlockKey": key }));
+        manager.restart();
+        let client = client(manager);
+        let key = json!({ "UnlockKey": key });
         wait("the manager is unlocked", || runtime.block_on(client.post("/swarm/unlock", &key)).is_ok());
         let path = format!("/secrets/{name}");
         wait("the manager answers", || runtime.block_on(client.get(&path)).is_ok());
@@ -197,69 +176,6 @@ impl Swarm {
     }
 }
 
-/// Starts an engine. Its containers need this machine's mounts, so only the network is its own.
-fn run(folder: &Path, host: &Host) -> Child {
-    let log = File::options().create(true).append(true).open(folder.join("log")).unwrap();
-    let path = |option: &str, name: &str| format!("--{option}={}", folder.join(name).display());
-    Command::new("nsenter")
-        .arg(format!("--net=/run/netns/{}", host.namespace))
-        .args(["dockerd", "--log-level=error", &format!("--host=unix://{}", folder.join("socket").display())])
-        .args([path("config-file", "daemon.json"), path("data-root", "data"), path("exec-root", "exec")])
-        .arg(path("pidfile", "pid"))
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().unwrap())
-        .stderr(log)
-        .spawn()
-        .unwrap()
-}
-
-impl Manager {
-    /// Waits until the engine answers. Returns its last line of output if it ends.
-    fn answers(&mut self) -> Result<(), String> {
-        until("a Docker Engine answers", || {
-            if self.engine.try_wait().unwrap().is_some() {
-                let log = std::fs::read_to_string(self.folder.join("log")).unwrap();
-                return Some(Err(log.trim().lines().last().unwrap_or("dockerd ended").to_owned()));
-            }
-            self.ask(&["version"]).ok().map(|_| Ok(()))
-        })
-    }
-
-    fn client(&self) -> Engine {
-        Engine::for_containers(self.folder.join("socket").to_str().unwrap())
-    }
-
-    /// Creates or joins a swarm.
-    fn enter(&self, how: &[&str]) {
-        let own = self.host.address.as_str();
-        let (verb, rest) = how.split_first().expect("a verb");
-        self.docker(&[&["swarm", verb, "--advertise-addr", own, "--listen-addr", own], rest].concat());
-    }
-
-    /// Runs a command of Docker's client, and returns its trimmed output or its error.
-    fn ask(&self, arguments: &[&str]) -> Result<String, String> {
-        let host = format!("unix://{}", self.folder.join("socket").display());
-        let asked = Command::new("docker").args(arguments).env("DOCKER_HOST", host).stdin(Stdio::null()).output();
-        let output = asked.unwrap();
-        let told = if output.status.success() { Ok(&output.stdout) } else { Err(&output.stderr) };
-        let text = |bytes: &Vec<u8>| String::from_utf8_lossy(bytes).trim().to_owned();
-        told.map(text).map_err(text)
-    }
-
-    fn docker(&self, arguments: &[&str]) -> String {
-        self.ask(arguments).unwrap_or_else(|error| panic!("docker {}: {error}", arguments.join(" ")))
-    }
-
-    fn end(&mut self) {
-        if self.engine.try_wait().unwrap().is_none() {
-            kill_process(Pid::from_child(&self.engine), Signal::TERM).unwrap();
-            self.engine.wait().unwrap();
-        }
-    }
-}
-
-impl Drop for Manager {
-    fn drop(&mut self) {
-        self.end();
-    }
+fn client(manager: &OwnEngine) -> Engine {
+    Engine::for_containers(manager.socket().to_str().unwrap())
 }

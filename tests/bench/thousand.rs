@@ -1,6 +1,6 @@
 //! Measures the cost of many workers. Three managers serve real sessions of simulated machines. Reports joins, memory
-//! and processor time per session, the time until all workers have a secret, the effect of a restart of all workers, and
-//! what a change for one worker costs the others.
+//! and processor time per session, the time until all workers have a secret, the effect of a restart of all workers,
+//! and what a change for one worker costs the others.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::crowd::{Crowd, raise_descriptors};
 use harness::daemon::Daemon;
 use harness::until::{DEADLINE, until};
+use harness::worker_group::{WorkerGroup, raise_descriptors};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use wardroom_api::v1::change::Action;
@@ -27,7 +27,7 @@ const CROWDS: usize = 4;
 /// Idle processor time is measured while each worker receives so many answers to its heartbeats.
 const ANSWERS: usize = 4;
 /// How long writes are measured before the workers restart.
-const CALM: Duration = Duration::from_secs(2);
+const IDLE: Duration = Duration::from_secs(2);
 /// The default heartbeat interval of a cluster.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
@@ -38,20 +38,21 @@ pub(crate) fn report() {
     let runtime = Runtime::new().unwrap();
     let daemons = cluster::three(folder.path());
     let leading = cluster::leader(&runtime, &daemons);
-    let (leader, follower) = (&daemons[leading], &daemons[(leading + 1) % daemons.len()]);
+    let leader = &daemons[leading];
+    let follower = &daemons[(leading + 1) % daemons.len()];
     let _inside = runtime.enter();
     let client = Client::unix(&leader.socket);
     settled(&runtime, &client);
     // All followers do the same work.
     let managers = [("the leader", leader), ("a follower", follower)];
     let before = managers.map(|(_, manager)| rss_mib(manager.pid()));
-    let mut crowds = crowds(workers, &leader.address);
-    join(leader, &mut crowds, workers);
-    open(&runtime, &client, &mut crowds, workers);
+    let mut worker_groups = worker_groups(workers, &leader.address);
+    join(leader, &mut worker_groups, workers);
+    open(&runtime, &client, &mut worker_groups, workers);
     settled(&runtime, &client);
     let used = managers.map(|(_, manager)| cpu(manager.pid()));
     let began = Instant::now();
-    let mut received = || crowds.iter_mut().map(Crowd::received).sum::<u64>();
+    let mut received = || worker_groups.iter_mut().map(WorkerGroup::received).sum::<u64>();
     let last = received() + (ANSWERS * workers) as u64;
     until("the heartbeats of idle workers are answered", || (received() >= last).then_some(()));
     let took = began.elapsed();
@@ -66,36 +67,37 @@ pub(crate) fn report() {
     }
     deliveries(&runtime, leader, workers);
     workloads::clear(&runtime, &client);
-    restart(&runtime, leader, &mut crowds, workers);
-    one_worker(&runtime, &client, &mut crowds, workers);
+    restart(&runtime, leader, &mut worker_groups, workers);
+    one_worker(&runtime, &client, &mut worker_groups, workers);
 }
 
 /// Starts the workers, divided among several processes.
-fn crowds(workers: usize, manager: &str) -> Vec<Crowd> {
+fn worker_groups(workers: usize, manager: &str) -> Vec<WorkerGroup> {
     let program = std::env::current_exe().unwrap();
-    let first_of = |crowd: usize| workers * crowd / CROWDS;
+    let first_of = |worker_group: usize| workers * worker_group / CROWDS;
     (0..CROWDS)
-        .map(|crowd| {
-            let (first, next) = (first_of(crowd), first_of(crowd + 1));
-            Crowd::start(Path::new(&program), first + 1, next - first, manager)
+        .map(|worker_group| {
+            let first = first_of(worker_group);
+            let next = first_of(worker_group + 1);
+            WorkerGroup::start(Path::new(&program), first + 1, next - first, manager)
         })
         .collect()
 }
 
-fn join(leader: &Daemon, crowds: &mut [Crowd], workers: usize) {
+fn join(leader: &Daemon, worker_groups: &mut [WorkerGroup], workers: usize) {
     let token = leader.run(&["swarm", "join-token", "-q", "worker"]).ok();
     let started = Instant::now();
-    for crowd in crowds.iter_mut() {
-        crowd.join(&token);
+    for worker_group in worker_groups.iter_mut() {
+        worker_group.join(&token);
     }
-    crowds.iter_mut().for_each(Crowd::wait_joined);
+    worker_groups.iter_mut().for_each(WorkerGroup::wait_joined);
     let took = started.elapsed();
     row(&format!("{workers} workers join"), &ms(took), &format!("{:.0} joins/s", count(workers) / took.as_secs_f64()));
 }
 
-fn open(runtime: &Runtime, client: &Client, crowds: &mut [Crowd], workers: usize) {
+fn open(runtime: &Runtime, client: &Client, worker_groups: &mut [WorkerGroup], workers: usize) {
     let started = Instant::now();
-    crowds.iter_mut().for_each(Crowd::open);
+    worker_groups.iter_mut().for_each(WorkerGroup::open);
     let mut ready = ObjectWatch::new(client, v1::Kind::Node);
     let is_ready = |thing: &Thing| match thing {
         Thing::Node(node) if node.role() == v1::Role::Worker && node.state() == v1::NodeState::Ready => {
@@ -104,7 +106,7 @@ fn open(runtime: &Runtime, client: &Client, crowds: &mut [Crowd], workers: usize
         _ => None,
     };
     runtime.block_on(ready.all("every worker is ready", workers, is_ready));
-    crowds.iter_mut().for_each(Crowd::wait_open);
+    worker_groups.iter_mut().for_each(WorkerGroup::wait_open);
     let took = started.elapsed();
     row(
         &format!("their {workers} sessions open"),
@@ -166,46 +168,51 @@ async fn grant(client: &Client, seen: &mut ObjectWatch, workers: usize, constrai
 }
 
 /// Restarts all workers at once, and measures how much that delays writes.
-fn restart(runtime: &Runtime, leader: &Daemon, crowds: &mut [Crowd], workers: usize) {
+fn restart(runtime: &Runtime, leader: &Daemon, worker_groups: &mut [WorkerGroup], workers: usize) {
     let client = &Client::unix(&leader.socket);
     let is_over = Arc::new(AtomicBool::new(false));
-    let calm = keys::write_until(client, "calm", Instant::now() + CALM, Arc::clone(&is_over));
-    let mut calm = runtime.block_on(calm);
-    let (started, used) = (Instant::now(), cpu(leader.pid()));
+    let idle = keys::write_until(client, "calm", Instant::now() + IDLE, Arc::clone(&is_over));
+    let mut idle = runtime.block_on(idle);
+    let started = Instant::now();
+    let used = cpu(leader.pid());
     let writing = runtime.spawn({
-        let (client, is_over) = (client.clone(), Arc::clone(&is_over));
+        let client = client.clone();
+        let is_over = Arc::clone(&is_over);
         async move { keys::write_until(&client, "restart", started + DEADLINE, is_over).await }
     });
-    crowds.iter_mut().for_each(Crowd::restart);
-    crowds.iter_mut().for_each(Crowd::wait_open);
-    let (took, used) = (started.elapsed(), cpu(leader.pid()).saturating_sub(used));
+    worker_groups.iter_mut().for_each(WorkerGroup::restart);
+    worker_groups.iter_mut().for_each(WorkerGroup::wait_open);
+    let took = started.elapsed();
+    let used = cpu(leader.pid()).saturating_sub(used);
     is_over.store(true, Ordering::Relaxed);
-    let mut storm = runtime.block_on(writing).unwrap();
+    let mut during_rotation = runtime.block_on(writing).unwrap();
     row(&format!("all {workers} workers restart at once: sessions open"), &ms(took), &for_each(used, workers));
     row(
         "writes meanwhile, p50",
-        &ms(percentile(&mut storm, 0.5)),
+        &ms(percentile(&mut during_rotation, 0.5)),
         &format!(
             "worst {}; before {}, worst {}",
-            ms(percentile(&mut storm, 1.0)),
-            ms(percentile(&mut calm, 0.5)),
-            ms(percentile(&mut calm, 1.0))
+            ms(percentile(&mut during_rotation, 1.0)),
+            ms(percentile(&mut idle, 0.5)),
+            ms(percentile(&mut idle, 1.0))
         ),
     );
 }
 
 /// Counts what the other workers receive while the secret of one worker changes.
-fn one_worker(runtime: &Runtime, client: &Client, crowds: &mut [Crowd], workers: usize) {
+fn one_worker(runtime: &Runtime, client: &Client, worker_groups: &mut [WorkerGroup], workers: usize) {
     const CHANGES: u32 = 20;
     let mut seen = ObjectWatch::new(client, v1::Kind::Holding);
     runtime.block_on(workloads::create_secret(client));
     runtime.block_on(grant(client, &mut seen, 1, "node.hostname==w1"));
-    let mut received = || crowds[1..].iter_mut().map(Crowd::received).sum::<u64>();
-    let (before, began) = (received(), Instant::now());
+    let mut received = || worker_groups[1..].iter_mut().map(WorkerGroup::received).sum::<u64>();
+    let before = received();
+    let began = Instant::now();
     for change in 1..=CHANGES {
         runtime.block_on(workloads::rotate(client, &mut seen, 1, change + 1));
     }
-    let (messages, took) = (received() - before, began.elapsed());
+    let messages = received() - before;
+    let took = began.elapsed();
     let others = workers - workers / CROWDS;
     let heartbeats = count(others) * took.as_secs_f64() / HEARTBEAT.as_secs_f64();
     row(
@@ -231,7 +238,8 @@ impl ObjectWatch {
     /// time.
     pub(crate) async fn all(&mut self, what: &str, nodes: usize, wanted: impl Fn(&Thing) -> Option<String>) {
         let mut found = BTreeSet::new();
-        let (mut checked, mut last) = (0, Instant::now());
+        let mut checked = 0;
+        let mut last = Instant::now();
         loop {
             let before = found.len();
             found.extend(self.received[checked..].iter().filter_map(&wanted));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use harness::engine::IMAGE;
 use harness::until::{DEADLINE, until};
 use tokio::runtime::Runtime;
 use wardroom_api::v1::object::Kind as Thing;
@@ -14,30 +15,68 @@ use crate::thousand::ObjectWatch;
 
 const SECRET: &str = "bench";
 const SERVICE: &str = "bench";
-pub(crate) const IMAGE: &str = "wardroom-bench";
-/// Each task writes down which version it has read. Docker Swarm is measured in the same way.
-const SCRIPT: &str = "cat \"$WARDROOM_SECRETS_DIR/bench\" > \"$OUT/$$\"; exec sleep 100000";
-const CONTAINER_SCRIPT: &str = "cat /run/secrets/bench > /out/$HOSTNAME; exec sleep 100000";
 
-/// Measures the time from the creation of a service until its tasks have read a new secret, a rotation until all have
-/// confirmed the next version, and a revocation until all have confirmed the erasure. Then removes the service.
-pub(crate) fn tasks(runtime: &Runtime, client: &Client, tasks: usize, run: fn(&Path) -> v1::RunSpec) -> [Duration; 3] {
+/// How a program gets the next value of its secret.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reader {
+    /// It reads the file again when it gets SIGHUP.
+    ReadsAgain,
+    MustRestart,
+}
+
+impl Reader {
+    /// The program writes down what it has read. Docker Swarm runs the same one.
+    pub(crate) fn script(self, secrets: &str, out: &str) -> String {
+        let read = format!("cat {secrets}/{SECRET} > {out}");
+        match self {
+            Self::ReadsAgain => format!("trap '{read}' HUP; {read}; sleep 100000 & while :; do wait; done"),
+            Self::MustRestart => format!("{read}; exec sleep 100000"),
+        }
+    }
+
+    pub(crate) fn container_script(self) -> String {
+        self.script("/run/secrets", "/out/$HOSTNAME")
+    }
+}
+
+pub(crate) type Run = fn(&Path, Reader) -> v1::RunSpec;
+
+/// Measures the time from the creation of a service until its programs have read a new secret, a rotation until all
+/// have read the next value, and a revocation until all workers have confirmed the erasure. Then removes the service.
+pub(crate) fn tasks(runtime: &Runtime, client: &Client, tasks: usize, run: Run, reader: Reader) -> [Duration; 3] {
     let folder = tempfile::tempdir().unwrap();
     // The tasks may run as any user, and must be able to write here.
     open_to_all(folder.path());
+    let mut spec = service(run(folder.path(), reader), tasks);
+    // All tasks change at once, as those of Docker Swarm do.
+    spec.update = Some(v1::RollSettings::default());
+    match reader {
+        Reader::ReadsAgain => {
+            spec.grants[0].set_on_change(v1::OnChange::Signal);
+            "SIGHUP".clone_into(&mut spec.grants[0].signal);
+        }
+        Reader::MustRestart => spec.grants[0].set_on_change(v1::OnChange::Restart),
+    }
     let mut seen = ObjectWatch::new(client, v1::Kind::Holding);
-    let started = runtime.block_on(async {
-        create_secret(client).await;
-        let started = Instant::now();
-        create_service(client, service(run(folder.path()), tasks)).await;
-        started
-    });
-    wait("all tasks have read it", || marked(folder.path(), "0") >= tasks);
+    runtime.block_on(create_secret(client));
+    let started = Instant::now();
+    runtime.block_on(create_service(client, spec));
+    wait("all programs have read it", || marked(folder.path(), "0") >= tasks);
     let created = started.elapsed();
-    let rotated = runtime.block_on(rotate(client, &mut seen, tasks, 2));
+    let started = Instant::now();
+    runtime.block_on(start_rotation(client, 2));
+    wait("all programs have read the next value", || marked(folder.path(), "2") >= tasks);
+    let rotated = started.elapsed();
+    runtime.block_on(seen.all("every task has the next version", tasks, held(2, v1::HoldingState::Present)));
     let revoked = runtime.block_on(revoke(client, &mut seen, tasks));
     clear(runtime, client);
     [created, rotated, revoked]
+}
+
+async fn start_rotation(client: &Client, next: u32) {
+    let value = Some(v1::Value::from_bytes(next.to_string().into_bytes()));
+    let rotate = v1::RotateSecretRequest { reference: SECRET.into(), value, ..Default::default() };
+    client.control().rotate_secret(rotate).await.unwrap();
 }
 
 /// Revokes the secret after one rotation, and returns the time until all tasks have confirmed the erasure.
@@ -52,10 +91,8 @@ pub(crate) async fn revoke(client: &Client, seen: &mut ObjectWatch, tasks: usize
 /// Rotates the secret to its version `next`, and returns the time until all tasks have confirmed it. Returns after all
 /// have erased the previous version.
 pub(crate) async fn rotate(client: &Client, seen: &mut ObjectWatch, tasks: usize, next: u32) -> Duration {
-    let value = Some(v1::Value::from_bytes(next.to_string().into_bytes()));
-    let rotate = v1::RotateSecretRequest { reference: SECRET.into(), value, ..Default::default() };
     let started = Instant::now();
-    client.control().rotate_secret(rotate).await.unwrap();
+    start_rotation(client, next).await;
     seen.all("every task has the next version", tasks, held(next, v1::HoldingState::Present)).await;
     let taken = started.elapsed();
     seen.all("no task has the previous version", tasks, held(next - 1, v1::HoldingState::Erased)).await;
@@ -114,20 +151,20 @@ pub(crate) fn service(run: v1::RunSpec, replicas: usize) -> v1::ServiceSpec {
     }
 }
 
-pub(crate) fn process(folder: &Path) -> v1::RunSpec {
+pub(crate) fn process(folder: &Path, reader: Reader) -> v1::RunSpec {
     v1::RunSpec {
         executor: v1::Executor::Process.into(),
-        command: ["sh", "-c", SCRIPT].map(str::to_owned).into(),
+        command: ["sh", "-c", &reader.script("$WARDROOM_SECRETS_DIR", "$OUT/$$")].map(str::to_owned).into(),
         env: vec![format!("OUT={}", folder.display())],
         ..Default::default()
     }
 }
 
-pub(crate) fn container(folder: &Path) -> v1::RunSpec {
+pub(crate) fn container(folder: &Path, reader: Reader) -> v1::RunSpec {
     v1::RunSpec {
         executor: v1::Executor::Container.into(),
-        image: IMAGE.into(),
-        command: ["sh", "-c", CONTAINER_SCRIPT].map(str::to_owned).into(),
+        image: IMAGE.clone(),
+        command: ["sh", "-c", &reader.container_script()].map(str::to_owned).into(),
         mounts: vec![v1::Mount {
             kind: v1::MountKind::Bind.into(),
             source: folder.display().to_string(),
@@ -138,11 +175,6 @@ pub(crate) fn container(folder: &Path) -> v1::RunSpec {
         stop_signal: "SIGKILL".into(),
         ..Default::default()
     }
-}
-
-/// Builds the image from this machine's busybox. Returns `false` if that is not possible.
-pub(crate) fn image() -> bool {
-    harness::engine::busybox_image(IMAGE, |_| {})
 }
 
 fn open_to_all(folder: &Path) {

@@ -1,7 +1,7 @@
 //! Boots a Debian machine with its own systemd and Docker Engine, in a container of systemd-nspawn.
 //!
-//! The machines of a test share one root folder, and each writes to an overlay of its own. Commands run in a folder that
-//! all of them see, in place of the copies that an administrator would make.
+//! The machines of a test share one root folder, and each writes to an overlay of its own. Commands run in a folder
+//! that all of them see, in place of the copies that an administrator would make.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use harness::netns::Host;
 use harness::process::CommandOutput;
+use harness::terminal::Terminal;
 use harness::until::until;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -117,6 +118,14 @@ impl Machine {
         command.args(["--target", &systemd, "--all", "env", "--chdir", SHARED, "timeout", "120", "sh", "-ec", line]);
         command.env_clear().env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin").env("HOME", "/root");
         command.stdin(Stdio::null()).output().unwrap().into()
+    }
+
+    /// Runs a line in a terminal of 120x40.
+    pub(crate) fn terminal(&self, line: &str) -> Terminal {
+        let systemd = until(&format!("{} has booted", self.name), || self.systemd());
+        let environment = ["env", "-i", "-C", "/", "PATH=/usr/bin", "TERM=xterm", "LANG=C.UTF-8", "COLORFGBG=15;0"];
+        let arguments = [&["--target", &systemd, "--all"][..], &environment, &["sh", "-c", line]].concat();
+        Terminal::open(Path::new("nsenter"), &arguments, &[], 40, 120)
     }
 
     /// Runs a line that has to succeed, and returns its output without the last line end.

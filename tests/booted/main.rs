@@ -10,6 +10,7 @@ mod manual;
 #[expect(dead_code, reason = "tests/docs uses the rest")]
 #[path = "../docs/page.rs"]
 mod page;
+mod people;
 mod readers;
 mod restrictions;
 mod site;
@@ -31,6 +32,8 @@ fn the_package_works_as_the_manual_says() {
     readers::use_commands(m1);
     readers::start_tasks(m1, w1);
     use_read_only_socket(m1);
+    people::teams_are_apart(m1);
+    people::monitoring_units_work(m1);
     let recipes = readers::start_recipes(m1);
     readers::rotate(m1, w1, &recipes);
     readers::failed_restarts_are_failures(m1);
@@ -58,7 +61,8 @@ fn a_cluster_is_upgraded_from_an_earlier_package() {
     let Some(site) = Site::boot("a_cluster_is_upgraded_from_an_earlier_package") else { return };
     std::fs::copy(std::env::var("WARDROOM_EARLIER_PACKAGE").unwrap(), site.package()).unwrap();
     for machine in &site.machines {
-        machine.ok("apt install ./wardroom.deb; systemctl enable --now wardroom; echo other > /run/secrets/other");
+        machine.ok("apt install ./wardroom_*.deb; systemctl enable --now wardroom");
+        machine.ok("echo other > /run/secrets/other");
     }
     form_cluster(&site.machines);
     let [m1, w1, _] = &site.machines;
@@ -67,8 +71,8 @@ fn a_cluster_is_upgraded_from_an_earlier_package() {
     site.make_package();
     let page = Manual::open("upgrade");
     for machine in &site.machines {
-        machine
-            .ok("apt install --yes --reinstall ./wardroom.deb; systemctl restart wardroom; test -e /run/secrets/other");
+        machine.ok("apt install --yes --reinstall ./wardroom_*.deb; systemctl restart wardroom");
+        machine.ok("test -e /run/secrets/other");
         machine.wait_until("wardroom doctor");
         m1.ok("wardroom secret update --label-add upgrading=yes kept");
     }
@@ -78,6 +82,26 @@ fn a_cluster_is_upgraded_from_an_earlier_package() {
     readers::start_tasks(m1, w1);
     let recipes = readers::start_recipes(m1);
     readers::rotate(m1, w1, &recipes);
+}
+
+/// `WARDROOM_RELEASE` names the folder that `.ci/release` has filled.
+#[test]
+#[ignore = "it needs the files of a release"]
+fn the_first_five_minutes_work_from_the_files_of_a_release() {
+    let Some(site) = Site::boot("the_first_five_minutes_work_from_the_files_of_a_release") else { return };
+    for file in std::fs::read_dir(std::env::var("WARDROOM_RELEASE").unwrap()).unwrap().map(Result::unwrap) {
+        std::fs::copy(file.path(), site.shared().join(file.file_name())).unwrap();
+    }
+    let [with_package, with_program, _] = &site.machines;
+    with_package.ok("sha256sum -c SHA256SUMS; apt install ./wardroom_*_amd64.deb");
+    with_program.ok("install wardroom-[0-9]*-x86_64 /usr/bin/wardroom");
+    for machine in [with_package, with_program] {
+        machine.ok("! command -v cargo");
+        let console = machine.terminal("HOME=/root exec wardroom");
+        console.shows("2 of 2 workers");
+        Manual::open("README").follow(machine, "alias");
+        assert!(machine.ok("./wardroom-client-*-x86_64 audit ls").contains("secret.revoke"));
+    }
 }
 
 /// Follows the page with `w1` as a worker, and ends with three managers.
@@ -114,7 +138,8 @@ fn restart_daemon(m1: &Machine, w1: &Machine) {
     let page = Manual::open("upgrade");
     let folder_of_socket = "stat -c %i /run/wardroom/readonly";
     let before = m1.ok(folder_of_socket);
-    m1.ok("echo other > /run/secrets/other; apt install --yes --reinstall ./wardroom.deb; systemctl restart wardroom");
+    m1.ok("echo other > /run/secrets/other");
+    m1.ok("apt install --yes --reinstall ./wardroom_*.deb; systemctl restart wardroom");
     m1.ok("test -e /run/secrets/other; rm /run/secrets/other");
     assert_eq!(m1.ok(folder_of_socket), before, "a container that has mounted the folder finds the new socket");
     m1.wait_until(&format!("docker -H unix://{READ_ONLY_SOCKET} service ls"));
@@ -128,6 +153,7 @@ fn unlock_after_reboot(machines: &[Machine; 3]) {
         machine.wait_until("wardroom doctor | grep 'this manager is locked'");
     }
     machines[0].wait_until("systemctl list-jobs | grep 'app.service *start *waiting'");
+    people::only_root_makes_a_locked_manager_leave(&machines[0]);
     for machine in machines {
         machine.ok("wardroom swarm unlock --key-file unlock.key");
     }
@@ -137,6 +163,7 @@ fn back_up_and_restore(m1: &Machine, m2: &Machine) {
     let page = Manual::open("backups");
     m1.ok("printf kept | wardroom secret create kept -");
     page.follow(m1, "printf");
+    page.follow(m1, "wardroom backup export");
     m2.ok("systemctl stop wardroom; truncate --size 100 /var/lib/wardroom/manager/keyring; systemctl start wardroom");
     m2.run("wardroom swarm leave").refused(7, &["may be the last copy"]);
     m2.ok("wardroom swarm leave --force");
@@ -149,6 +176,7 @@ fn back_up_and_restore(m1: &Machine, m2: &Machine) {
 fn purge(machine: &Machine) {
     machine.ok("apt purge --yes wardroom");
     let left = "find /etc /run /usr /var/lib /dev/shm -name '*wardroom*' -not -path '/run/systemd/*'
-        grep ^wardroom /etc/group /proc/mounts; pgrep -l wardroom; docker ps --all --quiet --filter label=wardroom.node";
+        grep ^wardroom /etc/group /proc/mounts; pgrep -l wardroom; docker ps --all --quiet --filter \
+        label=wardroom.node";
     assert_eq!(machine.run(&format!("set +e; {left}")).out, "", "on {}", machine.name);
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread::scope;
 
-use harness::netns::Lab;
+use harness::netns::Namespaces;
 use harness::process::{CommandOutput, binary};
 use harness::skip::{root_or_skip, skipped};
 
@@ -29,7 +29,7 @@ const IMPORT_IMAGE: &str = "mkdir -p /tmp/image/bin; cp /bin/busybox /usr/local/
 pub(crate) struct Site {
     /// `m1`, `w1` and `m2`, at the addresses that end in 1, 2 and 3.
     pub(crate) machines: [Machine; 3],
-    _lab: Lab,
+    _lab: Namespaces,
     scratch: tempfile::TempDir,
 }
 
@@ -45,8 +45,8 @@ impl Site {
         };
         let scratch = tempfile::Builder::new().prefix("wr-").tempdir_in("/var/tmp").unwrap();
         fs::create_dir(scratch.path().join("shared")).unwrap();
-        let lab = Lab::new(3);
-        let machine = |number, name| Machine::new(name, lab.host(number), &debian, scratch.path());
+        let namespaces = Namespaces::new(3);
+        let machine = |number, name| Machine::new(name, namespaces.host(number), &debian, scratch.path());
         let mut machines = [machine(0, "m1"), machine(1, "w1"), machine(2, "m2")];
         machines.iter_mut().for_each(Machine::power_on);
         for machine in &machines {
@@ -55,12 +55,17 @@ impl Site {
             machine.wait_until("docker version");
             machine.ok(IMPORT_IMAGE);
         }
-        Some(Self { machines, _lab: lab, scratch })
+        Some(Self { machines, _lab: namespaces, scratch })
     }
 
     /// Where the machines find the package.
     pub(crate) fn package(&self) -> PathBuf {
-        self.scratch.path().join("shared/wardroom.deb")
+        self.shared().join("wardroom_tested.deb")
+    }
+
+    /// The folder in which the commands of all machines run.
+    pub(crate) fn shared(&self) -> PathBuf {
+        self.scratch.path().join("shared")
     }
 
     /// Makes the package of the program under test.
@@ -73,7 +78,7 @@ impl Site {
     pub(crate) fn install(&self) {
         let page = Manual::open("install");
         // These build the program or an image; tests/packages covers the image.
-        for example in ["cargo build", "RUSTFLAGS=", "cp /etc/ssl", "docker run -d"] {
+        for example in ["cargo build", "install -D", "docker run -d"] {
             page.skip(example);
         }
         for machine in &self.machines {

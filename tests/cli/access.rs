@@ -82,7 +82,7 @@ fn operators_connect_with_a_certificate_and_have_its_role() {
     person.run(&["context", "create", "look", "--bundle", &vera]).ok();
     person.run(&["context", "use", "look"]).ok();
     let status = person.run(&["status", "--format", "json"]).json();
-    assert!(status["host"].as_str().unwrap().starts_with("wardroom://127.0.0.1:"));
+    assert!(status["host"].as_str().unwrap().starts_with("wardroom://127.0.0."));
     assert!(person.run(&["status"]).ok().contains("(context look)"));
     person.run(&["secret", "rm", "nothing"]).refused(3, &["secret nothing not found"]);
     person.run(&["secret", "create", "x", &vera]).refused(4, &["Permission denied", "vera"]);
@@ -107,12 +107,65 @@ fn operators_connect_with_a_certificate_and_have_its_role() {
 }
 
 #[test]
+fn a_renewal_replaces_a_certificate_or_token_and_keeps_the_limits() {
+    let demo = Demo::empty(&binary());
+    let folder = tempfile::tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| folder.path().join(name).to_str().unwrap().to_owned());
+    let named = |name: &str| {
+        let all = demo.line("operator ls --format json").json();
+        all.as_array().unwrap().iter().find(|operator| operator["name"] == name).unwrap().clone()
+    };
+    let days_left = |end: &serde_json::Value| {
+        let end: jiff::Timestamp = end.as_str().unwrap().parse().unwrap();
+        (end.duration_since(jiff::Timestamp::now()).as_hours() + 12) / 24
+    };
+    demo.line("team create shop shop_*").ok();
+    demo.line(&format!("operator add ben --role viewer --team shop --expiry 9d --out {old}")).ok();
+    demo.line(&format!("operator renew -y ben --role runner --out {new}")).refused(2, &["person into a runner"]);
+    demo.line(&format!("operator renew -y ben --out {old}")).refused(7, &["exists already"]);
+    let host = managers(&demo);
+    let person = Person::new();
+    let with = |bundle: &str, line: &[&str]| person.run(&[line, &["--host", &host, "--bundle", bundle]].concat());
+    with(&old, &["secret", "ls"]).ok();
+
+    demo.line(&format!("operator renew -y ben --role operator --out {new}")).ok();
+    with(&old, &["secret", "ls"]).refused(4, &["Permission denied"]);
+    with(&new, &["secret", "create", "shop_db", "--generate", "9"]).ok();
+    with(&new, &["secret", "create", "other", "--generate", "9"]).refused(4, &["team shop"]);
+    assert_eq!(days_left(&named("ben")["certificate_not_after"]), 9);
+
+    let first = demo.line("operator add ci --role runner --team shop --secret shop_d* --ttl 30d").ok();
+    let second = demo.line("operator renew -y ci").ok();
+    let runner = named("ci");
+    assert_eq!((&runner["team"], &runner["secrets"][0]), (&"shop".into(), &"shop_d*".into()));
+    assert_eq!(days_left(&runner["ends"]), 30);
+    let job = |token: &str| -> CommandOutput {
+        let mut job = demo.command(&["run", "--secret", "shop_db", "--", "true"]);
+        job.env_remove("WARDROOM_HOST").env("WARDROOM_TOKEN", token.trim()).output().unwrap().into()
+    };
+    job(&second).ok();
+    job(&first).refused(4, &["token"]);
+
+    demo.line("operator renew ci").refused(2, &["--yes"]);
+    let ada = add(&demo, folder.path(), "ada", "admin");
+    person.run(&["context", "create", "own", "--bundle", &ada]).ok();
+    person.run(&["--context", "own", "operator", "renew", "-y", "ada", "--out", &format!("{ada}2")]).ok();
+    person.run(&["--context", "own", "secret", "ls"]).ok();
+    with(&ada, &["secret", "ls"]).refused(4, &["renewed"]);
+
+    demo.line("operator add cleo --role viewer --unix-user nobody").ok();
+    demo.line("operator renew cleo").refused(2, &["Unix user", "operator update"]);
+}
+
+#[test]
 fn a_connection_needs_a_bundle_and_the_right_cluster() {
-    let (ours, theirs) = (Demo::empty(&binary()), Demo::empty(&binary()));
+    let ours = Demo::empty(&binary());
+    let theirs = Demo::empty(&binary());
     let folder = tempfile::tempdir().unwrap();
     let person = Person::new();
     let vera = add(&ours, folder.path(), "vera", "viewer");
-    let (host, elsewhere) = (managers(&ours), managers(&theirs));
+    let host = managers(&ours);
+    let elsewhere = managers(&theirs);
     let ask = |host: &str, bundle: &str| person.run(&["secret", "ls", "--host", host, "--bundle", bundle]);
     ask(&host, &vera).ok();
     person.run(&["secret", "ls", "--host", &host]).refused(2, &["requires a client certificate", "--bundle"]);
@@ -181,7 +234,9 @@ fn contexts_are_created_used_and_removed() {
 fn an_operator_changes_no_source_and_every_refusal_is_recorded() {
     let demo = Demo::empty(&binary());
     let folder = tempfile::tempdir().unwrap();
-    let (bundle, host, person) = (add(&demo, folder.path(), "op", "operator"), managers(&demo), Person::new());
+    let bundle = add(&demo, folder.path(), "op", "operator");
+    let host = managers(&demo);
+    let person = Person::new();
     demo.line("source add ca certificate").ok();
     for line in ["secret revoke source/ca --yes", "source rm ca", "secret update --label-add a=b source/ca"] {
         let words: Vec<&str> = ["--host", &host, "--bundle", &bundle].into_iter().chain(line.split(' ')).collect();

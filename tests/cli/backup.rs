@@ -9,8 +9,8 @@ use crate::binary;
 const VALUE: &[u8] = b"canary-of-backups-4d1f";
 const PASSPHRASE: &[u8] = b"correct horse battery staple\n";
 /// A key pair from the tests of the age project.
-const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
-const RECIPIENT: &str = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
+pub(crate) const IDENTITY: &str = "AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33";
+pub(crate) const RECIPIENT: &str = "age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa";
 
 #[test]
 fn a_backup_is_complete_and_encrypted_and_is_not_overwritten() {
@@ -59,7 +59,8 @@ fn a_backup_for_a_recipient_opens_only_with_its_identity() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     demo.feed(&["secret", "create", "db", "-"], VALUE).ok();
-    let (file, identity) = (path("b.age"), path("key.txt"));
+    let file = path("b.age");
+    let identity = path("key.txt");
     demo.run(&["backup", "create", "--recipient", RECIPIENT, &file]).ok();
     std::fs::write(&identity, format!("# created: some day\n# public key: {RECIPIENT}\n{IDENTITY}\n")).unwrap();
     let facts = demo.run(&["backup", "verify", "--identity-file", &identity, &file, "--format", "json"]).json();

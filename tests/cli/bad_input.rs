@@ -73,7 +73,8 @@ fn a_unique_id_prefix_is_accepted_and_an_ambiguous_one_refused() {
     demo.run(&["secret", "inspect", &shared.to_string()]).refused(2, &["is ambiguous"]);
 
     // Five characters show a secret, but neither grant nor change it.
-    let (short, long) = (&ids[0][..5], &ids[0][..6]);
+    let short = &ids[0][..5];
+    let long = &ids[0][..6];
     demo.run(&["secret", "inspect", short]).ok();
     for line in [
         format!("secret rm {short}"),
@@ -155,7 +156,8 @@ fn a_directory_without_a_cluster_is_refused_and_not_changed() {
 #[test]
 fn a_directory_of_another_cluster_or_a_newer_format_is_refused() {
     let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
-    let (ours, theirs) = (scratch.path().join("ours"), scratch.path().join("theirs"));
+    let ours = scratch.path().join("ours");
+    let theirs = scratch.path().join("theirs");
     for dir in [&ours, &theirs] {
         assert_eq!(Demo::at(&binary(), dir, &["--empty", "--managers", "1", "--workers", "2"]).stop(), 0);
     }

@@ -4,8 +4,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use harness::ports::reserved_port;
 use harness::process::{CommandOutput, Demo};
-use harness::servers::{aws_or_skip, free_port, judge, started};
+use harness::servers::{aws_or_skip, judge, started};
 
 use crate::binary;
 
@@ -67,7 +68,7 @@ fn secrets_follow_aws_and_azure() {
     // Azure's library requires TLS, so the vault gets a certificate of the cluster's CA for services.
     let folder = tempfile::tempdir().unwrap();
     let [pem, root] = loopback_certificate(&demo, folder.path());
-    let port = free_port();
+    let port = reserved_port();
     let azure = started(judge("key_vault", &[&port.to_string(), &pem]), port);
     let read = judge("key_vault", &[&port.to_string(), &root, "db-password"]);
     assert_eq!(said(read), "one db-password other");

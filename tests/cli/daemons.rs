@@ -41,8 +41,9 @@ fn hostnames(manager: &Daemon, wanted: impl Fn(&serde_json::Value) -> bool) -> V
 #[test]
 fn machines_join_with_a_token_and_leave() {
     let folder = scratch();
-    let (manager, second, worker) =
-        (daemon(folder.path(), "m1"), daemon(folder.path(), "m2"), daemon(folder.path(), "w1"));
+    let manager = daemon(folder.path(), "m1");
+    let second = daemon(folder.path(), "m2");
+    let worker = daemon(folder.path(), "w1");
     manager.run(&["secret", "ls"]).refused(7, &["This node is not a swarm manager. Use \"wardroom swarm init\""]);
     init(&manager);
     let audit = manager.ask(&["audit", "ls"]).unwrap().to_string();
@@ -180,20 +181,18 @@ fn the_daemon_notifies_systemd_when_it_is_ready_and_when_it_stops() {
 }
 
 #[test]
-#[allow(clippy::print_stderr)] // a skipped test prints its reason
 fn the_systemd_unit_restricts_the_daemon() {
     const EXPOSURE_TENTHS_MAX: &str = "32";
     let unit = concat!(env!("CARGO_MANIFEST_DIR"), "/../assets/systemd/wardroom.service");
+    let skip = |needs| harness::skip::skipped("the_systemd_unit_restricts_the_daemon", "systemd", needs);
     let mut judge = Command::new("systemd-analyze");
     judge.args(["security", "--offline=true", "--no-pager", "--threshold", EXPOSURE_TENTHS_MAX]);
     let Ok(judged) = judge.arg(unit).output() else {
-        eprintln!("\n*** SKIPPED the_systemd_unit_restricts_the_daemon: systemd-analyze is not installed ***\n");
-        return;
+        return skip("systemd-analyze");
     };
     let said = CommandOutput::from(judged);
     if said.err.contains("unrecognized option") {
-        eprintln!("\n*** SKIPPED the_systemd_unit_restricts_the_daemon: this systemd-analyze is too old ***\n");
-        return;
+        return skip("a newer systemd-analyze");
     }
     assert_eq!(said.code, 0, "{}{}", said.out, said.err);
 }

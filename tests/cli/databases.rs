@@ -13,7 +13,8 @@ use crate::cli::cloud_sources::loopback_certificate;
 use crate::cli::daemons::{daemon, scratch};
 
 fn add(demo: &Demo, name: &str, kind: &str, server: &Server) {
-    let (address, password) = (server.address(), server.password_file());
+    let address = server.address();
+    let password = server.password_file();
     let source = ["source", "add", name, kind, "--endpoint", &address, "--user", "admin"];
     let login = ["--password-file", password.to_str().unwrap()];
     demo.run(&[&source[..], &login[..]].concat()).ok();
@@ -30,6 +31,28 @@ fn rotate(demo: &Demo) {
         said.ok();
         Some(())
     });
+}
+
+/// From version 16 on, the statements include a `GRANT`.
+#[test]
+fn postgresql_accepts_a_user_after_the_statements_that_the_test_of_a_source_prints() {
+    let Some(server) = postgres_or_skip("rights in PostgreSQL") else {
+        return;
+    };
+    let demo = Demo::empty(&binary());
+    let password = std::fs::read_to_string(server.password_file()).unwrap();
+    server.sql(&format!("CREATE ROLE app; CREATE ROLE keeper LOGIN PASSWORD '{}'", password.trim()));
+    let address = server.address();
+    let file = server.password_file();
+    demo.line(&format!("source add pg postgres --endpoint {address} --user keeper --password-file {}", file.display()))
+        .ok();
+    let create = "secret create db --from pg:app --max-age 30d";
+    demo.line(create).refused(7, &["keeper may not manage the accounts of app", "CREATEROLE"]);
+    let refusal = demo.line("source test pg:app").err;
+    let (_, statements) = refusal.lines().next().unwrap().split_once("run: ").unwrap();
+    server.sql(statements);
+    demo.line("source test pg:app").ok();
+    demo.line(create).ok();
 }
 
 #[test]
@@ -58,7 +81,8 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
         let script = format!(
             "export PGSERVICEFILE=$WARDROOM_SECRETS_DIR/pg_service.conf; for n in 1 2 3; do
                while [ -e {out}/go.{number} ]; do
-                 if {psql} service=app -Atc 'SELECT n FROM stock' >> {out}/rows.{number} 2>> {out}/errors; then :; else echo >> {out}/failed; fi
+                 if {psql} service=app -Atc 'SELECT n FROM stock' >> {out}/rows.{number} 2>> {out}/errors; then :; \
+                 else echo >> {out}/failed; fi
                done &
              done; wait",
             psql = psql.display()
@@ -170,7 +194,8 @@ fn a_postgresql_on_loopback_can_require_tls() {
     // The server reads its rules before it turns TLS on.
     until("new connections can use TLS", || (server.sql("SHOW ssl") == "on").then_some(()));
 
-    let (address, password) = (server.address(), password.display().to_string());
+    let address = server.address();
+    let password = password.display().to_string();
     let add =
         ["source", "add", "pg", "postgres", "--endpoint", &address, "--user", "admin", "--password-file", &password];
     demo.run(&add).refused(7, &["add that CA with --ca-file; without TLS: no pg_hba.conf entry"]);

@@ -26,7 +26,7 @@ fn a_rotated_dek_encrypts_all_files_of_every_manager() {
     let table = demo.run(&["swarm", "dek"]).ok();
     assert!(table.starts_with("MANAGER ") && table.contains("none"), "{table}");
     let plan = demo.run(&["swarm", "dek", "--rotate", "--plan"]).ok();
-    assert!(plan.contains("ACTION") && plan.contains("new DEK"), "{plan}");
+    assert!(plan.contains("ACTION") && plan.contains("new disk key"), "{plan}");
     assert_eq!(epochs(&demo), before, "a plan changes nothing");
 
     let said = demo.run(&["swarm", "dek", "--rotate"]);

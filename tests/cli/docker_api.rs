@@ -6,7 +6,6 @@ use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 
 use harness::daemon::Daemon;
-use harness::engine::SWARM;
 use harness::process::{CommandOutput, Demo};
 use harness::until::{DEADLINE, until};
 use serde_json::{Value, json};
@@ -33,7 +32,8 @@ fn dockers_client_manages_secrets_and_services() {
     docker("docker secret rm my_secret_data")
         .refused(1, &["secret 'my_secret_data' is in use by the following service: redis"]);
     // The node's engine runs the container with Docker's own labels.
-    let read = "docker exec $(docker ps --filter label=com.docker.swarm.service.name=redis -q) cat /run/secrets/my_secret_data";
+    let read = "docker exec $(docker ps --filter label=com.docker.swarm.service.name=redis -q) cat \
+        /run/secrets/my_secret_data";
     let held = Command::new("sh").args(["-c", read]).output().unwrap();
     assert_eq!(CommandOutput::from(held).ok(), "This is a secret");
     docker("docker service update -d --secret-rm my_secret_data redis").ok();
@@ -69,13 +69,13 @@ const STACK: &str = r#"
 version: "3.8"
 services:
   web:
-    image: wardroom-test
+    image: IMAGE
     command: [httpd, -f, -p, "80", -h, /run/secrets]
     secrets: [page]
     deploy: {update_config: {monitor: 1s}}
     stop_signal: SIGKILL
   look:
-    image: wardroom-test
+    image: IMAGE
     command: [sleep, "100000"]
     deploy: {update_config: {monitor: 1s}}
     stop_signal: SIGKILL
@@ -85,13 +85,10 @@ secrets:
 
 #[test]
 fn dockers_client_deploys_a_stack_and_runs_commands_in_it() {
-    if harness::engine::image_or_skip("a stack at our socket").is_none() {
-        return;
-    }
-    let _names = SWARM.read();
+    let Some(image) = harness::engine::image_or_skip("a stack at our socket") else { return };
     let demo = Demo::empty(&binary());
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("app.yml"), STACK).unwrap();
+    std::fs::write(folder.path().join("app.yml"), STACK.replace("IMAGE", image)).unwrap();
     let socket = format!("unix://{}", demo.dir.join("docker.sock").display());
     let docker = |line: &str| -> CommandOutput {
         let mut command = Command::new("sh");
@@ -160,8 +157,8 @@ fn dockers_client_creates_joins_locks_and_leaves_a_swarm() {
     docker("m1", "docker swarm leave --force").ok();
 }
 
-/// Sends a request to the demo's socket for Docker's clients. With HTTP/1.0 the answer ends with its connection, and has
-/// no chunks.
+/// Sends a request to the demo's socket for Docker's clients. With HTTP/1.0 the answer ends with its connection, and
+/// has no chunks.
 fn request(demo: &Demo, line: &str, body: &Value) -> UnixStream {
     let mut stream = UnixStream::connect(demo.dir.join("docker.sock")).unwrap();
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -231,6 +228,7 @@ fn a_service_is_returned_as_a_client_has_sent_it() {
 
     // Another client changes one part. All others stay as they were sent.
     demo.run(&["service", "update", "--detach", "--constraint-add", "node.id!=x", "idem"]).ok();
+    assert!(look()["Version"]["Index"].as_u64() > version.as_u64(), "the version rises");
     let changed = look()["Spec"].clone();
     let constraints = json!(["node.role==worker", "node.hostname==nowhere", "node.id!=x"]);
     assert_eq!(changed["TaskTemplate"]["Placement"]["Constraints"], constraints);
@@ -307,13 +305,17 @@ fn an_unchanged_stack_file_does_not_restore_a_replaced_value() {
         assert_eq!(ask(&demo, "GET /secrets/db", &Value::Null).1["Spec"]["Labels"], sent["Labels"]);
         demo.line("secret inspect db").json()[0]["Versions"].as_array().unwrap().len()
     };
-    let (leaked, next) = ("bGVha2Vk", "bmV4dA==");
+    let leaked = "bGVha2Vk";
+    let next = "bmV4dA==";
     let created = json!({ "Name": "db", "Labels": { "a": "b" }, "Data": leaked });
     assert_eq!(ask(&demo, "POST /secrets/create", &created).0, 201);
     demo.run(&["secret", "rotate", "db", "--generate", "9", "--erase-old", "--yes"]).ok();
     assert_eq!(deploy(leaked), 2, "the file still has the destroyed value");
     assert_eq!(deploy(next), 3, "the file has changed");
     assert_eq!(deploy(next), 3);
+    let version = ask(&demo, "GET /secrets/db", &Value::Null).1["Version"]["Index"].clone();
+    let (code, refused) = ask(&demo, &format!("POST /secrets/db/update?version={version}"), &created);
+    assert!(code == 400 && refused.to_string().contains("the value of version 1 of secret db"), "{refused}");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Kills a manager at each named point of an unlock key rotation. After a restart it opens with either the old or the
 //! new key, and has kept every acknowledged change.
 //!
-//! `core/log/tests/log/dek_rotations.rs` tries every subset of unsynced writes at every disk operation, and the manager's own
-//! tests cut the power at each of these points. Here the whole process is killed.
+//! `core/log/tests/log/dek_rotations.rs` tries every subset of unsynced writes at every disk operation, and the
+//! manager's own tests cut the power at each of these points. Here the whole process is killed.
 
 use harness::daemon::Daemon;
 use harness::process::CommandOutput;
@@ -80,7 +80,8 @@ fn a_manager_killed_during_a_rotation_opens_with_exactly_one_key_and_loses_nothi
         manager.failpoint = None;
         manager.start();
         manager.run(&["secret", "ls"]).refused(5, &["Swarm is encrypted"]);
-        let (first, second) = (unlock(&manager, &current).code == 0, unlock(&manager, &new).code == 0);
+        let first = unlock(&manager, &current).code == 0;
+        let second = unlock(&manager, &new).code == 0;
         assert!(first != second, "{point}: old key {first}, new key {second}");
         assert_eq!(secrets(&manager), 1, "{point}");
         has_followed(&manager);

@@ -137,7 +137,8 @@ fn acknowledged_changes_survive_a_power_cut() {
 fn secret_values_are_only_in_the_tasks_files() {
     let mut demo = Demo::empty(&binary());
     let paths = web(&demo);
-    let (first, second) = (Canary::new(FIRST), Canary::new(SECOND));
+    let first = Canary::new(FIRST);
+    let second = Canary::new(SECOND);
     // Checks first that the search finds the value where it belongs.
     assert!(first.found_in(&std::fs::read(&paths[0]).unwrap()).is_some());
     demo.feed(&["secret", "rotate", "db_password", "-", "--yes"], SECOND).ok();

@@ -1,19 +1,21 @@
 //! Runs the `wardroom` program against real clusters, as an operator would.
 
 mod access;
-mod backup;
+pub(crate) mod backup;
 mod bad_input;
 mod cloud_sources;
-mod daemons;
+pub(crate) mod daemons;
 mod databases;
 mod deks;
 mod docker_api;
 mod docker_swarm;
 mod failpoints;
+mod leak;
 mod life;
 mod lock;
 mod logs;
 mod manager_down;
+mod open_copies;
 mod outcomes;
 mod programs;
 mod reads;

@@ -43,17 +43,23 @@ fn a_program_gets_the_variables_of_an_imported_env_file() {
     let path = ["run", "--env-path", "PW_FILE=prod.DB_PASSWORD", "--", "sh", "-c", "cat $PW_FILE"];
     let said = demo.run(&path);
     assert_eq!((said.out.as_str(), said.err.as_str()), ("Zq8-vT2mB x4", ""));
+
+    // The same file does not undo a rotation.
+    demo.run(&["secret", "rotate", "prod.API_TOKEN", "--generate", "9", "--yes"]).ok();
+    let again = demo.run(&["env", "import", "prod", &changed, "--yes"]);
+    assert!(again.out.is_empty() && again.err.contains("still has the value of version 2"), "{}", again.err);
 }
 
 #[test]
 fn a_rendered_configuration_follows_a_rotation() {
-    let demo = Demo::reused(&binary());
+    let demo = Demo::empty(&binary());
     demo.feed(&["secret", "create", "db", "-"], b"one").ok();
     let on_disk = tempfile::tempdir_in("/var/tmp").unwrap();
     let in_memory = tempfile::tempdir_in("/dev/shm").unwrap();
     let template = on_disk.path().join("app.tmpl");
     std::fs::write(&template, "pw={{ secret \"db\" | json }}\n").unwrap();
-    let (template, out) = (template.display(), in_memory.path().join("app.conf"));
+    let template = template.display();
+    let out = in_memory.path().join("app.conf");
     let to = |folder: &tempfile::TempDir, then: &str| format!("{template}:{}/app.conf{then}", folder.path().display());
     demo.run(&["render", &to(&on_disk, "")]).refused(2, &["is on a disk", "/dev/shm/app.conf"]);
     demo.run(&["render", &to(&in_memory, "")]).ok();
@@ -127,15 +133,14 @@ fn audit_records_are_forwarded_once_and_sent_later_after_a_failure() {
     }
 
     // While the server does not run, the records wait and the command reports them.
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
-    let (url, position) = (format!("http://{address}/hook"), folder.path().join("position"));
+    let address = harness::ports::reserved_address();
+    let url = format!("http://{address}/hook");
+    let position = folder.path().join("position");
     let words = ["audit", "forward", &url, "--position", position.to_str().unwrap()];
     let mut forward = demo.command(&words).stderr(Stdio::piped()).spawn().unwrap();
-    let mut told = String::new();
-    BufReader::new(forward.stderr.take().unwrap()).read_line(&mut told).unwrap();
-    assert!(told.contains("are waiting"), "{told}");
+    let mut stderr = String::new();
+    BufReader::new(forward.stderr.take().unwrap()).read_line(&mut stderr).unwrap();
+    assert!(stderr.contains("are waiting"), "{stderr}");
     let listener = TcpListener::bind(address).unwrap();
     let (mut stream, _) = listener.accept().unwrap();
     let mut request = vec![0; 4096];
@@ -183,7 +188,7 @@ fn a_record_that_the_receiver_refuses_is_kept_in_a_file() {
     let forward = start(&receiver);
     answer(&receiver, 401);
     let ended = forward.wait_with_output().unwrap();
-    let told = String::from_utf8_lossy(&ended.stderr).into_owned();
-    assert!(ended.status.code() == Some(4) && told.contains("refuses all records"), "{told}");
+    let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
+    assert!(ended.status.code() == Some(4) && stderr.contains("refuses all records"), "{stderr}");
     assert!(std::fs::read_to_string(&position).unwrap().starts_with("2 "));
 }

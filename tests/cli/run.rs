@@ -353,16 +353,19 @@ fn builder() -> Option<&'static str> {
 #[test]
 fn a_build_secret_is_in_no_layer_of_the_image() {
     let image = harness::engine::image_or_skip("a build with secrets");
-    let (Some(image), Some(docker)) = (image, builder()) else {
-        return;
-    };
+    let Some(image) = image else { return };
+    let Some(docker) = builder() else { return harness::skip::skipped("a build with secrets", "buildkit", "BuildKit") };
     let demo = demo();
     let folder = tempfile::tempdir().unwrap();
     let build = |step: &str| {
         let text = format!("FROM {image}\nRUN --mount=type=secret,id=db,required=true {step}\n");
         std::fs::write(folder.path().join("Dockerfile"), text).unwrap();
-        let words = ["build", "--secret", "db", "--", docker, "build", "--no-cache", folder.path().to_str().unwrap()];
-        demo.run(&words)
+        let tag = format!("{image}-built");
+        let mut build = demo.command(&["build", "--secret", "db", "--", docker, "build", "--no-cache", "--tag", &tag]);
+        // The client writes an id of its own into its configuration.
+        let output = build.arg(folder.path()).env("DOCKER_CONFIG", folder.path().join("client")).output().unwrap();
+        std::process::Command::new(docker).args(["image", "rm", &tag]).output().unwrap();
+        harness::process::CommandOutput::from(output)
     };
     let clean = build(&format!("test $(wc -c < /run/secrets/db) = {}", VALUE.len()));
     assert!(clean.code == 0 && clean.err.contains("no layer contains a value"), "{}", clean.err);

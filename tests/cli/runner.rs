@@ -119,6 +119,8 @@ fn a_killed_or_ended_runner_leaves_no_file() {
     let root = Path::new(&dir).parent().and_then(Path::parent).unwrap();
     until("the files are erased", || (!root.exists()).then_some(()));
     nothing_left(&demo);
+    // The cluster cannot know that.
+    assert!(demo.run(&["status"]).ok().contains("a lost job of runner ci on "));
 
     let mut ended = Shell::start(&token);
     assert_eq!(ended.ask("ls $WARDROOM_SECRETS_DIR/"), "prod.db");
@@ -181,7 +183,8 @@ impl Issuer {
 
 #[test]
 fn a_job_proves_its_identity_instead_of_a_stored_secret() {
-    let (demo, issuer) = (demo(), Issuer::start());
+    let demo = demo();
+    let issuer = Issuer::start();
     let options = ["--role", "runner", "--secret", "prod.*", "--issuer", &issuer.url, "--claim", "repository=org/*"];
     let token = demo.run(&[&["operator", "add", "ci"][..], &options].concat()).ok();
     let get_with = |token: &str, identity: &str| -> CommandOutput {
@@ -202,13 +205,16 @@ fn a_job_proves_its_identity_instead_of_a_stored_secret() {
         add(&format!("{}{typo}", issuer.url), "repository=org/app")
             .refused(7, &["cannot read the keys of", "says that"]);
     }
+    let key = issuer.folder.path().join("key.pem");
+    add(&issuer.url, &format!("repository=org/app --ca-file {}", key.display())).refused(2, &["no private key"]);
     add(&issuer.url, "ref=refs/heads/main").refused(2, &["no claim fixes the owner"]);
     nothing_left(&demo);
 }
 
 #[test]
 fn a_refusal_names_the_cause_and_the_next_step() {
-    let (demo, other) = (demo(), Demo::empty(&binary()));
+    let demo = demo();
+    let other = Demo::empty(&binary());
     let token = add(&demo, "ci", &[]);
     let get = |token: &str, secret: &str| run(token, &["run", "--secret", secret, "--", "true"]);
     get(&format!(" '{token}'\n"), "prod.db").ok();
@@ -220,15 +226,18 @@ fn a_refusal_names_the_cause_and_the_next_step() {
     assert_eq!((variables.out.as_bytes(), variables.code), (VALUE, 0), "{}", variables.err);
     run(&token, &["run", "--env-prefix", "test.", "--", "true"]).refused(3, &["no secret name begins with test."]);
 
+    demo.feed(&["secret", "create", "--template-driver", "golang", "prod.t", "-"], b"{{secret `no`}}").ok();
+    get(&token, "prod.t").refused(1, &["cannot provide the secrets", "template"]);
     get("", "prod.db").refused(2, &["WARDROOM_TOKEN", "it is empty", "operator add"]);
     get(&token[..token.len() - 3], "prod.db").refused(2, &["WARDROOM_TOKEN", "cut off or changed", "operator add"]);
-    let (ours, theirs) = (token.rsplitn(3, '-'), add(&other, "ci", &[]));
+    let ours = token.rsplitn(3, '-');
+    let theirs = add(&other, "ci", &[]);
     let secret = ours.take(2).collect::<Vec<_>>();
     let foreign = format!("{}-{}-{}", theirs.rsplitn(3, '-').nth(2).unwrap(), secret[1], secret[0]);
     get(&foreign, "prod.db").refused(4, &["another cluster", "nothing was sent"]);
 
     let short = add(&demo, "brief", &["--ttl", "1ms"]);
-    get(&short, "prod.db").refused(7, &["the token of runner brief has ended", "operator add brief"]);
+    get(&short, "prod.db").refused(4, &["the token of runner brief has ended", "operator renew brief"]);
     demo.run(&["swarm", "update", "--no-runners"]).ok();
     get(&token, "prod.db").refused(7, &["does not allow runners", "--runners"]);
     demo.run(&["swarm", "update", "--runners"]).ok();

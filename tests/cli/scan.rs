@@ -121,7 +121,7 @@ fn a_value_is_found_in_a_layer_although_a_later_one_deletes_it() {
     std::fs::write(folder.path().join("app.env"), format!("PW={VALUE}\n")).unwrap();
     let text = format!("FROM {image}\nCOPY app.env /app.env\nRUN rm /app.env\n");
     std::fs::write(folder.path().join("Dockerfile"), text).unwrap();
-    let name = "wardroom-test-leak";
+    let name = &format!("{image}-leak");
     let built = Command::new("docker").args(["build", "-q", "-t", name]).arg(folder.path()).output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let said = demo.run(&["scan", name]);

@@ -41,8 +41,8 @@ fn others_can_watch_a_shared_demo_until_it_ends() {
     let mut demo = Demo::at(&binary(), &folder.path().join("d"), &["--empty", "--share"]);
     until("the demo tells others how to watch", || demo.output().contains("wardroom is ready").then_some(()));
     let output = demo.output();
-    let told = output.lines().find_map(|line| line.strip_prefix("install -m 600 ")?.strip_suffix(" ~/watcher.bundle"));
-    let bundle = std::path::Path::new(told.expect(&output));
+    let path = output.lines().find_map(|line| line.strip_prefix("install -m 600 ")?.strip_suffix(" ~/watcher.bundle"));
+    let bundle = std::path::Path::new(path.expect(&output));
     assert!(bundle.exists());
     let is_operator = |demo: &Demo| demo.line("operator ls").ok().contains("watcher");
     assert!(is_operator(&demo));

@@ -216,7 +216,7 @@ fn a_refused_file_changes_nothing_and_all_its_errors_are_reported() {
 
 /// A secret that exists outside the stack is neither adopted nor rotated.
 #[test]
-fn an_interrupted_deployment_lists_finished_and_missing_steps() {
+fn the_plan_and_the_deployment_refuse_the_same_before_the_first_step() {
     let shop = Shop::new();
     shop.demo.feed(&["secret", "create", "shop_db_password", "-"], b"not the stack's").ok();
     shop.deploy(&[]).refused(
@@ -228,20 +228,27 @@ fn an_interrupted_deployment_lists_finished_and_missing_steps() {
 
     // The cluster limits the number of tasks, which is not checked when the file is read.
     shop.write("compose.yml", &sample().replace("replicas: 2", "replicas: 2000"));
-    let said = shop.deploy(&[]);
-    assert_eq!(said.code, 2, "{}", said.err);
-    for text in [
-        "failed to create service shop_web: ",
-        "done: secret created shop_db_password, secret created shop_session_key, service created shop_db\n",
-        "not done: create service shop_web\n",
-        "deploy again; completed steps are not repeated",
-    ] {
-        assert!(said.err.contains(text), "{text:?} is not in: {}", said.err);
+    for more in [&["--plan"][..], &[]] {
+        shop.deploy(more).refused(2, &["nothing was changed: service shop_web: ", "2000"]);
     }
+    assert_eq!(shop.json(&["secret", "ls"]), serde_json::json!([]));
+
     shop.write("compose.yml", &sample());
-    let said = shop.deploy(&[]).ok();
-    assert_eq!(said, "Service shop_db is up to date\nCreating service shop_web\n");
-    shop.shows("shop_web", 2, "db_password", FIRST);
+    shop.deploy(&[]).ok();
+    shop.run(&["secret", "revoke", "shop_db_password", "--yes"]).ok();
+    for more in [&["--plan"][..], &[]] {
+        shop.deploy(more)
+            .refused(7, &["secret shop_db_password is revoked: the file still has the value of version 1"]);
+    }
+    shop.write("db_password.txt", SECOND);
+    shop.deploy(&["--plan"]).ok();
+    shop.deploy(&[]).ok();
+    shop.shows("shop_web", 2, "db_password", SECOND);
+
+    // A removed secret leaves nothing to compare the file with.
+    shop.run(&["stack", "rm", "shop"]).ok();
+    let said = shop.deploy(&["--plan"]).err;
+    assert!(said.contains("shop_db_password was rotated at") && !said.contains("shop_session_key was"), "{said}");
 }
 
 #[test]
@@ -249,7 +256,8 @@ fn config_prints_several_files_merged() {
     let shop = Shop::new();
     shop.write(
         "more.yml",
-        "services:\n  web:\n    environment: [GREETING=servus]\n    secrets: !override [db_password]\n    deploy: {replicas: 5}\n",
+        "services:\n  web:\n    environment: [GREETING=servus]\n    secrets: !override [db_password]\n    deploy: \
+         {replicas: 5}\n",
     );
     let said = shop.run(&["stack", "config", "-c", "compose.yml", "-c", "more.yml"]).ok();
     let file = format!("    file: {}/db_password.txt", shop.folder.path().display());
@@ -290,20 +298,24 @@ fn a_rotation_is_undone_only_by_a_changed_file() {
     shop.shows("shop_db", 1, "db_password", SECOND);
     // The file was changed back on purpose.
     shop.write("db_password.txt", FIRST);
-    shop.deploy(&["--detach=false"]).ok();
+    let said = shop.deploy(&["--detach=false"]);
+    assert!(said.code == 0 && said.err.contains("the file has the value of version 1 again"), "{}", said.err);
     shop.shows("shop_db", 1, "db_password", FIRST);
 }
 
 #[test]
-fn an_external_network_exists_before_the_stack_and_after_a_restart() {
+fn an_unknown_external_network_is_noted_and_a_created_one_outlives_a_restart() {
     let mut shop = Shop::on(Demo::empty(&binary()));
     // No node fits, so no engine is needed.
     let web = "image: 'app:1', networks: [edge], deploy: {placement: {constraints: [node.hostname == nowhere]}}";
     shop.write("compose.yml", &format!("services: {{web: {{{web}}}}}\nnetworks: {{edge: {{external: true}}}}\n"));
-    for more in [&["--plan", "--resolve-image", "never"][..], &["--resolve-image", "never"]] {
-        shop.deploy(more).refused(2, &["network not found: edge; it is external"]);
-    }
-    assert_eq!(shop.json(&["service", "ls"]), serde_json::json!([]));
+    let is_noted = |said: CommandOutput| {
+        assert_eq!(said.code, 0, "{}", said.err);
+        said.err.contains("the cluster has no network edge")
+    };
+    // The engine of a worker may have it.
+    assert!(is_noted(shop.deploy(&["--resolve-image", "never"])));
+    shop.run(&["stack", "rm", "shop"]).ok();
 
     let mut socket = UnixStream::connect(shop.demo.dir.join("docker.sock")).unwrap();
     let body = r#"{"Name":"edge","Driver":"overlay","Attachable":true}"#;
@@ -314,7 +326,7 @@ fn an_external_network_exists_before_the_stack_and_after_a_restart() {
     assert!(answer.contains(" 201 Created"), "{answer}");
     shop.demo.stop();
     shop.demo.start(&[]);
-    shop.deploy(&["--resolve-image", "never"]).ok();
+    assert!(!is_noted(shop.deploy(&["--resolve-image", "never"])));
     let said = shop.deploy(&["--resolve-image", "never"]).ok();
     assert_eq!(said, "Service shop_web is up to date\n");
 }
@@ -330,7 +342,8 @@ fn a_stack_is_deployed_by_wardroom_and_by_dockers_client() {
         "compose.yml",
         &format!(
             "version: '3.8'\nservices:\n  web:\n    image: {image}\n    command: [sleep, '1000']\n    \
-             stop_signal: SIGKILL\n    networks: [default, edge]\nnetworks: {{default: {{}}, edge: {{external: true}}}}\n"
+             stop_signal: SIGKILL\n    networks: [default, edge]\nnetworks: {{default: {{}}, edge: {{external: \
+             true}}}}\n"
         ),
     );
     let socket = format!("unix://{}", shop.demo.dir.join("docker.sock").display());

@@ -36,7 +36,7 @@ fn join_tokens_are_shown_and_replaced() {
     assert_eq!(token("worker"), first, "reading the token does not change it");
     assert_ne!(token("manager"), first);
     let said = demo.run(&["swarm", "join-token", "worker"]).ok();
-    let line = format!("    wardroom swarm join --token {} 127.0.0.1:", first.trim());
+    let line = format!("    wardroom swarm join --token {} 127.0.0.", first.trim());
     assert!(
         said.starts_with("To add a worker to this swarm, run the following command:\n\n") && said.contains(&line),
         "{said}"
@@ -115,7 +115,8 @@ fn the_root_certificate_of_a_running_cluster_is_replaced() {
     let mut demo = Demo::empty(&binary());
     demo.feed(&["secret", "create", "db", "-"], b"value").ok();
     demo.line("service create --name web --update-monitor 0s --secret db -- sleep 1000").ok();
-    let (before, token) = (root(&demo), demo.run(&["swarm", "join-token", "-q", "worker"]).ok());
+    let before = root(&demo);
+    let token = demo.run(&["swarm", "join-token", "-q", "worker"]).ok();
     assert_eq!(demo.run(&["swarm", "ca"]).ok(), before["certificate"].as_str().unwrap());
     demo.line("swarm ca --cert-expiry 2h")
         .refused(2, &["`--cert-expiry` flag requires the `--rotate` flag to update the CA"]);

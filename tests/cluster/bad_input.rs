@@ -9,7 +9,7 @@ use std::time::Duration;
 use harness::skip::root_or_skip;
 use harness::until::until;
 
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 fn index(machines: &Machines) -> u64 {
     let status = machines.manager().ask(&["status"]).unwrap();
@@ -80,7 +80,7 @@ fn connections_without_a_certificate_do_not_disturb_the_cluster() {
         // Connect without a certificate from a host that is not in the cluster. Half of the connections also send
         // garbage.
         let mut child = machines
-            .lab
+            .namespaces
             .host(machines.number("w1"))
             .command("bash")
             .args(["-c", "exec 3<>/dev/tcp/10.77.0.1/2377; head -c \"$1\" /dev/urandom >&3; read -t 20 -u 3 -n 1"])

@@ -19,7 +19,7 @@ use harness::until::until;
 use wardroom_keys::process_hardening;
 
 use crate::binary;
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 const VALUE: &[u8] = b"Xw3mTz8QbLk5RvYc2NsHd7Gf9JpAe4UoKi6ZqMn1VxCtBhEyWjSrDlPgFu0Ia_Os";
 

@@ -12,8 +12,8 @@ use harness::memory;
 use harness::skip::root_or_skip;
 use harness::until::until;
 
-use crate::cluster::lab::Machines;
-use crate::cluster::residues::{PATIENCE, check_memory, managers, traces};
+use crate::cluster::namespaces::Machines;
+use crate::cluster::residues::{TIMEOUT, check_memory, managers, traces};
 
 const VALUE: &[u8] = b"canary-of-keys-71c0d2";
 
@@ -107,7 +107,7 @@ fn keyring(manager: &Daemon) -> PathBuf {
 fn check_keys(daemon: &Daemon, keys: &Canary) {
     let mut last = Vec::new();
     let started = Instant::now();
-    while started.elapsed() < PATIENCE {
+    while started.elapsed() < TIMEOUT {
         let mut seen = memory::scan(daemon.pid(), keys).unwrap();
         if seen.hidden == 0 {
             seen.hits.retain(|hit| hit.can_be_swapped);

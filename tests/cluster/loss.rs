@@ -7,7 +7,7 @@ use harness::process::CommandOutput;
 use harness::skip::root_or_skip;
 use harness::until::until;
 
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 const VALUE: &[u8] = b"canary-of-loss-77ab02";
 const NO_LEADER: &str = "The swarm does not have a leader.";
@@ -55,7 +55,7 @@ fn only_the_majority_side_of_a_partition_accepts_writes() {
     let leader = machines.leader();
     let alone = [machines.number(&leader)];
     let others: Vec<usize> = (0..3).filter(|number| *number != alone[0]).collect();
-    machines.lab.part(&alone, &others);
+    machines.namespaces.part(&alone, &others);
 
     let majority = until("the majority has a leader", || {
         others
@@ -73,7 +73,7 @@ fn only_the_majority_side_of_a_partition_accepts_writes() {
     machines.named(&leader).run(&["secret", "ls"]).refused(6, &[NO_LEADER]);
     assert!(machines.named(&leader).run(&["secret", "ls", "--stale"]).ok().contains("before"));
 
-    machines.lab.heal(&alone, &others);
+    machines.namespaces.heal(&alone, &others);
     until("the reconnected manager has caught up", || {
         let known = machines.named(&leader).ask(&["secret", "ls"])?.to_string();
         (known.contains("on-the-majority") && !known.contains("on-the-minority")).then_some(())

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use harness::skip::root_or_skip;
 use harness::until::until;
 
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 const VALUE: &[u8] = b"canary-of-membership-5d1e";
 
@@ -24,7 +24,8 @@ fn nodes_can_join_change_roles_and_leave() {
         .refused(7, &["This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state."]);
     machines.named("w1").run(&["swarm", "join", "--token", "x", "10.77.0.1:2377"]).refused(
         7,
-        &["This node is already part of a swarm. Use \"wardroom swarm leave\" to leave this swarm and join another one."],
+        &["This node is already part of a swarm. Use \"wardroom swarm leave\" to leave this swarm and join another \
+            one."],
     );
 
     // A promotion and demotion must not affect the files and tasks of a worker.

@@ -4,9 +4,9 @@
 mod bad_input;
 mod cores;
 mod key_residues;
-mod lab;
 mod loss;
 mod membership;
+mod namespaces;
 mod residues;
 mod restore;
 mod roots;

@@ -11,7 +11,7 @@ use harness::skip::root_or_skip;
 use harness::until::until;
 use serde_json::Value;
 
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 /// As long as a good password, and too random to occur in memory by coincidence.
 const FIRST: &[u8] = b"pQ7vZk2LmX9sRt4WcYb8NfHd3JgKa6UeTiOo1PrSxVyBwCzDqEnFuGhMlIjAk5tZ";
@@ -20,7 +20,7 @@ const PASSPHRASE: &[u8] = b"a passphrase of backups\n";
 
 /// The time limit for erasing a value from memory. The buffer of a connection is erased only when the connection is
 /// closed.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
 fn a_revoked_value_is_erased_from_all_memory_and_disks() {
@@ -28,7 +28,8 @@ fn a_revoked_value_is_erased_from_all_memory_and_disks() {
         return;
     }
     let machines = Machines::cluster(&["m1", "m2", "m3", "w1", "w2"]);
-    let (first, both) = (Canary::new(FIRST), Canary::of_all([FIRST, SECOND]));
+    let first = Canary::new(FIRST);
+    let both = Canary::of_all([FIRST, SECOND]);
     let leader = machines.leader();
     let follower = ["m1", "m2", "m3"].into_iter().find(|name| *name != leader).unwrap();
     // Create the value through a follower, which forwards it, and the next version through the leader.
@@ -85,7 +86,7 @@ pub(crate) fn check_memory(daemon: &Daemon, values: &Canary) {
         if hits.is_empty() {
             return;
         }
-        assert!(started.elapsed() < PATIENCE, "in the memory of {}: {hits:#?}", daemon.name);
+        assert!(started.elapsed() < TIMEOUT, "in the memory of {}: {hits:#?}", daemon.name);
         std::thread::park_timeout(Duration::from_millis(100));
     }
 }

@@ -8,7 +8,7 @@ use harness::canary::Canary;
 use harness::skip::root_or_skip;
 use harness::until::{StopOnDrop, until};
 
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 const VALUE: &[u8] = b"canary-of-restore-c0ffee-19";
 const PASSPHRASE: &[u8] = b"correct horse battery staple\n";
@@ -28,7 +28,9 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
         let load = StopOnDrop(&stop);
         let writers: Vec<_> = (0..3)
             .map(|writer| {
-                let (acknowledged, stop, daemon) = (Arc::clone(&acknowledged), &stop, &machines.all[writer]);
+                let acknowledged = Arc::clone(&acknowledged);
+                let stop = &stop;
+                let daemon = &machines.all[writer];
                 scope.spawn(move || {
                     let mut number = 0;
                     while !stop.load(Ordering::Relaxed) {

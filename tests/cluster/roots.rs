@@ -5,7 +5,7 @@ use harness::skip::root_or_skip;
 use harness::until::until;
 use serde_json::Value;
 
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 const VALUE: &[u8] = b"canary-of-roots-0b9a";
 
@@ -23,7 +23,8 @@ fn a_root_rotation_disconnects_no_node() {
     machines.manager().feed(&["secret", "create", "db", "-"], VALUE).ok();
     machines.serve("web", "db", 2, &["--constraint", "node.role==worker"]);
     let tasks = machines.wait_files("web", "db", 2, VALUE);
-    let (root, token) = (fingerprint(&machines), machines.token("worker"));
+    let root = fingerprint(&machines);
+    let token = machines.token("worker");
     machines.named_mut("w2").kill();
 
     // A node that is down does not block the others. The command returns and names that node.

@@ -4,7 +4,7 @@
 use harness::skip::root_or_skip;
 use harness::until::until;
 
-use crate::cluster::lab::Machines;
+use crate::cluster::namespaces::Machines;
 
 const VALUE: &[u8] = b"canary-of-work-e4d909c2";
 
@@ -37,12 +37,13 @@ fn a_disconnected_worker_erases_a_secret_when_its_lease_expires() {
     manager.run(&["secret", "update", "--lease", "10s", "db"]).ok();
     machines.serve("web", "db", 1, &["--secret", "source=kept,target=kept", "--constraint", "node.role==worker"]);
     let tasks = machines.wait_files("web", "db", 1, VALUE);
-    let (leased, kept) = (machines.file(&tasks[0], "db").unwrap(), machines.file(&tasks[0], "kept").unwrap());
+    let leased = machines.file(&tasks[0], "db").unwrap();
+    let kept = machines.file(&tasks[0], "kept").unwrap();
     let worker = machines.number("w1");
-    machines.lab.host(worker).unplug();
+    machines.namespaces.host(worker).unplug();
     until("the lease has expired and the file is erased", || (!leased.exists()).then_some(()));
     assert_eq!(std::fs::read(&kept).unwrap(), VALUE, "a secret without a lease stays");
-    machines.lab.host(worker).plug_in();
+    machines.namespaces.host(worker).plug_in();
     // The old task was replaced meanwhile. The new one has the file again.
     machines.wait_files("web", "db", 1, VALUE);
 }

@@ -16,6 +16,8 @@ const SHOW_ME: &str = "\u{1b}OQ"; // F2
 const SHOWN: usize = 1;
 /// A plan must be on the screen for longer than this before `y` runs it.
 const READ: Duration = Duration::from_millis(350);
+/// Keys that are further apart than this do not arrive together.
+const BETWEEN_KEYS: Duration = Duration::from_millis(15);
 /// What a page says if a key came too early.
 const EARLY: [&str; 2] = ["press the key again", "has not arrived yet"];
 
@@ -32,19 +34,25 @@ fn typed(step: &str) -> &str {
     }
 }
 
+/// Sends the keys of a step one by one, and waits for the console's answer to each. Otherwise they would queue up on a
+/// busy machine, and count as a paste.
+fn type_slowly(terminal: &mut Terminal, step: &str) {
+    let keys: Vec<&str> =
+        if typed(step) == step { step.split_inclusive(|_| true).collect() } else { vec![typed(step)] };
+    for key in keys {
+        terminal.press_and_await_output(key);
+        terminal.is_quiet_for(BETWEEN_KEYS);
+    }
+}
+
 /// Presses the keys of one goal. Returns the unlock key, if the console has shown it.
 fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
     let mut key = None;
     for step in steps {
         let runs = matches!(step.as_str(), "y" | "enter");
-        terminal.is_quiet_for(if runs { READ } else { Duration::from_millis(30) });
+        terminal.is_quiet_for(if runs { READ } else { BETWEEN_KEYS });
         let before = terminal.contents();
-        terminal.keys(typed(step));
-        if step.len() > "enter".len() {
-            // So many keys at once are a paste, which would take the next key in.
-            terminal.until("the text has arrived", |screen| screen != before);
-            terminal.is_quiet_for(READ);
-        }
+        type_slowly(terminal, step);
         if runs {
             until("the page accepts the key", || {
                 terminal.is_quiet_for(READ);
@@ -53,7 +61,8 @@ fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
                 if is_early {
                     terminal.keys(typed(step));
                 }
-                // On a busy machine the console may not have read the key yet. The next ones are for the page that it opens.
+                // On a busy machine the console may not have read the key yet. The next ones are for the page that it
+                // opens.
                 (!is_early && screen != before).then_some(())
             });
         }
@@ -66,23 +75,21 @@ fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
 
 /// Waits for a screen. If the page has refused the last key because it came too early, presses it again.
 fn wait(terminal: &mut Terminal, what: &str, last: Option<&String>, wanted: impl Fn(&str) -> bool) {
+    let is_early = |screen: &str| last.is_some() && EARLY.iter().any(|text| screen.contains(text));
     until(what, || {
-        let screen = terminal.contents();
+        let screen = terminal.until(what, |screen| wanted(screen) || is_early(screen));
         if wanted(&screen) {
             return Some(());
         }
-        if let Some(last) = last
-            && EARLY.iter().any(|text| screen.contains(text))
-        {
-            terminal.is_quiet_for(READ);
-            terminal.keys(typed(last));
-        }
+        terminal.is_quiet_for(READ);
+        terminal.keys(typed(last?));
         None
     });
 }
 
 fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
-    let (mut unlock_key, mut last) = (None, None);
+    let mut unlock_key = None;
+    let mut last = None;
     for (at, goal) in lesson.goals.iter().enumerate() {
         // Hints are offered as soon as the lesson is prepared. A goal that only waits may be over already.
         let place = format!("goal {} of {}", at + 1, lesson.goals.len());
@@ -93,7 +100,7 @@ fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
         if number == SHOWN {
             terminal.keys(SHOW_ME);
         } else if goal.task.starts_with("lock the cluster") {
-            press(terminal, &["3", "L", "demo", "enter"].map(str::to_owned));
+            press(terminal, &[":", "swarm lock", "enter", "demo", "enter"].map(str::to_owned));
             terminal.shows("locked");
             press(terminal, &[unlock_key.take().expect("the console has shown the key"), "enter".to_owned()]);
         } else {

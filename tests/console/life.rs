@@ -29,8 +29,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys(TYPED);
     terminal.shows(&format!("{} bytes, hidden", TYPED.len()));
     terminal.keys("\t\t\t");
-    terminal.press_until("y", "secret pin is sealed and replicated");
-    terminal.keys("4");
+    terminal.press_until("y", "secret pin is encrypted and stored");
     terminal.shows("1 of 1");
 
     // Grant the secret to a new service, and wait for the files in memory.
@@ -62,7 +61,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys("\t\t ");
     terminal.shows("--erase-old");
     terminal.press_until("y", "Rotation to v2");
-    terminal.shows("that read it, v1 is erased everywhere");
+    terminal.shows("that reads it (4), v1 is erased everywhere");
     // Without root, this test's reads may count as reads by the programs. The tasks are then replaced, and their paths
     // change.
     let paths = until("four tasks have 32 generated characters", || {
@@ -82,7 +81,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
         assert!(!path.exists(), "{} is gone", path.display());
     }
     // If the answer came late, the last enter has opened a page, which q closes.
-    terminal.keys("q7");
+    terminal.keys("q77");
     terminal.shows("erased pin v2");
     terminal.keys(":q\r");
     assert_eq!(terminal.ended(), 0);

@@ -115,6 +115,6 @@ fn a_paste_that_the_terminal_does_not_mark_arrives_whole() {
     terminal.keys(":secret rotate key\r");
     terminal.shows("stays encrypted");
     terminal.keys(&"yMIIEvQc\r".repeat(1_000));
-    terminal.shows("(9000 bytes in 1000 lines, hidden)");
+    terminal.shows("(8.7 KiB in 1,000 lines, hidden)");
     assert_eq!(demo.line("secret ls --format {{.Version}}").ok().trim(), "v1");
 }

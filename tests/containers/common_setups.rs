@@ -1,13 +1,13 @@
 //! Runs two setups that are common with Docker: a stack with its own network, and an image from a registry with a
 //! login.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use harness::engine::{SWARM, image_or_skip};
+use harness::engine::image_or_skip;
+use harness::ports::reserved_address;
 use harness::process::Demo;
 use harness::skip::{root_or_skip, skipped};
 use harness::until::until;
@@ -21,7 +21,6 @@ fn services_of_a_stack_share_a_network_that_is_removed_with_them() {
     let Some(image) = root_or_skip(TEST).then(|| image_or_skip(TEST)).flatten() else {
         return;
     };
-    let _names = SWARM.read();
     let demo = Demo::empty(&binary());
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("shop.yml");
@@ -35,7 +34,9 @@ services:
     configs: [{{source: page, target: /srv/index.html}}]
   web:
     image: {image}
-    command: sh -c 'for name in db database tasks.db; do until wget -q -O - http://$$name/; do :; done; done; exec sleep 1000'
+    command: >-
+      sh -c 'for name in db database tasks.db; do until wget -q -O - http://$$name/; do :; done; done;
+      exec sleep 1000'
     depends_on: [db]
     networks: [back]
     deploy: {{resources: {{limits: {{memory: 64M}}}}}}
@@ -73,7 +74,7 @@ struct Registry {
 
 impl Registry {
     fn start(folder: &Path) -> Option<Self> {
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = reserved_address();
         let shown = folder.display();
         let config = format!(
             "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {shown}/data}}}}\nhttp: {{addr: '{address}'}}\n\
@@ -82,7 +83,7 @@ impl Registry {
         std::fs::write(folder.join("users"), format!("{USER}:{HASH}\n")).unwrap();
         std::fs::write(folder.join("registry.yml"), config).unwrap();
         let login = STANDARD.encode(format!("{USER}:{PASSWORD}"));
-        let logins = serde_json::json!({ "auths": { address.to_string(): { "auth": login } } });
+        let logins = serde_json::json!({ "auths": { &address: { "auth": login } } });
         std::fs::write(folder.join("config.json"), logins.to_string()).unwrap();
         let child = Command::new("docker-registry")
             .args(["serve", folder.join("registry.yml").to_str().unwrap()])
@@ -90,9 +91,8 @@ impl Registry {
             .stderr(Stdio::null())
             .spawn()
             .ok()?;
-        until("the registry listens", || std::net::TcpStream::connect(address).ok().map(drop));
-        let host = address.to_string();
-        Some(Self { child, host })
+        until("the registry listens", || std::net::TcpStream::connect(&address).ok().map(drop));
+        Some(Self { child, host: address })
     }
 }
 

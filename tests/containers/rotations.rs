@@ -215,9 +215,10 @@ fn a_worker_killed_during_a_rotation_finishes_it_after_its_restart() {
         let left = containers(&stage);
         (left.len() == REPLICAS && left.iter().all(|id| !killed.contains(id))).then_some(())
     });
-    // The worker removes its old containers before their files. But the worker of another test erases these files too, if
-    // it starts meanwhile.
-    let (log, node) = (stage.worker.log(), node_id(&stage));
+    // The worker removes its old containers before their files. But the worker of another test erases these files too,
+    // if it starts meanwhile.
+    let log = stage.worker.log();
+    let node = node_id(&stage);
     let erased_itself = log.lines().any(|line| line.contains("removed the directory") && line.contains(&node));
     stage.assert_no_broken_reads_except(if erased_itself { &[] } else { &killed });
 }
@@ -233,7 +234,8 @@ fn dockers_commands_rotate_a_secret_of_a_container() {
     };
     wardroom("secret create db_password -", b"first").ok();
     wardroom(
-        "service create --name db --replicas 1 --update-monitor 0s --secret source=db_password,target=db_password IMAGE sleep 1000",
+        "service create --name db --replicas 1 --update-monitor 0s --secret source=db_password,target=db_password \
+         IMAGE sleep 1000",
         b"",
     )
     .ok();

@@ -7,7 +7,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::{JoinHandle, JoinSet};
 use wardroom_agent::executor::{Containers, Engine, Executor, WorkloadEvent};
 
-use crate::fixture::{PATIENCE, bench, docker, next, until_line};
+use crate::fixture::{TIMEOUT, bench, docker, next, until_line};
 
 /// A connection to the engine that can be interrupted.
 struct Way {
@@ -73,6 +73,6 @@ async fn a_container_is_followed_again_after_its_engine_was_unreachable() {
     let id = || docker(&["ps", "-q", "--filter", &format!("name={}", bench.container())]);
     assert_ne!(id(), "", "the container still runs");
     way.reconnect_engine();
-    let exit = tokio::time::timeout(PATIENCE, running.stop(Duration::from_millis(10))).await.unwrap();
+    let exit = tokio::time::timeout(TIMEOUT, running.stop(Duration::from_millis(10))).await.unwrap();
     assert_eq!((exit.code, id().as_str()), (137, ""));
 }

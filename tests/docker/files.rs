@@ -3,7 +3,7 @@
 use wardroom_agent::executor::Exit;
 use wardroom_agent::files::Files;
 
-use crate::fixture::{PATIENCE, bench, lines, task, until_line};
+use crate::fixture::{TIMEOUT, bench, lines, task, until_line};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_have_content_owner_and_mode_and_cannot_be_written() {
@@ -26,7 +26,8 @@ async fn a_reader_never_sees_a_missing_or_partial_file() {
     let Some(bench) = bench("a_reader_never_sees_a_missing_or_partial_file") else {
         return;
     };
-    let (old, new) = ("o".repeat(3000), "n".repeat(3000));
+    let old = "o".repeat(3000);
+    let new = "n".repeat(3000);
     bench.publish(&[("db", &old), ("/etc/deep/er/db", &old)]);
     let script = format!(
         "echo reading
@@ -42,7 +43,7 @@ async fn a_reader_never_sees_a_missing_or_partial_file() {
     let mut running = bench.start_with(&job, &["/etc/deep/er/db"]).await;
     until_line(&job, "reading").await;
     bench.publish(&[("db", &new), ("/etc/deep/er/db", &new)]);
-    let exit = tokio::time::timeout(PATIENCE, running.wait()).await.unwrap();
+    let exit = tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap();
     assert_eq!((lines(&job), exit.code), (vec!["reading".into(), "swapped".into()], 0));
 }
 
@@ -59,7 +60,7 @@ async fn an_absolute_target_is_a_link_in_a_directory_that_every_user_can_enter()
     until_line(&job, "ready").await;
     bench.publish(&[("/etc/new/key.pem", "pem"), ("/opt/late", "late")]);
     running.changed(&["/etc/new/key.pem".into(), "/opt/late".into()]).await.unwrap();
-    assert_eq!(tokio::time::timeout(PATIENCE, running.wait()).await.unwrap().code, 0);
+    assert_eq!(tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap().code, 0);
     let expected = ["/run/secrets/..absolute/etc/new/key.pem", "pem", "755", "755", "4242", "ready", "late"];
     assert_eq!(lines(&job), expected);
 }
@@ -73,7 +74,7 @@ async fn a_read_only_container_has_links_for_its_absolute_targets() {
     let script = "cat /run/secrets/db; echo; cat /etc/key; echo; touch /x 2>/dev/null || echo closed";
     let job = bench.job_with(script, |run| run.read_only = true);
     let mut running = bench.start_with(&job, &["/etc/key"]).await;
-    let exit = tokio::time::timeout(PATIENCE, running.wait()).await.unwrap();
+    let exit = tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap();
     assert_eq!((lines(&job), exit.code), (vec!["one".into(), "two".into(), "closed".into()], 0));
     assert!(bench.files.directory(&task()).exists(), "the files are kept until the task is removed");
 }

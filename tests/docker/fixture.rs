@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use harness::engine::image_or_skip;
+use harness::engine::{IMAGE, image_or_skip};
 use harness::skip::root_or_skip;
 use wardroom_agent::TaskId;
 use wardroom_agent::executor::{Containers, Engine, Executor, Exit, Job, Running, WorkloadEvent};
@@ -13,9 +13,7 @@ use wardroom_agent::files::{Files, NewFile, Reach, Target, TmpfsFiles, choose_ro
 use wardroom_api::v1::{self, RunSpec};
 use wardroom_keys::SecretBytes;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// The image that [`image_or_skip`] builds.
-const IMAGE: &str = "wardroom-test";
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const CANARY: &str = "c4n4ry-f1sh-n3t";
 
 /// The files and containers of one worker.
@@ -65,7 +63,7 @@ impl Bench {
     pub(crate) fn job_with(&self, script: &str, change: impl FnOnce(&mut RunSpec)) -> Job {
         let mut run = RunSpec {
             executor: v1::Executor::Container.into(),
-            image: IMAGE.to_owned(),
+            image: IMAGE.clone(),
             command: ["sh", "-c", script].map(ToOwned::to_owned).to_vec(),
             ..RunSpec::default()
         };
@@ -98,7 +96,7 @@ impl Bench {
     /// Runs a job to its end. Returns its output and its exit status.
     pub(crate) async fn run(&self, job: &Job) -> (Vec<String>, Exit) {
         let mut running = self.start(job).await;
-        let exit = tokio::time::timeout(PATIENCE, running.wait()).await.unwrap();
+        let exit = tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap();
         (lines(job), exit)
     }
 }
@@ -111,7 +109,7 @@ impl Drop for Bench {
 }
 
 pub(crate) async fn next(running: &mut Box<dyn Running>) -> WorkloadEvent {
-    tokio::time::timeout(PATIENCE, running.next()).await.expect("something happens")
+    tokio::time::timeout(TIMEOUT, running.next()).await.expect("something happens")
 }
 
 pub(crate) fn task() -> TaskId {
@@ -125,7 +123,7 @@ pub(crate) fn lines(job: &Job) -> Vec<String> {
 
 /// Waits until the container has written this line.
 pub(crate) async fn until_line(job: &Job, line: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !lines(job).iter().any(|written| written == line) {
         assert!(Instant::now() < deadline, "'{line}' was not written: {:?}", lines(job));
         tokio::task::yield_now().await;

@@ -5,13 +5,20 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use harness::engine::{IMAGE, PARENTS_IMAGE};
 use wardroom_agent::executor::{Containers, Engine, Executor, WorkloadEvent};
 use wardroom_api::v1::{HealthCheck, Port, Protocol};
 
-use crate::fixture::{Bench, PATIENCE, bench, containers, docker, next, until_line};
+use crate::fixture::{Bench, TIMEOUT, bench, containers, docker, next, until_line};
 
 /// Contains the node name in the process that runs as the killed worker.
 const WORKER: &str = "WARDROOM_TEST_WORKER";
+/// Prints the labels that name a container's worker, as options.
+const OWNER_LABELS: &str = concat!(
+    r#"--label=wardroom.node={{index .Config.Labels "wardroom.node"}} "#,
+    r#"--label=wardroom.life={{index .Config.Labels "wardroom.life"}} "#,
+    r#"--label=wardroom.root={{index .Config.Labels "wardroom.root"}}"#,
+);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_signals_then_kills_and_removes_the_container() {
@@ -25,7 +32,7 @@ async fn stop_signals_then_kills_and_removes_the_container() {
     let mut willing = bench.start(&job).await;
     until_line(&job, "ready").await;
     assert!(willing.pid() > 0);
-    assert_eq!(willing.stop(PATIENCE).await.code, 7);
+    assert_eq!(willing.stop(TIMEOUT).await.code, 7);
     assert_eq!(docker(&["ps", "-aq", "--filter", &format!("name={}", bench.container())]), "");
     let job = bench.job("trap '' TERM; echo ready; while :; do sleep 0.01; done");
     let mut deaf = bench.start(&job).await;
@@ -38,12 +45,12 @@ async fn stop_signals_then_kills_and_removes_the_container() {
 async fn signals_reach_the_program() {
     let Some(bench) = bench("signals_reach_the_program") else { return };
     bench.publish(&[]);
-    let job = bench.job("trap 'echo told; exit 0' HUP; echo ready; while :; do sleep 0.01; done");
+    let job = bench.job("trap 'echo hangup; exit 0' HUP; echo ready; while :; do sleep 0.01; done");
     let mut running = bench.start(&job).await;
     until_line(&job, "ready").await;
     running.signal("SIGHUP").await.unwrap();
     assert_eq!(next(&mut running).await, WorkloadEvent::Ended(running.wait().await));
-    until_line(&job, "told").await;
+    until_line(&job, "hangup").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,14 +110,15 @@ async fn a_missing_image_or_command_is_reported() {
     };
     bench.publish(&[]);
     let missing = bench.job_with("true", |run| run.image = "127.0.0.1:1/none".into());
-    let words = bench.containers.prepare(&missing).await.err().unwrap();
+    let words = bench.containers.prepare(&missing).await.err().unwrap().to_string();
     assert!(
         words.starts_with("image 127.0.0.1:1/none is not on this node and cannot be pulled: ")
             && words.contains("refused"),
         "{words}"
     );
     let not_found = bench.job_with("", |run| run.command = vec!["no-such-command".into()]);
-    let words = bench.containers.start(&not_found, &[]).await.err().expect("a missing command cannot be started");
+    let words =
+        bench.containers.start(&not_found, &[]).await.err().expect("a missing command cannot be started").to_string();
     assert!(words.starts_with("cannot start 'wardroom-test") && words.contains("no-such-command"), "{words}");
     assert_eq!(containers(&format!("wardroom.node={}", bench.node)), Vec::<String>::new(), "no container is left");
 }
@@ -127,6 +135,7 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     let mut killed = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "life::a_container_of_a_killed_worker_is_removed_at_its_next_start", "--nocapture"])
         .env(WORKER, &node)
+        .env(PARENTS_IMAGE, &*IMAGE)
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -139,15 +148,21 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     docker(&["commit", "--change", "LABEL wardroom.links=", &found[0]]);
     let images =
         || docker(&["images", "-q", "--filter", "label=wardroom.links", "--filter", &format!("label={label}")]);
+    // A network as a worker creates it, before its first container is in it.
+    let owner = docker(&["inspect", "--format", OWNER_LABELS, &found[0]]);
+    let create = ["network", "create", "--label", "wardroom.network", &node].into_iter().chain(owner.split(' '));
+    docker(&create.collect::<Vec<_>>());
+    let networks = || docker(&["network", "ls", "-q", "--filter", &format!("label={label}")]);
     let neighbour = Containers::on(Engine::from_environment(), "cluster1", "neighbour");
     neighbour.sweep_now();
     assert_eq!(containers(&label).len(), 1, "containers of other running workers are kept");
     assert_ne!(images(), "", "and so are their images");
+    assert_ne!(networks(), "", "and their networks");
     killed.kill().unwrap();
     killed.wait().unwrap();
     assert_eq!(containers(&label).len(), 1, "the container keeps running without its worker");
     Containers::on(Engine::from_environment(), "cluster1", &node).sweep_now();
-    assert_eq!((containers(&label), images()), (Vec::<String>::new(), String::new()));
+    assert_eq!((containers(&label), images(), networks()), (Vec::<String>::new(), String::new(), String::new()));
     // The files of the killed worker are removed with the test's own.
     let left = Bench::of(node);
     wardroom_agent::files::Files::wipe(&left.files).unwrap();

@@ -12,6 +12,7 @@ use std::process::{Command, Stdio};
 use crate::binary;
 use harness::daemon::Daemon;
 use harness::process::{CommandOutput, Demo};
+use harness::receiver::Receiver;
 use harness::servers::{bao_or_skip, postgres_or_skip};
 use page::{Block, Page};
 
@@ -98,7 +99,8 @@ impl Reader {
 
 /// The options and the subcommand for a daemon that listens on loopback only.
 fn on_loopback(command: &str, machine: &Daemon) -> String {
-    let (socket, address) = (machine.socket.display(), &machine.address);
+    let socket = machine.socket.display();
+    let address = &machine.address;
     format!("--host unix://{socket} {command} --advertise-addr {address} --listen-addr {address}")
 }
 
@@ -107,10 +109,12 @@ fn every_example_of_the_manual_works() {
     let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let demo = Demo::at(&binary(), &scratch.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
     let [first, second, spare] = ["m1", "w1", "m2"].map(|name| Daemon::local(&binary(), scratch.path(), name));
+    let receiver = Receiver::start();
     let replaced = vec![
         ("swarm init --advertise-addr 10.0.0.1", on_loopback("swarm init", &first)),
         ("swarm join --token", format!("{} --token", on_loopback("swarm join", &second))),
         ("10.0.0.1:2377", first.address.clone()),
+        ("http://127.0.0.1:9093", receiver.url("/")),
         ("backup restore", on_loopback("backup restore", &spare)),
         // A shorter monitor time keeps this test from taking minutes.
         ("service create", "service create --update-monitor 500ms".to_owned()),
@@ -148,6 +152,7 @@ fn every_example_of_the_manual_works() {
 fn the_examples_of_the_readme_are_the_first_of_the_manual() {
     let pages = page::all();
     let lines = |name: &str| pages.iter().find(|page| page.name == name).unwrap().lines(is_run);
-    let (readme, start) = (lines("README"), lines("start"));
+    let readme = lines("README");
+    let start = lines("start");
     assert!(!readme.is_empty() && start.starts_with(&readme), "{readme:#?}\n{start:#?}");
 }

@@ -51,9 +51,9 @@ fn the_script_reports_a_changed_byte_as_damage() {
     fs::create_dir(scratch.path().join("log")).unwrap();
     fs::copy(vectors("two-epochs").join("deks.txt"), scratch.path().join("deks.txt")).unwrap();
     for at in [40, 470, 513, 517, 530, 560, 600, 1900] {
-        let mut bent = good.clone();
-        bent[at] ^= 1;
-        fs::write(scratch.path().join(name), bent).unwrap();
+        let mut damaged_copy = good.clone();
+        damaged_copy[at] ^= 1;
+        fs::write(scratch.path().join(name), damaged_copy).unwrap();
         let output = read(&[scratch.path()]);
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(error.starts_with("log segment 1 is damaged at offset "), "byte {at}: {error}");
@@ -71,7 +71,8 @@ fn the_script_reads_a_new_log_with_a_dek_rotation() {
     let keys = Keyring::create(&OsRandom, "c", "n", &SealingRoot::generate(&OsRandom), 1);
     let store = Arc::new(MemKeyStore::default());
     let keys = Arc::new(SharedKeyring::new(keys, Arc::clone(&store) as _));
-    let (options, random) = (LogOptions::default(), Arc::new(OsRandom));
+    let options = LogOptions::default();
+    let random = Arc::new(OsRandom);
     let opened = Log::open(Arc::clone(&disk), identity.clone(), Arc::clone(&keys), random, options);
     let (mut log, _) = opened.unwrap();
     let snapshots = Snapshots::open(disk, identity, Arc::clone(&keys), Arc::new(OsRandom)).unwrap();

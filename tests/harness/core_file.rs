@@ -25,12 +25,8 @@ impl CoreFiles {
             return Some(Self { before: None });
         }
         if let Err(error) = std::fs::write(PATTERN, "core") {
-            #[allow(clippy::print_stderr)] // a skipped test must be visible
-            {
-                eprintln!(
-                    "\n*** SKIPPED {test}: core files go to {pattern:?}, and this cannot be changed: {error} ***\n"
-                );
-            }
+            let needs = format!("core files in the working directory, not in {} ({error})", pattern.trim());
+            crate::skip::skipped(test, "cores", &needs);
             return None;
         }
         Some(Self { before: Some(pattern) })

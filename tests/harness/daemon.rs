@@ -3,14 +3,14 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::Value;
 
+use crate::killed::KilledWorkers;
 use crate::netns::Host;
+use crate::ports::reserved_address;
 use crate::process::CommandOutput;
 use crate::until::until;
 
@@ -28,6 +28,7 @@ pub struct Daemon {
     pub binary: PathBuf,
     host: Option<Host>,
     child: Option<Child>,
+    killed: KilledWorkers,
 }
 
 impl Daemon {
@@ -39,13 +40,13 @@ impl Daemon {
 
     /// Starts a daemon on loopback, on its own port (`127.0.0.1:port`).
     pub fn local(binary: &Path, folder: &Path, name: &str) -> Self {
-        Self::start_new(binary, folder, name, free_address(), None)
+        Self::start_new(binary, folder, name, reserved_address(), None)
     }
 
     /// Like [`Self::local`], but `fill` first creates the content of the state directory. It receives the directory and
     /// the address.
     pub fn filled(binary: &Path, folder: &Path, name: &str, fill: impl FnOnce(&Path, &str)) -> Self {
-        let mut daemon = Self::new(binary, folder, name, free_address(), None);
+        let mut daemon = Self::new(binary, folder, name, reserved_address(), None);
         fill(&daemon.state_dir, &daemon.address);
         daemon.start();
         daemon
@@ -67,6 +68,7 @@ impl Daemon {
             binary: binary.to_owned(),
             host,
             child: None,
+            killed: KilledWorkers::default(),
         }
     }
 
@@ -170,6 +172,7 @@ impl Daemon {
     /// Sends SIGKILL, so that the daemon ends as in a power failure.
     pub fn kill(&mut self) {
         let mut child = self.child.take().expect("the daemon runs");
+        self.killed.note(child.id());
         child.kill().unwrap();
         child.wait().unwrap();
     }
@@ -187,20 +190,6 @@ impl Daemon {
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
         child.wait().unwrap().code().unwrap_or(-1)
     }
-}
-
-/// A free address that the daemon can bind at every restart. Its port lies below the range for outgoing connections, so
-/// that none of them takes it while the daemon is down.
-fn free_address() -> String {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let port = || {
-        let number = std::process::id().wrapping_mul(97) + NEXT.fetch_add(1, Ordering::Relaxed);
-        format!("127.0.0.1:{}", 10_000 + number % 10_000)
-    };
-    std::iter::repeat_with(port)
-        .take(10_000)
-        .find(|address| TcpListener::bind(address).is_ok())
-        .expect("a port is free")
 }
 
 impl Drop for Daemon {

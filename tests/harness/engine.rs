@@ -1,15 +1,22 @@
 //! Provides a container image for tests, if a container engine is available. Uses the engine of `DOCKER_HOST` or of the
 //! default socket. The image is built from this machine's static busybox, so no registry is needed.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::sync::{LazyLock, RwLock};
+use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
 use crate::skip;
 
-/// An engine can be in one Docker Swarm only, and when it leaves, it forgets the names of all running containers. Tests
-/// lock this for writing while the engine is in a swarm, and for reading while their containers use names.
-pub static SWARM: RwLock<()> = RwLock::new(());
+/// The image on this machine's engine. Its name has the id of the test program, because another may run beside it.
+pub static IMAGE: LazyLock<String> =
+    LazyLock::new(|| std::env::var(PARENTS_IMAGE).unwrap_or_else(|_| format!("wardroom-test-{}", std::process::id())));
+/// The variable with which a test that starts itself again passes its image on.
+pub const PARENTS_IMAGE: &str = "WARDROOM_TEST_IMAGE";
+
+/// Removes the image `$0` and its containers once its input ends.
+const REMOVE_IMAGE: &str = "read end; docker ps --all --quiet --filter \"ancestor=$0\" |
+    xargs --no-run-if-empty docker rm --force --volumes; docker image rm --force \"$0\"";
 
 /// The commands in the image, all of them links to busybox.
 const APPLETS: [&str; 26] = [
@@ -44,19 +51,30 @@ const APPLETS: [&str; 26] = [
 /// Returns the image's name if an engine and a static busybox are available. Otherwise prints that the test is skipped,
 /// or fails if `WARDROOM_TEST_REQUIRE` contains `docker`.
 pub fn image_or_skip(test: &str) -> Option<&'static str> {
-    const IMAGE: &str = "wardroom-test";
-    // Another import would replace the image while the services of other tests use it.
-    static IMPORTED: LazyLock<bool> = LazyLock::new(|| busybox_image(IMAGE, |_| {}));
-    if *IMPORTED {
-        return Some(IMAGE);
+    static REMOVER: LazyLock<Option<Child>> = LazyLock::new(|| busybox_image(&IMAGE, |_| {}).then(start_remover));
+    if REMOVER.is_some() {
+        return Some(&IMAGE);
     }
     skip::skipped(test, "docker", "a container engine, the docker command and a static busybox");
     None
 }
 
+/// The pipe to this process closes when the test program ends, however it ends.
+fn start_remover() -> Child {
+    let mut remover = Command::new("sh");
+    // In a group of its own, it does not get the ctrl-c that ends the tests.
+    remover.args(["-c", REMOVE_IMAGE, &IMAGE]).process_group(0);
+    remover.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
+}
+
 /// Imports an image with this name that contains busybox, and what `add` puts into its root folder. Returns `false` if
 /// that is not possible.
 pub fn busybox_image(name: &str, add: impl FnOnce(&Path)) -> bool {
+    busybox_image_with(Command::new("docker"), name, add)
+}
+
+/// Does the same with this client, which may be for another engine.
+pub fn busybox_image_with(docker: Command, name: &str, add: impl FnOnce(&Path)) -> bool {
     let Some(busybox) = static_busybox() else { return false };
     let root = tempfile::tempdir().unwrap();
     for folder in ["bin", "tmp", "run", "etc", "root"] {
@@ -69,10 +87,10 @@ pub fn busybox_image(name: &str, add: impl FnOnce(&Path)) -> bool {
     let users = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/sh\n";
     std::fs::write(root.path().join("etc/passwd"), users).unwrap();
     add(root.path());
-    import(root.path(), name)
+    import(docker, root.path(), name)
 }
 
-fn import(root: &Path, name: &str) -> bool {
+fn import(mut docker: Command, root: &Path, name: &str) -> bool {
     let tar = Command::new("tar")
         .args(["--owner=0", "--group=0", "--directory"])
         .arg(root)
@@ -81,13 +99,15 @@ fn import(root: &Path, name: &str) -> bool {
         .spawn();
     let Ok(mut tar) = tar else { return false };
     let archive = tar.stdout.take().unwrap();
-    let import = Command::new("docker")
+    let import = docker
         // No command is set, as in any imported image.
         .args(["import", "-", name])
         .stdin(archive)
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .status();
+    // The command still has the end of the pipe. If the client has read nothing, tar would wait for it forever.
+    drop(docker);
     let _ = tar.wait();
     import.is_ok_and(|status| status.success())
 }

@@ -26,7 +26,8 @@ impl Holder {
             .spawn()
             .unwrap();
         child.stdin.as_mut().expect("stdin is piped").write_all(bytes).unwrap();
-        let (pid, canary) = (child.id(), Canary::new(bytes));
+        let pid = child.id();
+        let canary = Canary::new(bytes);
         until("the holder has read its bytes", || {
             let scan = scan(pid, &canary).ok()?;
             (!scan.hits.is_empty()).then_some(())

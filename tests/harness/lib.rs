@@ -4,17 +4,22 @@
 
 pub mod canary;
 pub mod core_file;
-pub mod crowd;
 pub mod daemon;
 pub mod engine;
 pub mod holder;
 pub mod keyring;
+mod killed;
 pub mod memory;
 pub mod netns;
+pub mod own_engine;
 pub mod process;
+pub mod receiver;
 pub mod servers;
 #[path = "../../agent/tests/simulated/mod.rs"]
 pub mod simulated;
-pub mod skip;
+pub mod svg;
 pub mod terminal;
 pub mod until;
+pub mod worker_group;
+
+pub use wardroom_workbench::{ports, skip};

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Hosts on one bridge. The bridge has its own namespace, so the machine's network stays unchanged.
-pub struct Lab {
+pub struct Namespaces {
     hub: String,
     hosts: Vec<Host>,
 }
@@ -25,20 +25,20 @@ pub struct Host {
 /// Numbers the labs, so that labs of the same process get different names.
 static LABS: AtomicU32 = AtomicU32::new(0);
 
-impl Lab {
+impl Namespaces {
     pub fn new(hosts: usize) -> Self {
         let number = LABS.fetch_add(1, Ordering::Relaxed);
         let name = format!("wr{}-{number}", std::process::id());
         let hub = format!("{name}-hub");
         ip(&["netns", "add", &hub]);
         // Create the value first, so that its drop cleans up after a failure below.
-        let mut lab = Self { hub, hosts: Vec::new() };
-        lab.in_hub(&["link", "add", "hub", "type", "bridge", "forward_delay", "0"]);
-        lab.in_hub(&["link", "set", "hub", "up"]);
+        let mut namespaces = Self { hub, hosts: Vec::new() };
+        namespaces.in_hub(&["link", "add", "hub", "type", "bridge", "forward_delay", "0"]);
+        namespaces.in_hub(&["link", "set", "hub", "up"]);
         for number in 1..=hosts {
-            lab.add(&name, number);
+            namespaces.add(&name, number);
         }
-        lab
+        namespaces
     }
 
     pub fn host(&self, number: usize) -> &Host {
@@ -86,7 +86,7 @@ impl Lab {
     }
 }
 
-impl Drop for Lab {
+impl Drop for Namespaces {
     fn drop(&mut self) {
         let names = self.hosts.iter().map(|host| host.namespace.as_str());
         for name in names.chain([self.hub.as_str()]) {

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 
 use serde_json::Value;
 
+use crate::killed::KilledWorkers;
 use crate::until::until;
 
 /// The binary under test: `WARDROOM_BIN`, or the path that Cargo gave the calling test.
@@ -22,6 +23,7 @@ pub struct Demo {
     child: Option<Child>,
     scratch: Option<tempfile::TempDir>,
     is_reusable: bool,
+    killed: KilledWorkers,
 }
 
 /// Running clusters that tests have left empty, each with a process that stops it when this program ends.
@@ -94,8 +96,14 @@ impl Demo {
 
     /// A new or reopened cluster in `dir`, with a leader.
     pub fn at(binary: &Path, dir: &Path, arguments: &[&str]) -> Self {
-        let mut demo =
-            Self { binary: binary.to_owned(), dir: dir.to_owned(), child: None, scratch: None, is_reusable: false };
+        let mut demo = Self {
+            binary: binary.to_owned(),
+            dir: dir.to_owned(),
+            child: None,
+            scratch: None,
+            is_reusable: false,
+            killed: KilledWorkers::default(),
+        };
         demo.start(arguments);
         demo
     }
@@ -204,6 +212,7 @@ impl Demo {
     /// Sends SIGKILL, so that the demo ends as in a power failure.
     pub fn kill(&mut self) {
         let mut child = self.child.take().expect("the demo runs");
+        self.killed.note(child.id());
         child.kill().unwrap();
         child.wait().unwrap();
     }
@@ -238,6 +247,7 @@ impl Demo {
             child: self.child.take(),
             scratch: self.scratch.take(),
             is_reusable: true,
+            killed: std::mem::take(&mut self.killed),
         };
         // The pipe to this process closes when the test program ends, however it ends.
         let script = "read end; kill $0; while grep -qs . /proc/$0/cmdline; do sleep 0.1; done; rm -rf \"$1\"";

@@ -1,12 +1,14 @@
 //! Starts real servers for tests: `PostgreSQL`, `MariaDB`, `OpenBao` and an AWS stand-in. Each listens on loopback, has
 //! its own folder, and is stopped and removed on drop.
 
-use std::net::TcpListener;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::ports::reserved_port;
 use crate::skip;
 use crate::until::until;
 
@@ -23,8 +25,13 @@ pub struct Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The server may have exited already, or the test may have killed it.
-        let _ = self.child.kill();
+        // The test may have killed it already.
+        if !matches!(self.child.try_wait(), Ok(None)) {
+            return;
+        }
+        // PostgreSQL ends at once on SIGQUIT, too, and then frees its shared memory.
+        let signal = if self.program("postgres").exists() { Signal::QUIT } else { Signal::KILL };
+        let _ = kill_process(Pid::from_child(&self.child), signal);
         let _ = self.child.wait();
     }
 }
@@ -90,10 +97,6 @@ fn folder() -> tempfile::TempDir {
     folder
 }
 
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 /// Starts the newest `PostgreSQL` on this machine, with the superuser `admin`.
 pub fn postgres_or_skip(test: &str) -> Option<Server> {
     let installed = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
@@ -102,14 +105,21 @@ pub fn postgres_or_skip(test: &str) -> Option<Server> {
         skip::skipped(test, "databases", "PostgreSQL in /usr/lib/postgresql");
         return None;
     };
-    let (folder, port) = (folder(), free_port());
+    let folder = folder();
+    let port = reserved_port();
     let data = folder.path().join("data");
     let made = as_nobody(programs.join("initdb"), folder.path())
         .args(["--no-sync", "-A", "scram-sha-256", "-U", "admin", "--pwfile=password", "-D"])
         .arg(&data)
         .status();
     assert!(made.unwrap().success());
-    let settings = ["listen_addresses=127.0.0.1", "unix_socket_directories=", "fsync=off", &format!("port={port}")];
+    let settings = [
+        "listen_addresses=127.0.0.1",
+        "unix_socket_directories=",
+        "fsync=off",
+        "dynamic_shared_memory_type=mmap",
+        &format!("port={port}"),
+    ];
     let child = as_nobody(programs.join("postgres"), folder.path())
         .arg("-D")
         .arg(&data)
@@ -134,7 +144,8 @@ pub fn mariadb_or_skip(test: &str) -> Option<Server> {
         skip::skipped(test, "databases", "MariaDB in /usr/sbin");
         return None;
     }
-    let (folder, port) = (folder(), free_port());
+    let folder = folder();
+    let port = reserved_port();
     let data = format!("--datadir={}", folder.path().join("data").display());
     let made = as_nobody("mariadb-install-db", folder.path())
         .args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", &data])
@@ -166,7 +177,7 @@ pub fn mariadb_or_skip(test: &str) -> Option<Server> {
 /// Starts `OpenBao` in memory, with the root token `root` and a KV store of version 2 at `secret/`.
 pub fn bao_or_skip(test: &str) -> Option<Server> {
     let folder = folder();
-    let port = free_port();
+    let port = reserved_port();
     let listen = format!("-dev-listen-address=127.0.0.1:{port}");
     let child = Command::new("bao")
         .args(["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", &listen])
@@ -214,7 +225,7 @@ pub fn aws_or_skip(test: &str) -> Option<Server> {
         skip::skipped(test, "clouds", "python3 with moto, boto3 and azure-keyvault-secrets");
         return None;
     }
-    let port = free_port();
+    let port = reserved_port();
     let mut moto = judge("aws_server", &["-H", "127.0.0.1", "-p", &port.to_string()]);
     // Accept unsigned requests until the test has created a login.
     moto.env("INITIAL_NO_AUTH_ACTION_COUNT", "100");

@@ -10,6 +10,11 @@ use portable_pty::{CommandBuilder, MasterPty, NativePtySystem, PtySize, PtySyste
 
 use crate::until::until;
 
+/// How long the last output of a program that has ended may take to be read.
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the answer to a key may take on a busy machine.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A console in its own pseudo terminal.
 pub struct Terminal {
     master: Box<dyn MasterPty + Send>,
@@ -17,7 +22,7 @@ pub struct Terminal {
     child: Box<dyn portable_pty::Child + Send + Sync>,
     screen: Arc<Mutex<vt100::Parser>>,
     output: Arc<Output>,
-    reader: Option<JoinHandle<()>>,
+    reader: JoinHandle<()>,
 }
 
 /// All bytes that the program has written, and a signal for new ones.
@@ -45,7 +50,8 @@ impl Terminal {
         let screen = Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0)));
         let output = Arc::new(Output::default());
         let mut written = pair.master.try_clone_reader().unwrap();
-        let (to_screen, to_output) = (Arc::clone(&screen), Arc::clone(&output));
+        let to_screen = Arc::clone(&screen);
+        let to_output = Arc::clone(&output);
         let reader = std::thread::spawn(move || {
             let mut buffer = [0u8; 4096];
             while let Ok(read @ 1..) = written.read(&mut buffer) {
@@ -55,11 +61,16 @@ impl Terminal {
             }
         });
         let writer = pair.master.take_writer().unwrap();
-        Self { master: pair.master, writer, child, screen, output, reader: Some(reader) }
+        Self { master: pair.master, writer, child, screen, output, reader }
     }
 
     pub fn contents(&self) -> String {
         self.screen.lock().unwrap().screen().contents()
+    }
+
+    /// The cells with their colours.
+    pub fn screen(&self) -> vt100::Screen {
+        self.screen.lock().unwrap().screen().clone()
     }
 
     /// All bytes that the program has written.
@@ -92,6 +103,17 @@ impl Terminal {
     pub fn keys(&mut self, keys: &str) {
         self.writer.write_all(keys.as_bytes()).unwrap();
         self.writer.flush().unwrap();
+    }
+
+    /// Presses a key, and waits until the program has written something. A key may have no effect, so the wait is
+    /// limited. Returns whether there was output.
+    pub fn press_and_await_output(&mut self, key: &str) -> bool {
+        let before = self.output.bytes.lock().unwrap().len();
+        self.keys(key);
+        let bytes = self.output.bytes.lock().unwrap();
+        let (_bytes, waited) =
+            self.output.more.wait_timeout_while(bytes, ANSWER_TIMEOUT, |bytes| bytes.len() == before).unwrap();
+        !waited.timed_out()
     }
 
     /// Presses `keys` repeatedly until the screen shows `text`, because a dialog ignores keys right after it opens.
@@ -151,9 +173,11 @@ impl Terminal {
     /// Waits until the program has exited and its output is read. Returns the exit code.
     pub fn ended(&mut self) -> u32 {
         let code = until("the program ends", || self.child.try_wait().unwrap()).exit_code();
-        if let Some(reader) = self.reader.take() {
-            reader.join().unwrap();
-        }
+        // A program that another test has started may have inherited the terminal, which then never reports its end.
+        let ended_at = Instant::now();
+        until("the output is read", || {
+            (self.reader.is_finished() || ended_at.elapsed() > OUTPUT_TIMEOUT).then_some(())
+        });
         code
     }
 }

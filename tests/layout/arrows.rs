@@ -34,25 +34,38 @@ fn direct() -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn crates_depend_only_on_the_allowed_crates() {
     let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
-        ("wardroom", &["api", "ca", "cli", "console", "keys", "report", "manager", "agent", "node"][..]),
-        ("wardroom-console", &["api", "cli", "keys", "report", "view"][..]),
-        ("wardroom-cli", &["agent", "api", "ca", "docker", "keys", "report", "scan", "sources", "view"][..]),
-        ("wardroom-node", &["api", "agent", "ca", "docker", "keys", "log", "manager", "report", "sources"][..]),
+        ("wardroom", &["api", "ca", "cli", "commands", "console", "keys", "report", "manager", "agent", "node"][..]),
+        ("wardroom-console", &["api", "commands", "keys", "report", "spec", "view"][..]),
+        ("wardroom-commands", &["api", "ca", "docker", "engine", "keys", "report", "sources", "spec", "view"][..]),
+        ("wardroom-spec", &["api", "docker", "engine", "keys", "report", "view"][..]),
+        (
+            "wardroom-cli",
+            &[
+                "agent", "api", "ca", "commands", "docker", "engine", "keys", "report", "scan", "sources", "spec",
+                "view",
+            ][..],
+        ),
+        (
+            "wardroom-node",
+            &["api", "agent", "ca", "docker", "engine", "keys", "log", "manager", "report", "sources"][..],
+        ),
         ("wardroom-view", &["api"][..]),
         ("wardroom-scan", &["api"][..]),
         ("wardroom-report", &["api"][..]),
-        ("wardroom-agent", &["api", "ca", "docker", "keys"][..]),
-        ("wardroom-manager", &["api", "state", "keys", "log", "ca"][..]),
+        ("wardroom-agent", &["api", "ca", "engine", "keys"][..]),
+        ("wardroom-manager", &["api", "state", "keys", "log", "ca", "view"][..]),
         ("wardroom-log", &["keys"][..]),
         // Only tests may depend on it.
         ("wardroom-log-testing", &["keys", "log"][..]),
         ("wardroom-ca", &["keys"][..]),
-        ("wardroom-docker", &["api", "keys"][..]),
+        ("wardroom-docker", &["api", "engine", "keys"][..]),
+        ("wardroom-engine", &["api", "keys"][..]),
         ("wardroom-sources", &["keys"][..]),
         ("wardroom-api", &[][..]),
         ("wardroom-api-generator", &[][..]),
         ("wardroom-state", &[][..]),
         ("wardroom-keys", &[][..]),
+        ("wardroom-workbench", &[][..]),
     ]);
     for (package, dependencies) in direct() {
         if package == "wardroom-tests" {
@@ -70,9 +83,9 @@ fn libraries_are_used_only_by_the_allowed_crates() {
     let fences: &[(&str, &[&str])] = &[
         ("ratatui", &["wardroom-console"]),
         ("crossterm", &["wardroom-console"]),
-        ("clap", &["wardroom", "wardroom-cli", "wardroom-console"]),
-        ("saphyr", &["wardroom-cli"]),
-        ("saphyr-parser", &["wardroom-cli"]),
+        ("clap", &["wardroom", "wardroom-cli", "wardroom-commands", "wardroom-console"]),
+        ("saphyr", &["wardroom-spec"]),
+        ("saphyr-parser", &["wardroom-spec"]),
         ("openraft", &["wardroom-manager"]),
         // The tests contain a second implementation of the keyring format.
         ("chacha20poly1305", &["wardroom-keys", "wardroom-tests"]),
@@ -83,7 +96,7 @@ fn libraries_are_used_only_by_the_allowed_crates() {
         ("rcgen", &["wardroom-ca", "wardroom-sources"]),
         ("x509-parser", &["wardroom-ca"]),
         // The cluster's own certificates and the trust in outside servers are handled separately.
-        ("rustls", &["wardroom-ca", "wardroom-sources", "wardroom-docker"]),
+        ("rustls", &["wardroom-ca", "wardroom-sources", "wardroom-docker", "wardroom-engine"]),
         ("gotmpl", &["wardroom-agent", "wardroom-cli"]),
         ("uzers", &["wardroom-agent", "wardroom-cli"]),
     ];

@@ -1,33 +1,9 @@
 //! Checks rules for all source files: their header, size and name, unsafe code, and which folders may use certain
 //! libraries.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-
-/// All Rust files of the workspace, without generated code.
-fn sources() -> Vec<(PathBuf, String)> {
-    let mut found = Vec::new();
-    for top in ["app", "core", "agent", "tests"] {
-        walk(&Path::new(ROOT).join(top), &mut found);
-    }
-    assert!(found.len() > 20, "too few source files were found");
-    found
-}
-
-fn walk(folder: &Path, found: &mut Vec<(PathBuf, String)>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            if path.file_name().is_none_or(|name| name != "generated" && name != "target") {
-                walk(&path, found);
-            }
-        } else if path.extension().is_some_and(|ending| ending == "rs") {
-            let text = std::fs::read_to_string(&path).unwrap();
-            found.push((path, text));
-        }
-    }
-}
+use crate::sources::{ROOT, sources};
 
 #[test]
 fn every_file_begins_with_a_header() {
@@ -40,10 +16,20 @@ fn every_file_begins_with_a_header() {
 
 #[test]
 fn no_file_has_more_than_500_lines() {
+    let long = sources().into_iter().filter(|(_, text)| text.lines().count() > 500);
+    let long: Vec<_> = long.map(|(path, _)| path).collect();
+    assert!(long.is_empty(), "split these files by purpose: {long:#?}");
+}
+
+/// rustfmt breaks neither comments nor strings, and leaves a statement with a longer line as it is.
+#[test]
+fn no_line_is_wider_than_120_columns() {
+    let mut wide = Vec::new();
     for (path, text) in sources() {
-        let lines = text.lines().count();
-        assert!(lines <= 500, "{} has {lines} lines: split it by purpose", path.display());
+        let lines = (1..).zip(text.lines()).filter(|(_, line)| line.chars().count() > 120);
+        wide.extend(lines.map(|(number, _)| format!("{}:{number}", path.strip_prefix(ROOT).unwrap().display())));
     }
+    assert!(wide.is_empty(), "break these lines:\n{}", wide.join("\n"));
 }
 
 #[test]
@@ -77,7 +63,7 @@ fn the_engines_client_is_used_by_executors_only() {
         let path = path.to_string_lossy();
         let inside = path.contains("agent/src/executor") || path.contains("agent/src/one_off");
         assert!(
-            inside || !path.contains("agent/src") || !text.contains("wardroom_docker::"),
+            inside || !path.contains("agent/src") || !text.contains("wardroom_engine::"),
             "{path} uses the engine's client; only the executors may"
         );
     }
@@ -86,18 +72,18 @@ fn the_engines_client_is_used_by_executors_only() {
 #[test]
 fn yaml_is_read_in_one_folder_only() {
     for (path, text) in sources() {
-        let outside = !path.to_string_lossy().contains("app/cli/src/compose/");
+        let outside = !path.to_string_lossy().contains("app/spec/src/compose/");
         let names =
             text.lines().any(|line| !line.trim_start().starts_with("//") && line.contains(concat!("sap", "hyr")));
         let fence = path.ends_with("tests/layout/arrows.rs");
-        assert!(!(outside && names) || fence, "{} reads YAML; only app/cli/src/compose/ may", path.display());
+        assert!(!(outside && names) || fence, "{} reads YAML; only app/spec/src/compose/ may", path.display());
     }
 }
 
 #[test]
-fn code_for_compose_files_does_no_io() {
+fn code_for_stack_files_and_settings_does_no_io() {
     for (path, text) in sources() {
-        if path.to_string_lossy().contains("app/cli/src/compose/") {
+        if path.to_string_lossy().contains("app/spec/src/") {
             for word in ["tokio::", "std::fs", "std::env", "SystemTime::now", "Instant::now"] {
                 assert!(!text.contains(word), "{} must do no I/O, but contains {word}", path.display());
             }
@@ -109,10 +95,15 @@ fn code_for_compose_files_does_no_io() {
 fn the_core_of_the_console_does_no_io() {
     for (path, text) in sources() {
         let text_path = path.to_string_lossy();
-        if ["console/src/model", "console/src/update", "console/src/screens", "/operations/", "app/view/"]
-            .iter()
-            .any(|part| text_path.contains(part))
-        {
+        let pure = [
+            "console/src/model",
+            "console/src/rows",
+            "console/src/update",
+            "console/src/screens",
+            "/operations/",
+            "core/view/",
+        ];
+        if pure.iter().any(|part| text_path.contains(part)) {
             for word in ["tokio::", "std::fs", "SystemTime::now", "Instant::now", "std::env"] {
                 assert!(!text.contains(word), "{text_path} must do no I/O, but contains {word}");
             }
@@ -138,8 +129,16 @@ fn no_file_refers_to_a_path_outside_the_repository() {
 
 /// Checks the paths in backquotes, including `a/{b,c}.rs` and `a/*`.
 #[test]
-fn every_path_in_architecture_md_exists() {
-    let map = std::fs::read_to_string(Path::new(ROOT).join("ARCHITECTURE.md")).unwrap();
+fn every_path_in_architecture_md_and_the_design_pages_exists() {
+    let pages = [
+        "ARCHITECTURE.md",
+        "agent/DESIGN.md",
+        "core/keys/DESIGN.md",
+        "core/manager/DESIGN.md",
+        "core/state/DESIGN.md",
+        "tests/README.md",
+    ];
+    let map = pages.map(|page| std::fs::read_to_string(Path::new(ROOT).join(page)).unwrap()).concat();
     let tops = ["app/", "core/", "agent/", "tests/", "assets/"];
     let quoted = map.split('`').skip(1).step_by(2);
     let mut count = 0;
@@ -154,7 +153,7 @@ fn every_path_in_architecture_md_exists() {
         };
         for choice in choices.split(',') {
             let path = Path::new(ROOT).join(format!("{before}{choice}{after}"));
-            assert!(path.exists(), "ARCHITECTURE.md names {}, which does not exist", path.display());
+            assert!(path.exists(), "a page names {}, which does not exist", path.display());
             count += 1;
         }
     }

@@ -2,4 +2,6 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 mod arrows;
+mod folders;
 mod habits;
+mod sources;

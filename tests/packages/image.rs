@@ -60,7 +60,8 @@ fn a_job_a_sidecar_and_a_manager_run_in_a_container() {
         return skipped(NAME, "packages", "strip");
     }
     let removed = Removed(format!("wardroom-packages-{}", std::process::id()));
-    let (name, base) = (removed.0.as_str(), format!("{}-base", removed.0));
+    let name = removed.0.as_str();
+    let base = format!("{}-base", removed.0);
     // The tests' program is not static, so it needs a base with its libraries.
     assert!(busybox_image(&base, |root| copy_libraries(&binary(), root)));
     let context = tempfile::tempdir().unwrap();

@@ -1,12 +1,15 @@
 //! Simulates many seeds, each in a process of its own, and prints progress and a summary.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use crate::drill::Drill;
 use crate::planted_bugs::PlantedBug;
+use crate::scenario::Scenario;
 use crate::summary::{self, Counts};
 
 /// The number of progress reports in a long campaign.
@@ -21,11 +24,15 @@ struct Seed {
 }
 
 impl Seed {
-    fn simulate(seed: u64, bug: Option<&str>, drill: Option<Drill>) -> io::Result<Self> {
+    fn simulate(seed: u64, scenario: Scenario, bug: Option<&str>, drill: Option<Drill>) -> io::Result<Self> {
         let plant = bug.into_iter().flat_map(|bug| ["--plant", bug]);
         let drill = drill.into_iter().flat_map(|drill| ["--drill", drill.name()]);
         let mut child = Command::new(std::env::current_exe()?);
-        let child = child.args(["--seed", &seed.to_string()]).args(plant).args(drill).output()?;
+        let child = child
+            .args(["--seed", &seed.to_string(), "--scenario", scenario.name()])
+            .args(plant)
+            .args(drill)
+            .output()?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         Ok(Self { ok: child.status.success(), output: text(&child.stdout) + &text(&child.stderr) })
     }
@@ -33,6 +40,10 @@ impl Seed {
     /// The violated invariants, and other faults.
     fn findings(&self) -> impl Iterator<Item = &str> {
         self.output.lines().filter_map(|line| line.strip_prefix("BROKEN "))
+    }
+
+    fn first_finding(&self) -> &str {
+        self.findings().next().unwrap_or("the process ended without a result")
     }
 }
 
@@ -45,21 +56,23 @@ struct Results {
     failed: Vec<(u64, String)>,
 }
 
-/// Simulates `count` seeds from `first` on, `jobs` at once.
-pub(crate) fn run(first: u64, count: u64, jobs: usize) -> io::Result<ExitCode> {
+/// Simulates the seeds, `jobs` at once. Each has its own scenario, unless one is given.
+pub(crate) fn run(seeds: &[u64], scenario: Option<Scenario>, jobs: usize) -> io::Result<ExitCode> {
+    let count = seeds.len() as u64;
+    let first = seeds.first().copied().unwrap_or_default();
     let commit = commit();
     println!("commit {commit}, {count} seeds from {first}, {jobs} at once");
     let began = uptime()?;
     let results = Mutex::new(Results::default());
-    each(first..first.saturating_add(count), jobs, |seed| {
-        let ran = Seed::simulate(seed, None, None)?;
+    each(seeds.iter().copied(), jobs, |seed| {
+        let ran = Seed::simulate(seed, scenario.unwrap_or_else(|| Scenario::of(seed)), None, None)?;
         let mut results = results.lock().expect("no code panics while it holds this lock");
         results.done += 1;
         if let Some(line) = ran.output.lines().rfind(|line| line.contains(": trace ")) {
             summary::add(line, &mut results.sums);
         }
         if !ran.ok {
-            let finding = ran.findings().next().unwrap_or("the process ended without a result").to_owned();
+            let finding = ran.first_finding().to_owned();
             println!("seed {seed} failed: {finding}");
             results.failed.push((seed, finding));
         }
@@ -82,35 +95,61 @@ pub(crate) fn run(first: u64, count: u64, jobs: usize) -> io::Result<ExitCode> {
     if !failed.is_empty() {
         println!("\nto repeat the failed seeds:");
     }
+    let scenario = scenario.map(|scenario| format!(" --scenario {}", scenario.name())).unwrap_or_default();
     for (seed, finding) in &failed {
-        println!("cargo sim --seed {seed}  # {finding}");
+        println!("cargo sim --seed {seed}{scenario}  # {finding}");
     }
     Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Plants each known bug, and checks that one of the first seeds detects it. A seed that fails without the bug proves
-/// nothing, so it does not count.
+/// Plants each known bug, and checks that its known seed or one of the first seeds detects it. A seed that fails
+/// without the bug proves nothing, so each of them must also succeed without it.
 pub(crate) fn plant_all(jobs: usize) -> io::Result<ExitCode> {
-    let missed = Mutex::new(0_u32);
+    let began = uptime()?;
+    let detections = Mutex::new(Vec::new());
     each(PlantedBug::ALL.into_iter(), jobs, |(bug, name, expected)| {
-        for seed in FOUND_WITHIN {
-            let ran = Seed::simulate(seed, Some(name), None)?;
+        let others = FOUND_WITHIN.filter(|seed| *seed != bug.known_seed());
+        for seed in std::iter::once(bug.known_seed()).chain(others) {
+            let ran = Seed::simulate(seed, bug.scenario(), Some(name), None)?;
             let mut findings = ran.findings();
-            let found = findings.find(|finding| expected.iter().any(|begins| finding.starts_with(begins)));
-            if let Some(finding) = found
-                && Seed::simulate(seed, None, bug.drill())?.ok
-            {
+            if let Some(finding) = findings.find(|finding| expected.iter().any(|begins| finding.starts_with(begins))) {
                 println!("{name}: detected with seed {seed}: {finding}");
+                detections.lock().expect("no code panics while it holds this lock").push((seed, bug));
                 return Ok(());
             }
         }
         println!("{name}: NOT DETECTED with the seeds {FOUND_WITHIN:?}");
-        *missed.lock().expect("no code panics while it holds this lock") += 1;
         Ok(())
     })?;
-    let missed = missed.into_inner().expect("no code panics while it holds this lock");
-    println!("{} planted bugs, {missed} not detected", PlantedBug::ALL.len());
-    Ok(if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let detections = detections.into_inner().expect("no code panics while it holds this lock");
+    let missed = PlantedBug::ALL.len() - detections.len();
+    let failed = run_without_bugs(&detections, jobs)?;
+    println!(
+        "{} planted bugs, {missed} not detected, {failed} seeds failed without a bug, {:.0} s",
+        PlantedBug::ALL.len(),
+        uptime()? - began
+    );
+    Ok(if missed + failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Runs the seeds that have detected bugs again, without them. Returns how many have failed.
+fn run_without_bugs(detections: &[(u64, PlantedBug)], jobs: usize) -> io::Result<usize> {
+    let runs: BTreeSet<_> = detections.iter().map(|(seed, bug)| (*seed, bug.scenario(), bug.drill())).collect();
+    let failed = AtomicUsize::new(0);
+    each(runs.into_iter(), jobs, |(seed, scenario, drill)| {
+        let ran = Seed::simulate(seed, scenario, None, drill)?;
+        if !ran.ok {
+            let drill = drill.map(|drill| format!(" --drill {}", drill.name())).unwrap_or_default();
+            println!(
+                "FAILED: cargo sim --seed {seed} --scenario {}{drill}  # {}",
+                scenario.name(),
+                ran.first_finding()
+            );
+            failed.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(())
+    })?;
+    Ok(failed.into_inner())
 }
 
 /// Calls `work` for each item, on that many threads. Returns the first error of each thread.
@@ -142,8 +181,8 @@ fn commit() -> String {
     }
 }
 
-/// Seconds since the machine has started. The standard library's clocks stand still in this program, because mad-turmoil
-/// replaces them.
+/// Seconds since the machine has started. The standard library's clocks stand still in this program, because
+/// mad-turmoil replaces them.
 fn uptime() -> io::Result<f64> {
     let text = std::fs::read_to_string("/proc/uptime")?;
     let seconds = text.split(' ').next().and_then(|seconds| seconds.parse().ok());

@@ -1,9 +1,9 @@
-//! Provides a manager's disk in memory. A crash loses unsynced data, and syncs can fail. To test the checks themselves,
-//! the disk can also confirm writes that it has not made.
+//! Provides a manager's disk in memory. A crash loses unsynced data, and syncs and reads can fail. To test the checks
+//! themselves, the disk can also confirm writes that it has not made.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -30,6 +30,11 @@ pub(crate) struct SimDisk {
 struct DiskFaults {
     fails: AtomicBool,
     struck: AtomicU64,
+    /// Which read from now on fails: 1 is the next one, and 0 none.
+    failing_read: AtomicU64,
+    /// Whether a read has failed since the machine has started.
+    has_failed_read: AtomicBool,
+    failed_reads: AtomicU32,
     /// Milliseconds that a sync takes on a slow disk.
     sync_ms: AtomicU64,
     /// Milliseconds of the syncs that the manager has not waited for yet.
@@ -76,6 +81,26 @@ impl SimDisk {
         self.knobs.fails.store(false, Ordering::Relaxed);
     }
 
+    /// Makes one read fail, after that many others. Listing a folder and opening a file are reads, too.
+    pub(crate) fn fail_read(&self, after: u64) {
+        self.knobs.failing_read.store(after + 1, Ordering::Relaxed);
+    }
+
+    /// Cancels [`Self::fail_read`].
+    pub(crate) fn cancel_read_failure(&self) {
+        self.knobs.failing_read.store(0, Ordering::Relaxed);
+    }
+
+    /// Whether a read has failed since the last crash.
+    pub(crate) fn has_failed_read(&self) -> bool {
+        self.knobs.has_failed_read.load(Ordering::Relaxed)
+    }
+
+    /// The number of failed reads so far.
+    pub(crate) fn failed_reads(&self) -> u32 {
+        self.knobs.failed_reads.load(Ordering::Relaxed)
+    }
+
     /// Makes each sync of a file take that long, or as usual. In a simulation a call cannot block, so the manager's log
     /// waits instead, half of the time before the data is durable.
     pub(crate) fn set_sync_time(&self, ms: u64) {
@@ -98,6 +123,7 @@ impl SimDisk {
     /// Simulates a power failure.
     pub(crate) fn crash(&self, seed: u64) {
         self.knobs.fails.store(false, Ordering::Relaxed);
+        self.knobs.has_failed_read.store(false, Ordering::Relaxed);
         self.knobs.delay_ms.store(0, Ordering::Relaxed);
         if let Some(mut held) = self.knobs.held() {
             held.clear();
@@ -111,6 +137,18 @@ impl SimDisk {
 }
 
 impl DiskFaults {
+    /// Counts a read, and fails if it is the one that should.
+    fn read(&self) -> io::Result<()> {
+        let failing = self.failing_read.load(Ordering::Relaxed);
+        self.failing_read.store(failing.saturating_sub(1), Ordering::Relaxed);
+        if failing != 1 {
+            return Ok(());
+        }
+        self.has_failed_read.store(true, Ordering::Relaxed);
+        self.failed_reads.fetch_add(1, Ordering::Relaxed);
+        Err(io::Error::from_raw_os_error(EIO))
+    }
+
     fn held(&self) -> Option<MutexGuard<'_, BTreeMap<String, Write>>> {
         self.held.as_ref().map(|held| held.lock().expect("no code panics while it holds this lock"))
     }
@@ -122,6 +160,7 @@ impl Disk for SimDisk {
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        self.knobs.read()?;
         self.memory.list(dir)
     }
 
@@ -130,6 +169,7 @@ impl Disk for SimDisk {
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.knobs.read()?;
         self.memory.open(path).map(|file| self.wrap(path, file))
     }
 
@@ -184,6 +224,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, offset: u64, out: &mut [u8]) -> io::Result<usize> {
+        self.knobs.read()?;
         let count = self.inner.read_at(offset, out)?;
         if let Some(held) = self.knobs.held()
             && let Some(write) = held.get(&self.path)

@@ -1,12 +1,13 @@
 //! P: checks that a stable cluster copes with one fault that leaves enough managers working: it accepts changes again
 //! within a bound, and decides rightly. The faults of the schedule end too early for that.
 
-use wardroom_state::service::UpdateState;
+use wardroom_state::model::service::UpdateState;
 
 use crate::checks::describe;
 use crate::faults::Faults;
 use crate::history::ClientRequest;
-use crate::run::{FOUNDERS, Run};
+use crate::ordered_calls::OrderedCall;
+use crate::run::Run;
 use crate::schedule::SYNC_MS_MAX;
 use crate::service_changes::FAILING_SERVICE;
 use crate::world::RunningManager;
@@ -18,7 +19,7 @@ const NOTICED_WITHIN_MS: u64 = 10_000;
 /// The error of a wrong clock.
 const AHEAD_MS: i64 = 2 * 3_600_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Drill {
     /// Each sync takes up to 300 ms on all disks, and the leader crashes.
     SlowDisks,
@@ -28,13 +29,6 @@ pub(crate) enum Drill {
     WrongClock,
     /// Only one manager has a quick disk, which is not the leader's, and the power fails right after a change.
     PowerCut,
-}
-
-/// A call that a drill needs from any client.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum DrillCall {
-    RotateDeks,
-    UpdateToFailingProgram,
 }
 
 impl Drill {
@@ -59,12 +53,11 @@ impl Run {
     /// Runs the drill on a stable cluster. Afterwards everything is repaired, and the cluster must be stable again.
     pub(crate) fn drill(&mut self, drill: Drill, faults: &mut Faults) -> Option<()> {
         let leader = self.leader().expect("a stable cluster has a leader");
-        self.world.managers_stay.set(true); // another leader would end the fault
-        self.world.work_until_ms.set(u64::MAX);
+        self.resume_work();
         match drill {
             Drill::SlowDisks => {
-                for seat in &self.world.cluster.managers {
-                    seat.disk.set_sync_time(self.dice.between(SYNC_MS_MAX / 3, SYNC_MS_MAX));
+                for machine in &self.world.cluster.managers {
+                    machine.disk.set_sync_time(self.dice.between(SYNC_MS_MAX / 3, SYNC_MS_MAX));
                 }
                 self.until(NOTICED_WITHIN_MS, faults, Self::have_measured_slow_disks)?;
                 let leader = self.leader().unwrap_or(leader);
@@ -74,12 +67,12 @@ impl Run {
                 let disk = &self.world.cluster.managers[leader].disk;
                 disk.set_full(true).expect("a manager that leads has files");
                 // The log needs another segment for a new key, and finds no space for it.
-                self.world.drill_call.set(Some(DrillCall::RotateDeks));
+                self.world.order(OrderedCall::RotateDeks);
                 self.until(NOTICED_WITHIN_MS, faults, |run| run.knows_that_its_disk_is_full(leader))?;
             }
             Drill::WrongClock => {
                 self.world.cluster.managers[leader].clock.jump(AHEAD_MS);
-                self.world.drill_call.set(Some(DrillCall::UpdateToFailingProgram));
+                self.world.order(OrderedCall::UpdateToFailingProgram);
                 let is_over = |state| !matches!(state, UpdateState::Updating | UpdateState::RollbackStarted);
                 self.until(BOUND_MS, faults, |run| run.failing_update().is_some_and(is_over))?;
                 let ended = self.failing_update();
@@ -88,9 +81,11 @@ impl Run {
                 }
             }
             Drill::PowerCut => {
-                let seats = self.world.cluster.managers.iter().enumerate();
-                for (_, seat) in seats.filter(|(place, _)| *place != (leader + 1) % FOUNDERS) {
-                    seat.disk.set_sync_time(SYNC_MS_MAX / 3);
+                let machines = self.world.cluster.managers.iter().enumerate();
+                for (_, machine) in
+                    machines.filter(|(place, _)| *place != (leader + 1) % self.world.cluster.scenario.founders())
+                {
+                    machine.disk.set_sync_time(SYNC_MS_MAX / 3);
                 }
                 // The first change may still be written quickly.
                 for _ in 0..2 {
@@ -101,18 +96,40 @@ impl Run {
                 return Some(()); // each run ends with a power cut and a look at the disks
             }
         }
-        let since = self.now_ms;
-        if !self.until(BOUND_MS, faults, |run| run.has_changed_since(since))? {
-            let managers = describe(&self.world);
-            return self.found(vec![format!("P {drill:?}: no change was confirmed for {BOUND_MS} ms: {managers}")]);
-        }
+        self.expect_change(faults)?;
+        self.heal_and_rest(faults)
+    }
+
+    /// Lets the clients make calls again. They leave the managers as they are, because another leader would end a
+    /// fault.
+    pub(crate) fn resume_work(&mut self) {
+        self.world.managers_stay.set(true);
+        self.world.work_until_ms.set(u64::MAX);
+    }
+
+    pub(crate) fn heal_and_rest(&mut self, faults: &mut Faults) -> Option<()> {
         self.world.work_until_ms.set(self.now_ms);
         faults.heal(self);
         self.rest(faults)
     }
 
+    /// Runs until a value is confirmed that a client sends from now on.
+    pub(crate) fn expect_change(&mut self, faults: &mut Faults) -> Option<()> {
+        let since = self.now_ms;
+        self.expect("no change was confirmed", faults, |run| run.has_changed_since(since))
+    }
+
+    /// Runs until `done`. If that takes too long, `missing` is the finding.
+    pub(crate) fn expect(&mut self, missing: &str, faults: &mut Faults, done: impl Fn(&Self) -> bool) -> Option<()> {
+        if self.until(BOUND_MS, faults, done)? {
+            return Some(());
+        }
+        let managers = describe(&self.world);
+        self.found(vec![format!("P {missing} within {BOUND_MS} ms: {managers}")])
+    }
+
     /// Runs until `done`, but not longer than `limit_ms`. Returns whether it is done, or `None` if a check failed.
-    fn until(&mut self, limit_ms: u64, faults: &mut Faults, done: impl Fn(&Self) -> bool) -> Option<bool> {
+    pub(crate) fn until(&mut self, limit_ms: u64, faults: &mut Faults, done: impl Fn(&Self) -> bool) -> Option<bool> {
         let end = self.now_ms + limit_ms;
         while self.now_ms < end {
             if done(self) {
@@ -124,7 +141,7 @@ impl Run {
         Some(false)
     }
 
-    fn leader(&self) -> Option<usize> {
+    pub(crate) fn leader(&self) -> Option<usize> {
         let lives = self.world.lives.borrow();
         lives.iter().find(|(_, life)| life.leadership().mine).map(|(place, _)| *place)
     }

@@ -3,9 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::node_setup::ManagerSeat;
+use wardroom_manager::LostEntries;
+
+use crate::node_setup::{DiskCopy, ManagerMachine};
+use crate::ordered_calls::OrderedCall;
 use crate::planted_bugs::change_disk;
-use crate::run::{MANAGERS, Run, WORKERS};
+use crate::run::{Run, WORKERS};
+use crate::scenario::Scenario;
 use crate::schedule::{Fault, schedule};
 use crate::world::RunningManager;
 
@@ -13,6 +17,8 @@ use crate::world::RunningManager;
 pub(crate) const LATENCY: Duration = Duration::from_millis(6);
 /// A manager must stop within this time after a failed sync.
 const STOPS_WITHIN_MS: u64 = 1_000;
+/// The pause before a manager is started again that has stopped after a failed read.
+const RESTART_MS: u64 = 100;
 /// A clock that is more than this wrong is set right with the other repairs. With such a clock, a manager refuses the
 /// others' certificates.
 const CLOCK_REPAIRED_MS: u64 = 3_000_000;
@@ -36,8 +42,8 @@ enum Host {
 }
 
 impl Host {
-    fn all() -> impl Iterator<Item = Self> {
-        (0..MANAGERS).map(Self::Manager).chain((0..WORKERS).map(Self::Worker))
+    fn all(run: &Run) -> Vec<Self> {
+        run.places().map(Self::Manager).chain((0..WORKERS).map(Self::Worker)).collect()
     }
 
     fn name(self) -> String {
@@ -56,6 +62,10 @@ pub(crate) struct Faults {
     down: BTreeSet<String>,
     /// Managers whose next sync will fail, or has failed.
     failing: BTreeMap<usize, Failing>,
+    /// The copy of a disk, with the number of its manager.
+    pub(crate) copy: Option<(usize, DiskCopy)>,
+    /// The manager that runs on an earlier copy of its disk. It may stop for that reason.
+    pub(crate) restored: Option<usize>,
 }
 
 struct Failing {
@@ -65,12 +75,19 @@ struct Failing {
 }
 
 impl Faults {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64, scenario: Scenario) -> Self {
         let mut agenda: BTreeMap<u64, Vec<Event>> = BTreeMap::new();
-        for (at_ms, fault) in schedule(seed, MANAGERS, WORKERS) {
+        for (at_ms, fault) in schedule(seed, scenario) {
             agenda.entry(at_ms).or_default().push(Event::Strike(fault));
         }
-        Self { agenda, hits: BTreeMap::new(), down: BTreeSet::new(), failing: BTreeMap::new() }
+        Self {
+            agenda,
+            hits: BTreeMap::new(),
+            down: BTreeSet::new(),
+            failing: BTreeMap::new(),
+            copy: None,
+            restored: None,
+        }
     }
 
     /// Applies the events that are due, and handles managers with failed disks.
@@ -87,28 +104,31 @@ impl Faults {
     pub(crate) fn heal(&mut self, run: &mut Run) {
         self.watch_disks(run);
         self.agenda.clear();
-        for (one, other) in pairs() {
+        for (one, other) in pairs(run) {
             run.sim.repair(one.name(), other.name());
         }
-        (0..MANAGERS).for_each(|place| restore_latency(run, place));
-        for seat in &run.world.cluster.managers {
-            set_full(seat, false);
-            seat.disk.set_sync_time(0);
-            if seat.clock.ahead_ms().unsigned_abs() > CLOCK_REPAIRED_MS {
-                seat.clock.set_right();
+        run.places().for_each(|place| restore_latency(run, place));
+        for machine in &run.world.cluster.managers {
+            set_full(machine, false);
+            machine.disk.set_sync_time(0);
+            machine.disk.cancel_read_failure();
+            // A certificate that was issued by one wrong clock may not be valid yet by another one.
+            let issues_certificates = run.world.cluster.scenario == Scenario::ClockAhead;
+            if issues_certificates || machine.clock.ahead_ms().unsigned_abs() > CLOCK_REPAIRED_MS {
+                machine.clock.set_right();
             }
         }
-        for seat in &run.world.cluster.workers {
-            seat.files.fail_publish(0);
-            seat.files.fail_erase(0);
+        for machine in &run.world.cluster.workers {
+            machine.files.fail_publish(0);
+            machine.files.fail_erase(0);
         }
-        (0..MANAGERS).for_each(|place| self.happen(run, Event::StartManager(place)));
+        run.places().for_each(|place| self.happen(run, Event::StartManager(place)));
         (0..WORKERS).for_each(|place| self.happen(run, Event::StartWorker(place)));
         run.note("all", "healed");
     }
 
     pub(crate) fn cut_power(&mut self, run: &mut Run) {
-        (0..MANAGERS).for_each(|place| {
+        run.places().for_each(|place| {
             self.kill_manager(run, place);
         });
     }
@@ -118,10 +138,10 @@ impl Faults {
             Event::Strike(fault) => {
                 run.note("all", &fault.to_string());
                 if self.hit(run, fault) {
-                    *self.hits.entry(fault.kind()).or_default() += 1;
+                    self.count(fault.kind());
                 }
             }
-            Event::StartManager(place) => self.start(run, Host::Manager(place)),
+            Event::StartManager(place) => self.start_manager(run, place),
             Event::StartWorker(place) => self.start(run, Host::Worker(place)),
             Event::Rejoin(one, other) => run.sim.repair(one.name(), other.name()),
             Event::Quicken(place) => restore_latency(run, place),
@@ -140,14 +160,15 @@ impl Faults {
                 self.kill_manager(run, manager)
             }
             Fault::PowerCut { down_ms } => {
-                (0..MANAGERS).for_each(|place| self.later(run, down_ms, Event::StartManager(place)));
+                run.places().for_each(|place| self.later(run, down_ms, Event::StartManager(place)));
                 self.cut_power(run);
                 true
             }
             Fault::Isolate { manager, for_ms } => self.isolate(run, Host::Manager(manager), for_ms),
             Fault::CutWorker { worker, for_ms } => self.isolate(run, Host::Worker(worker), for_ms),
             Fault::OneWay { from, to, for_ms } => {
-                let (from, to) = (Host::Manager(from), Host::Manager(to));
+                let from = Host::Manager(from);
+                let to = Host::Manager(to);
                 run.sim.partition_oneway(from.name(), to.name());
                 self.later(run, for_ms, Event::Rejoin(from, to));
                 true
@@ -165,7 +186,7 @@ impl Faults {
                 false // counted when the sync fails
             }
             Fault::Slow { manager, latency_ms, for_ms } => {
-                for (one, other) in pairs_of(Host::Manager(manager)) {
+                for (one, other) in pairs_of(run, Host::Manager(manager)) {
                     let latency = Duration::from_millis(latency_ms);
                     run.sim.set_link_max_message_latency(one.name(), other.name(), latency);
                 }
@@ -185,7 +206,7 @@ impl Faults {
                 true
             }
             Fault::ClocksJump { by_ms } => {
-                run.world.cluster.managers.iter().for_each(|seat| seat.clock.jump(by_ms));
+                run.world.cluster.managers.iter().for_each(|machine| machine.clock.jump(by_ms));
                 true
             }
             Fault::SlowDisk { manager, sync_ms, for_ms } => {
@@ -197,7 +218,33 @@ impl Faults {
                 self.later(run, for_ms, Event::FreeDisk(manager));
                 set_full(&run.world.cluster.managers[manager], true)
             }
+            Fault::FailedRead { manager, after } => {
+                run.world.cluster.managers[manager].disk.fail_read(after);
+                false // the disk counts it
+            }
+            Fault::CutLink { one, other, for_ms } => {
+                run.cut_link(one, other);
+                self.later(run, for_ms, Event::Rejoin(Host::Manager(one), Host::Manager(other)));
+                true
+            }
+            Fault::CopyDisk { manager } => {
+                self.copy = Some((manager, run.world.cluster.managers[manager].copy_disk()));
+                true
+            }
+            Fault::ClocksSetRight => {
+                run.world.cluster.managers.iter().for_each(|machine| machine.clock.set_right());
+                true
+            }
+            Fault::RemoveWorker { worker } => {
+                run.world.order(OrderedCall::RemoveWorker(worker));
+                false // the client counts it
+            }
         }
+    }
+
+    /// Counts a fault that has taken effect.
+    pub(crate) fn count(&mut self, kind: &'static str) {
+        *self.hits.entry(kind).or_default() += 1;
     }
 
     fn later(&mut self, run: &Run, after_ms: u64, event: Event) {
@@ -205,7 +252,7 @@ impl Faults {
     }
 
     fn isolate(&mut self, run: &mut Run, host: Host, for_ms: u64) -> bool {
-        for (one, other) in pairs_of(host) {
+        for (one, other) in pairs_of(run, host) {
             run.sim.partition(one.name(), other.name());
             self.later(run, for_ms, Event::Rejoin(one, other));
         }
@@ -219,14 +266,22 @@ impl Faults {
             return false;
         }
         self.failing.remove(&place);
+        run.world.refused_starts.borrow_mut().remove(&place);
         run.forget(place);
         run.sim.crash(name.as_str());
         let seed = run.dice.seed();
-        let seat = &run.world.cluster.managers[place];
-        seat.disk.crash(seed);
-        change_disk(run.world.cluster.plant, seat, seed);
+        let machine = &run.world.cluster.managers[place];
+        machine.disk.crash(seed);
+        change_disk(run.world.cluster.plant, machine, seed);
         run.note(&name, "down");
         true
+    }
+
+    /// Starts a manager's machine if it is off, unless the node was removed.
+    pub(crate) fn start_manager(&mut self, run: &mut Run, place: usize) {
+        if !run.world.cluster.managers[place].is_removed.get() {
+            self.start(run, Host::Manager(place));
+        }
     }
 
     fn start(&mut self, run: &mut Run, host: Host) {
@@ -246,27 +301,60 @@ impl Faults {
         self.failing.insert(place, Failing { struck_before: disk.failed_syncs(), struck_at_ms: None, down_ms });
     }
 
-    /// Checks that a manager stops after a failed sync, and for no other reason.
+    /// Starts a manager again that has ended after a failed read, as a supervisor does. It must then find its disk
+    /// whole.
+    fn restart_after_failed_read(&mut self, run: &mut Run, place: usize) {
+        self.count("ended-by-read");
+        run.note(&Host::Manager(place).name(), "ended after a failed read");
+        self.kill_manager(run, place);
+        self.later(run, RESTART_MS, Event::StartManager(place));
+    }
+
+    /// Whether the manager has a disk that was put back, and rightly gives that as its reason to end.
+    fn is_lost_entries(&self, place: usize, reason: &str) -> bool {
+        self.restored == Some(place) && reason == LostEntries::EarlierCopy.to_string()
+    }
+
+    /// Checks that a disk opens again after a crash. A refusal would mean that data is lost.
+    fn watch_start(&mut self, run: &mut Run, place: usize) {
+        let Some(reason) = run.world.refused_starts.borrow().get(&place).cloned() else { return };
+        if run.world.cluster.managers[place].disk.has_failed_read() {
+            self.restart_after_failed_read(run, place);
+        } else if !self.is_lost_entries(place, &reason) {
+            run.add_finding(format!("I1 {} did not start: {reason}", Host::Manager(place).name()));
+        }
+    }
+
+    /// Checks that a manager stops after a failed sync. It may stop after a failed read or with lost entries, and for
+    /// no other reason.
     fn watch_disks(&mut self, run: &mut Run) {
-        for place in 0..MANAGERS {
+        for place in run.places() {
+            self.watch_start(run, place);
             let stopped = run.world.lives.borrow().get(&place).and_then(RunningManager::failure);
+            let stopped = stopped.filter(|reason| !self.is_lost_entries(place, reason));
             let struck = run.world.cluster.managers[place].disk.failed_syncs();
             let failing = self.failing.get_mut(&place).filter(|failing| struck > failing.struck_before);
             match (stopped, failing) {
                 (Some(_), Some(failing)) => {
                     let down_ms = failing.down_ms;
-                    *self.hits.entry("failed-sync").or_default() += 1;
+                    self.count("failed-sync");
                     run.note(&Host::Manager(place).name(), "stopped after a failed sync");
                     self.kill_manager(run, place);
                     self.later(run, down_ms, Event::StartManager(place));
                 }
+                (Some(_), None) if run.world.cluster.managers[place].disk.has_failed_read() => {
+                    self.restart_after_failed_read(run, place);
+                }
                 (Some(reason), None) => {
-                    run.complain(format!("N {} stopped by itself: {reason}", Host::Manager(place).name()));
+                    run.add_finding(format!("N {} stopped by itself: {reason}", Host::Manager(place).name()));
                 }
                 (None, Some(failing)) => {
                     let since = *failing.struck_at_ms.get_or_insert(run.now_ms);
                     if run.now_ms - since > STOPS_WITHIN_MS {
-                        run.complain(format!("I1 {} keeps running after a failed sync", Host::Manager(place).name()));
+                        run.add_finding(format!(
+                            "I1 {} keeps running after a failed sync",
+                            Host::Manager(place).name()
+                        ));
                     }
                 }
                 (None, None) => {}
@@ -276,21 +364,21 @@ impl Faults {
 }
 
 /// Returns whether the disk could be filled or freed. One without files cannot.
-fn set_full(seat: &ManagerSeat, full: bool) -> bool {
-    seat.disk.set_full(full).is_ok()
+fn set_full(machine: &ManagerMachine, full: bool) -> bool {
+    machine.disk.set_full(full).is_ok()
 }
 
 fn restore_latency(run: &mut Run, place: usize) {
-    for (one, other) in pairs_of(Host::Manager(place)) {
+    for (one, other) in pairs_of(run, Host::Manager(place)) {
         run.sim.set_link_max_message_latency(one.name(), other.name(), LATENCY);
     }
 }
 
-fn pairs_of(host: Host) -> impl Iterator<Item = (Host, Host)> {
-    Host::all().filter(move |other| *other != host).map(move |other| (host, other))
+fn pairs_of(run: &Run, host: Host) -> Vec<(Host, Host)> {
+    Host::all(run).into_iter().filter(|other| *other != host).map(|other| (host, other)).collect()
 }
 
-fn pairs() -> impl Iterator<Item = (Host, Host)> {
-    let before = |one: Host, other: Host| one.name() < other.name();
-    Host::all().flat_map(move |one| Host::all().filter(move |other| before(one, *other)).map(move |other| (one, other)))
+fn pairs(run: &Run) -> Vec<(Host, Host)> {
+    let all = Host::all(run).into_iter().flat_map(|host| pairs_of(run, host));
+    all.filter(|(one, other)| one.name() < other.name()).collect()
 }

@@ -20,11 +20,12 @@ use wardroom_state::command::Actor;
 
 use crate::clock::SimClock;
 use crate::net::SimNet;
-use crate::node_setup::{ManagerSeat, WorkerSeat};
+use crate::node_setup::WorkerMachine;
 use crate::planted_bugs::{PlantedBug, PlantedFiles};
 use crate::programs::Programs;
-use crate::workload;
-use crate::world::{RunningManager, World};
+use crate::scenario::Scenario;
+use crate::world::{RunningManager, RunningWorker, World};
+use crate::{own_certificate, spare_node, watcher, workload};
 
 /// The number of entries between two snapshots. It is low, so that snapshots and purges happen within a run.
 pub(crate) const SNAPSHOT_EVERY: u64 = 40;
@@ -34,94 +35,110 @@ const STARTS_MAX: u32 = 20;
 
 /// Runs a manager's process until its host crashes.
 pub(crate) async fn manager(place: usize, world: Rc<World>) -> turmoil::Result {
-    let seat = Rc::clone(&world.cluster.managers[place]);
-    let life = world.next_life(&seat.name);
-    let manager = match start(&seat, world.seed, &life).await {
-        Ok(manager) => manager,
-        Err(error) => {
-            // A disk must open again after a crash. A refusal would mean that data is lost.
-            world.complain(format!("I1 {life} did not start: {error}"));
-            return std::future::pending().await;
-        }
-    };
-    world.begins(place, RunningManager::new(manager.clone()));
-    let (client, incoming) = Client::in_memory(seat.name.clone());
+    let machine = Rc::clone(&world.cluster.managers[place]);
+    let life = world.next_life(&machine.name);
+    if machine.raft_id.get() == 0 {
+        let raft_id = spare_node::wait_for_promotion(&machine, &world).await;
+        spare_node::take_raft_id(&machine, raft_id, &life, &world);
+    }
+    let manager = start(place, &life, &world).await;
+    let (client, incoming) = Client::in_memory(machine.name.clone());
     manager.serve_local(ReceiverStream::new(incoming).map(|stream| LocalConnection::trusted(Box::new(stream), "root")));
     if place == 0 && !world.begun.get() {
         begin(&manager, &world).await;
     }
+    tokio::task::spawn_local(watcher::run(client.clone(), Rc::clone(&world)));
     workload::run(&life, place, &client, &world).await;
     std::future::pending().await
 }
 
-pub(crate) async fn start(seat: &ManagerSeat, seed: u64, life: &str) -> Result<Manager, wardroom_manager::StartError> {
+/// Starts a manager. If it refuses, this records the reason and never returns.
+pub(crate) async fn start(place: usize, life: &str, world: &Rc<World>) -> Manager {
+    let machine = &world.cluster.managers[place];
     let config = ManagerConfig {
-        cluster_id: seat.cluster_id.clone(),
-        node_id: seat.node_id.clone(),
-        raft_id: seat.raft_id.get(),
-        hostname: seat.name.clone(),
-        listen: seat.address(),
-        advertise: seat.address(),
+        cluster_id: machine.cluster_id.clone(),
+        node_id: machine.node_id.clone(),
+        raft_id: machine.raft_id.get(),
+        hostname: machine.name.clone(),
+        listen: machine.address(),
+        advertise: machine.address(),
         timing: Timing::fast(), // as in a daemon
         kept_entries: SNAPSHOT_EVERY,
+        is_embedded: false,
     };
     let seams = Seams {
-        clock: Arc::<SimClock>::clone(&seat.clock),
-        random: Arc::new(SeededRandom::new(seed).derive(life)),
+        clock: Arc::<SimClock>::clone(&machine.clock),
+        random: Arc::new(SeededRandom::new(world.seed).derive(life)),
         net: Arc::new(SimNet),
-        disk: Arc::new(seat.disk.clone()) as Arc<dyn Disk>,
+        disk: Arc::new(machine.disk.clone()) as Arc<dyn Disk>,
         spawn: Spawn::Task,
         hooks: Arc::new(wardroom_manager::NoHooks),
     };
-    Manager::start(config, seat.keyring(), seat.tls(), seams).await
+    let keyring = machine.keyring();
+    let tls = machine.tls();
+    let manager = match Manager::start(config, keyring, tls.clone(), seams).await {
+        Ok(manager) => manager,
+        Err(error) => {
+            world.refused_starts.borrow_mut().insert(place, error.to_string());
+            return std::future::pending().await;
+        }
+    };
+    world.begins(place, RunningManager::new(manager.clone()));
+    if world.cluster.scenario == Scenario::ClockAhead {
+        let kept = own_certificate::keep_valid(place, life.to_owned(), manager.clone(), tls, Rc::clone(world));
+        tokio::task::spawn_local(kept);
+    }
+    manager
 }
 
 async fn begin(manager: &Manager, world: &World) {
     let actor = Actor { name: "system".to_owned(), from: "local".to_owned() };
     match manager.initialize(world.cluster.members(), actor, world.cluster.bootstrap.clone()).await {
         Ok(_) => world.begun.set(true),
-        Err(error) => world.complain(format!("the cluster could not be created: {error}")),
+        Err(error) => world.add_finding(format!("the cluster could not be created: {error}")),
     }
 }
 
 /// Runs a worker's process until its host crashes.
 pub(crate) async fn worker(place: usize, world: Rc<World>) -> turmoil::Result {
-    let seat = Rc::clone(&world.cluster.workers[place]);
-    let life = world.next_life(&seat.name);
+    let machine = Rc::clone(&world.cluster.workers[place]);
+    let life = world.next_life(&machine.name);
     for _ in 0..STARTS_MAX {
         let random = SeededRandom::new(world.seed).derive(&life);
         let mut seams = simulated(Arc::new(random), Arc::new(SimNet), files(place, &world));
         seams.executors.process = Arc::new(Programs::new());
-        let tls = seat.papers.tls(Arc::clone(&seat.clock) as Arc<dyn Clock>);
-        match Agent::start(config(&seat, &world), tls, seams) {
+        let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
+        match Agent::start(config(&machine, &world), tls, seams) {
             Ok(running) => {
-                world.served_by.borrow_mut().insert(seat.name.clone(), running.served_by());
+                let process = RunningWorker { served_by: running.served_by(), instructions: running.instructions() };
+                world.workers.borrow_mut().insert(place, process);
                 return std::future::pending().await;
             }
             // The worker must not start while files of its previous process remain. As a supervisor would, start it
             // again.
             Err(StartError::Files(_)) => {}
-            Err(error) => world.complain(format!("{life} did not start: {error}")),
+            Err(error) => world.add_finding(format!("{life} did not start: {error}")),
         }
     }
-    world.complain(format!("{life} did not start in {STARTS_MAX} tries"));
+    world.add_finding(format!("{life} did not start in {STARTS_MAX} tries"));
     std::future::pending().await
 }
 
 fn files(place: usize, world: &World) -> Arc<dyn Files> {
     let workers = &world.cluster.workers;
-    let (own, other) = (&workers[place].files, &workers[(place + 1) % workers.len()].files);
+    let own = &workers[place].files;
+    let other = &workers[(place + 1) % workers.len()].files;
     match world.cluster.plant {
         PlantedBug::NothingPlanted => Arc::<SimulatedFiles>::clone(own),
         bug => Arc::new(PlantedFiles::new(bug, Arc::clone(own), Arc::clone(other))),
     }
 }
 
-fn config(seat: &WorkerSeat, world: &World) -> AgentConfig {
+fn config(machine: &WorkerMachine, world: &World) -> AgentConfig {
     AgentConfig {
-        cluster_id: seat.cluster_id.clone(),
-        node_id: seat.node_id.clone(),
-        hostname: seat.name.clone(),
+        cluster_id: machine.cluster_id.clone(),
+        node_id: machine.node_id.clone(),
+        hostname: machine.name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         managers: world.cluster.managers.iter().map(|manager| manager.address()).collect(),
         shim: PathBuf::new(),

@@ -29,7 +29,7 @@ pub(crate) async fn turn(client: &Client, dice: &Dice, world: &World) {
         _ => ("dek", rotate_deks(client).await),
     };
     match done {
-        Ok(()) => *world.moves.borrow_mut().entry(kind).or_default() += 1,
+        Ok(()) => world.count(kind),
         Err(error) => tracing::debug!(kind, %error, "changing the keys failed"),
     }
 }
@@ -64,10 +64,10 @@ async fn keep(client: &Client, world: &World, made: Result<(), CallError>) -> Re
     let text = text.take();
     let key = std::str::from_utf8(&text).ok().and_then(|text| UnlockKey::parse(text).ok());
     let Some(key) = key else {
-        world.complain("the cluster returned an invalid unlock key".to_owned());
+        world.add_finding("the cluster returned an invalid unlock key".to_owned());
         return Ok(());
     };
-    world.cluster.safe.borrow_mut().insert(shown.epoch, key);
+    world.cluster.key_store.borrow_mut().insert(shown.epoch, key);
     let keep = request(v1::KeepUnlockKeyRequest { epoch: shown.epoch }, DEADLINE);
     within(DEADLINE, control.keep_unlock_key(keep)).await.map(drop)
 }

@@ -14,25 +14,31 @@ const DEADLINE: Duration = Duration::from_secs(3);
 
 /// Makes a random change.
 pub(crate) async fn change_managers(client: &Client, dice: &Dice, world: &World) {
-    let mut control = client.control();
-    let spare = world.cluster.managers.last().expect("there is a spare").name.clone();
-    let role = |role: v1::Role| v1::UpdateNodeRequest { reference: spare, role: role.into(), ..Default::default() };
-    let (kind, answer): (_, Result<(), CallError>) = match dice.below(3) {
-        0 => {
-            let asked = request(v1::StepDownRequest::default(), DEADLINE);
-            ("step-down", within(DEADLINE, control.step_down(asked)).await.map(drop))
-        }
-        1 => {
-            let asked = request(role(v1::Role::Manager), DEADLINE);
-            ("promote", within(DEADLINE, control.update_node(asked)).await.map(drop))
-        }
-        _ => {
-            let asked = request(role(v1::Role::Worker), DEADLINE);
-            ("demote", within(DEADLINE, control.update_node(asked)).await.map(drop))
-        }
+    let spare = &world.cluster.managers.last().expect("there is a spare").name;
+    let (kind, answer) = match dice.below(3) {
+        0 => ("step-down", step_down(client).await),
+        1 => ("promote", set_role(client, spare, v1::Role::Manager).await),
+        _ => ("demote", set_role(client, spare, v1::Role::Worker).await),
     };
     match answer {
-        Ok(()) => *world.moves.borrow_mut().entry(kind).or_default() += 1,
+        Ok(()) => world.count(kind),
         Err(error) => tracing::debug!(kind, %error, "changing the managers failed"),
     }
+}
+
+pub(crate) async fn step_down(client: &Client) -> Result<(), CallError> {
+    let mut control = client.control();
+    within(DEADLINE, control.step_down(request(v1::StepDownRequest::default(), DEADLINE))).await.map(drop)
+}
+
+pub(crate) async fn set_role(client: &Client, node: &str, role: v1::Role) -> Result<(), CallError> {
+    let message = v1::UpdateNodeRequest { reference: node.to_owned(), role: role.into(), ..Default::default() };
+    let mut control = client.control();
+    within(DEADLINE, control.update_node(request(message, DEADLINE))).await.map(drop)
+}
+
+pub(crate) async fn remove_by_force(client: &Client, node: &str) -> Result<(), CallError> {
+    let message = v1::RemoveNodeRequest { reference: node.to_owned(), force: true, ..Default::default() };
+    let mut control = client.control();
+    within(DEADLINE, control.remove_node(request(message, DEADLINE))).await.map(drop)
 }

@@ -6,21 +6,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use harness::simulated::SimulatedFiles;
-use wardroom_ca::{Clock, IssueRequest, KeyRequest, NODE_LIFETIME, NodeTls, Role, Root};
+use wardroom_ca::{Clock, IssueRequest, KeyRequest, NODE_LIFETIME, NodeFiles, NodeTls, Role, Root};
 use wardroom_keys::{
     KeyStore, Keyring, KeyringFile, MemKeyStore, Random, SealingRoot, SecretBytes, SeededRandom, SharedKeyring,
 };
+use wardroom_log_testing::MemDisk;
 use wardroom_manager::Peer;
-use wardroom_state::cluster::{Cluster, JoinToken};
 use wardroom_state::command::Command;
-use wardroom_state::ids::{ClusterId, NodeId, id_from_entropy};
-use wardroom_state::node::{self, Availability, Certificate, Node, NodeState};
+use wardroom_state::model::cluster::{Cluster, JoinToken};
+use wardroom_state::model::ids::{ClusterId, NodeId, id_from_entropy};
+use wardroom_state::model::node::{self, Availability, Certificate, Node, NodeState};
 
 use crate::clock::{BEGIN_MS, SimClock};
 use crate::disk::SimDisk;
 use crate::hosts::SNAPSHOT_EVERY;
 use crate::key_changes::StoredUnlockKeys;
 use crate::planted_bugs::PlantedBug;
+use crate::run::WORKERS;
+use crate::scenario::Scenario;
 
 /// The port of every manager. Each simulated host has its own address.
 const PORT: u16 = 2377;
@@ -50,7 +53,7 @@ impl NodeCredentials {
 }
 
 /// The parts of a manager that survive the end of its process, such as its disk.
-pub(crate) struct ManagerSeat {
+pub(crate) struct ManagerMachine {
     /// The name of its host in the simulation, such as `m1`.
     pub(crate) name: String,
     pub(crate) cluster_id: String,
@@ -59,30 +62,58 @@ pub(crate) struct ManagerSeat {
     pub(crate) raft_id: Cell<u64>,
     /// Whether the node was a manager when the cluster was last stable.
     pub(crate) votes: Cell<bool>,
-    papers: RefCell<NodeCredentials>,
+    /// Whether the node was removed from the cluster. Its machine stays off.
+    pub(crate) is_removed: Cell<bool>,
+    credentials: RefCell<NodeCredentials>,
     pub(crate) disk: SimDisk,
     pub(crate) clock: Arc<SimClock>,
     /// The keyring file, which survives a power failure.
     keys: Arc<MemKeyStore>,
     /// The operator's unlock keys, which unlock the manager at every start.
-    safe: Rc<StoredUnlockKeys>,
+    key_store: Rc<StoredUnlockKeys>,
 }
 
-impl ManagerSeat {
+/// A manager's disk and keyring at one moment, as in the snapshot of a virtual machine.
+pub(crate) struct DiskCopy {
+    disk: MemDisk,
+    keyring: SecretBytes,
+}
+
+impl ManagerMachine {
+    pub(crate) fn copy_disk(&self) -> DiskCopy {
+        let keyring = self.keys.keyring().expect("the keyring is saved when the node is created");
+        DiskCopy { disk: self.disk.memory.copy(), keyring }
+    }
+
+    /// Call this while the machine is off. `seed` decides which of the copy's unsynced writes are lost.
+    pub(crate) fn put_back(&self, copy: &DiskCopy, seed: u64) {
+        self.disk.memory.put_back(&copy.disk);
+        self.disk.memory.set_capacity(None);
+        self.disk.crash(seed);
+        self.keys.save_keyring(&copy.keyring).expect("a key store in memory accepts every keyring");
+    }
+
+    /// Keeps a certificate for the next start.
+    pub(crate) fn save_certificate(&self, files: NodeFiles) {
+        let NodeFiles { root_pem, certificate_pem, key } = files;
+        self.credentials.replace(NodeCredentials { root_pem, certificate_pem, key });
+    }
+
     pub(crate) fn address(&self) -> String {
         format!("{}:{PORT}", self.name)
     }
 
     pub(crate) fn tls(&self) -> NodeTls {
-        self.papers.borrow().tls(Arc::clone(&self.clock) as Arc<dyn Clock>)
+        self.credentials.borrow().tls(Arc::clone(&self.clock) as Arc<dyn Clock>)
     }
 
     pub(crate) fn keyring(&self) -> Arc<SharedKeyring> {
         let bytes = self.keys.keyring().expect("the keyring is saved when the node is created");
         let file = KeyringFile::decode(bytes.expose()).expect("the saved keyring is valid");
         let keyring = if file.is_locked() {
-            let safe = self.safe.borrow();
-            let key = safe.get(&file.kek_epoch).expect("a disk needs only unlock keys that the operator has confirmed");
+            let key_store = self.key_store.borrow();
+            let key =
+                key_store.get(&file.kek_epoch).expect("a disk needs only unlock keys that the operator has confirmed");
             Keyring::unlock(file, key, &self.cluster_id, &self.node_id)
                 .expect("the unlock key belongs to the keyring's epoch")
         } else {
@@ -93,12 +124,12 @@ impl ManagerSeat {
 }
 
 /// The parts of a worker that survive the end of its process, such as its tmpfs.
-pub(crate) struct WorkerSeat {
+pub(crate) struct WorkerMachine {
     /// The name of its host in the simulation, such as `w1`.
     pub(crate) name: String,
     pub(crate) cluster_id: String,
     pub(crate) node_id: String,
-    pub(crate) papers: NodeCredentials,
+    pub(crate) credentials: NodeCredentials,
     pub(crate) files: Arc<SimulatedFiles>,
     pub(crate) clock: Arc<SimClock>,
 }
@@ -107,59 +138,66 @@ pub(crate) struct WorkerSeat {
 pub(crate) struct SimulatedCluster {
     pub(crate) cluster_id: String,
     /// The initial managers, then the nodes that may be promoted.
-    pub(crate) managers: Vec<Rc<ManagerSeat>>,
-    pub(crate) workers: Vec<Rc<WorkerSeat>>,
+    pub(crate) managers: Vec<Rc<ManagerMachine>>,
+    pub(crate) workers: Vec<Rc<WorkerMachine>>,
     root: Root,
     /// Decrypts every value. Only the checks use it.
     pub(crate) sealing_root: SealingRoot,
     pub(crate) bootstrap: Command,
     /// The unlock keys that the operator has confirmed.
-    pub(crate) safe: Rc<StoredUnlockKeys>,
+    pub(crate) key_store: Rc<StoredUnlockKeys>,
     pub(crate) plant: PlantedBug,
+    pub(crate) scenario: Scenario,
 }
 
 impl SimulatedCluster {
     pub(crate) fn members(&self) -> BTreeMap<u64, Peer> {
-        let peer = |seat: &Rc<ManagerSeat>| Peer { address: seat.address(), node_id: seat.node_id.clone() };
-        let founders = self.managers.iter().filter(|seat| seat.raft_id.get() != 0);
-        founders.map(|seat| (seat.raft_id.get(), peer(seat))).collect()
+        let peer = |machine: &Rc<ManagerMachine>| Peer { address: machine.address(), node_id: machine.node_id.clone() };
+        let founders = self.managers.iter().filter(|machine| machine.raft_id.get() != 0);
+        founders.map(|machine| (machine.raft_id.get(), peer(machine))).collect()
     }
 
-    /// Gives a promoted node a manager's certificate, from a state that lists the promotion. By its index, managers that
-    /// have not applied that state yet recognize the node as a manager.
-    pub(crate) fn certify(&self, seat: &ManagerSeat, state_index: u64, random: &dyn Random) {
-        seat.papers.replace(NodeCredentials::issue(&self.root, random, &seat.node_id, Role::Manager, state_index));
+    /// Gives a promoted node a manager's certificate, from a state that lists the promotion. By its index, managers
+    /// that have not applied that state yet recognize the node as a manager.
+    pub(crate) fn certify(&self, machine: &ManagerMachine, state_index: u64, random: &dyn Random) {
+        machine.credentials.replace(NodeCredentials::issue(
+            &self.root,
+            random,
+            &machine.node_id,
+            Role::Manager,
+            state_index,
+        ));
     }
 }
 
-/// Creates a cluster with `founders` as managers, `spares` that may be promoted, and `workers`. The same seed gives the
-/// same cluster. `plant` is the bug that is planted in it.
-pub(crate) fn found(seed: u64, founders: usize, spares: usize, workers: usize, plant: PlantedBug) -> SimulatedCluster {
+/// Creates a cluster with the nodes of the scenario. The same seed gives the same cluster. `plant` is the bug that is
+/// planted in it.
+pub(crate) fn found(seed: u64, scenario: Scenario, plant: PlantedBug) -> SimulatedCluster {
     let maker = ClusterBuilder::new(seed);
     let sealing_root = SealingRoot::generate(&maker.random);
     let mut nodes = Vec::new();
-    let managers = (1..=founders + spares)
+    let managers = (1..=scenario.managers())
         .map(|number| {
-            let seat = maker.manager(number, &sealing_root, plant);
-            let mut node = node(&seat.name, &seat.tls(), node::Role::Manager);
-            if number <= founders {
-                seat.raft_id.set(number as u64);
-                node.address = seat.address();
-                node.raft_id = seat.raft_id.get();
+            let machine = maker.manager(number, &sealing_root, plant);
+            let mut node = node(&machine.name, &machine.tls(), node::Role::Manager);
+            if number <= scenario.founders() {
+                machine.raft_id.set(number as u64);
+                node.address = machine.address();
+                node.raft_id = machine.raft_id.get();
             } else {
                 node.role = node::Role::Worker;
                 node.desired_role = node::Role::Worker;
             }
             nodes.push(node);
-            Rc::new(seat)
+            Rc::new(machine)
         })
         .collect();
-    let workers = (1..=workers)
+    let workers = (1..=WORKERS)
         .map(|number| {
-            let seat = maker.worker(number);
-            let tls = seat.papers.tls(Arc::clone(&seat.clock) as Arc<dyn Clock>);
-            nodes.push(node(&seat.name, &tls, node::Role::Worker));
-            Rc::new(seat)
+            let machine = maker.worker(number);
+            let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
+            nodes.push(node(&machine.name, &tls, node::Role::Worker));
+            Rc::new(machine)
         })
         .collect();
     let cluster = maker.cluster(&sealing_root);
@@ -171,8 +209,9 @@ pub(crate) fn found(seed: u64, founders: usize, spares: usize, workers: usize, p
         root: maker.root,
         sealing_root,
         bootstrap,
-        safe: maker.safe,
+        key_store: maker.key_store,
         plant,
+        scenario,
     }
 }
 
@@ -180,7 +219,7 @@ struct ClusterBuilder {
     random: SeededRandom,
     cluster_id: String,
     root: Root,
-    safe: Rc<StoredUnlockKeys>,
+    key_store: Rc<StoredUnlockKeys>,
 }
 
 impl ClusterBuilder {
@@ -188,38 +227,39 @@ impl ClusterBuilder {
         let random = SeededRandom::new(seed).derive("founding");
         let cluster_id = id(&random);
         let root = Root::create(&cluster_id, &SimClock::default(), &random).expect("the ids fit a certificate");
-        Self { random, cluster_id, root, safe: Rc::default() }
+        Self { random, cluster_id, root, key_store: Rc::default() }
     }
 
-    fn papers(&self, node_id: &str, role: Role) -> NodeCredentials {
+    fn credentials(&self, node_id: &str, role: Role) -> NodeCredentials {
         NodeCredentials::issue(&self.root, &self.random, node_id, role, 0)
     }
 
-    fn manager(&self, number: usize, sealing_root: &SealingRoot, plant: PlantedBug) -> ManagerSeat {
+    fn manager(&self, number: usize, sealing_root: &SealingRoot, plant: PlantedBug) -> ManagerMachine {
         let node_id = id(&self.random);
         let keyring = Keyring::create(&self.random, &self.cluster_id, &node_id, sealing_root, BEGIN_MS);
         let keys = Arc::new(MemKeyStore::default());
         keys.save_keyring(&keyring.encode()).expect("a key store in memory accepts every keyring");
-        ManagerSeat {
+        ManagerMachine {
             name: format!("m{number}"),
             cluster_id: self.cluster_id.clone(),
-            papers: RefCell::new(self.papers(&node_id, Role::Manager)),
+            credentials: RefCell::new(self.credentials(&node_id, Role::Manager)),
             node_id,
             raft_id: Cell::new(0),
             votes: Cell::new(false),
+            is_removed: Cell::new(false),
             disk: SimDisk::new(plant),
             clock: Arc::default(),
             keys,
-            safe: Rc::clone(&self.safe),
+            key_store: Rc::clone(&self.key_store),
         }
     }
 
-    fn worker(&self, number: usize) -> WorkerSeat {
+    fn worker(&self, number: usize) -> WorkerMachine {
         let node_id = id(&self.random);
-        WorkerSeat {
+        WorkerMachine {
             name: format!("w{number}"),
             cluster_id: self.cluster_id.clone(),
-            papers: self.papers(&node_id, Role::Worker),
+            credentials: self.credentials(&node_id, Role::Worker),
             node_id,
             files: Arc::default(),
             clock: Arc::default(),

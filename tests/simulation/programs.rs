@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use harness::simulated::{Behaviour, Simulated};
 use tonic::async_trait;
-use wardroom_agent::executor::{Executor, Job, Running};
+use wardroom_agent::executor::{Executor, ExecutorError, Job, Running};
 use wardroom_agent::files::Reach;
 
 /// The command of a program that runs.
@@ -32,11 +32,11 @@ impl Executor for Programs {
         self.running.reach()
     }
 
-    async fn prepare(&self, job: &Job) -> Result<(), String> {
+    async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         self.running.prepare(job).await
     }
 
-    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, String> {
+    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let fails = job.run.command.first().is_some_and(|command| command == FAILS);
         if fails { self.failing.start(job, absolute).await } else { self.running.start(job, absolute).await }
     }

@@ -30,6 +30,11 @@ impl Dice {
         &list[self.index(list.len())]
     }
 
+    /// True once in that many times.
+    pub(crate) fn one_in(&self, times: u64) -> bool {
+        self.below(times) == 0
+    }
+
     /// Sixteen hexadecimal digits.
     pub(crate) fn hex(&self) -> String {
         format!("{:016x}", self.0.next_u64())

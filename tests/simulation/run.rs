@@ -3,6 +3,7 @@
 //! step.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +18,12 @@ use crate::hosts;
 use crate::node_setup::found;
 use crate::planted_bugs::PlantedBug;
 use crate::random_choices::Dice;
+use crate::scenario::Scenario;
 use crate::schedule::FAULTS_UNTIL_MS;
 use crate::spare_node;
 use crate::trace::Trace;
 use crate::world::World;
 
-/// The number of initial managers.
-pub(crate) const FOUNDERS: usize = 3;
-/// The number of nodes that are promoted and demoted during a run.
-const SPARES: usize = 1;
-pub(crate) const MANAGERS: usize = FOUNDERS + SPARES;
 pub(crate) const WORKERS: usize = 2;
 /// The simulated time of one step.
 const STEP_MS: u64 = 2;
@@ -43,9 +40,18 @@ const REST_EVERY_MS: u64 = 10;
 const SEARCH_EVERY_MS: u64 = 100;
 /// The interval between two comparisons of the managers' whole states. The effects of each entry are always compared.
 const COMPARE_EVERY_MS: u64 = 400;
-/// The average interval between two calls of a client. The calls, and what the cluster does after them, take most of a
-/// run's processor time.
-const TURN_MS: u64 = 150;
+/// The average interval between two calls of any clients. The calls, and what the cluster does after them, take most of
+/// a run's processor time.
+const CALL_EVERY_MS: u64 = 50;
+
+/// Everything that decides a run.
+#[derive(Clone, Copy)]
+pub(crate) struct Setup {
+    pub(crate) seed: u64,
+    pub(crate) scenario: Scenario,
+    pub(crate) plant: PlantedBug,
+    pub(crate) drill: Option<Drill>,
+}
 
 /// The results of a run.
 pub(crate) struct Report {
@@ -70,31 +76,32 @@ pub(crate) struct Run {
     pub(crate) dice: Dice,
     pub(crate) now_ms: u64,
     /// When each client sends its next call.
-    turns_ms: [u64; FOUNDERS],
+    turns_ms: Vec<u64>,
     trace: Trace,
-    checks: Checks,
+    pub(crate) checks: Checks,
     findings: Findings,
 }
 
-/// Runs `seed` to its end, or until an invariant is violated.
-pub(crate) fn run(seed: u64, plant: PlantedBug, drill: Option<Drill>) -> Report {
-    let mut run = Run::new(seed, plant);
-    let mut faults = Faults::new(seed);
-    run.all(&mut faults, drill);
+/// Runs a seed to its end, or until an invariant is violated.
+pub(crate) fn run(setup: Setup) -> Report {
+    let mut run = Run::new(setup);
+    let mut faults = Faults::new(setup.seed, setup.scenario);
+    run.all(&mut faults, setup.drill);
     run.report(faults)
 }
 
 impl Run {
     fn all(&mut self, faults: &mut Faults, drill: Option<Drill>) -> Option<()> {
         self.strike_and_heal(faults)?;
+        self.end_scenario(faults)?;
         if let Some(drill) = drill {
             self.drill(drill, faults)?;
         }
         self.cut_power_and_compare(faults)
     }
 
-    fn new(seed: u64, plant: PlantedBug) -> Self {
-        let world = Rc::new(World::new(seed, found(seed, FOUNDERS, SPARES, WORKERS, plant)));
+    fn new(Setup { seed, scenario, plant, .. }: Setup) -> Self {
+        let world = Rc::new(World::new(seed, found(seed, scenario, plant)));
         let mut sim = Builder::new()
             .rng_seed(seed)
             .simulation_duration(Duration::from_secs(600))
@@ -103,24 +110,24 @@ impl Run {
             .max_message_latency(crate::faults::LATENCY)
             .tcp_capacity(65_536)
             .build();
-        for (place, seat) in world.cluster.managers.iter().enumerate() {
+        for (place, machine) in world.cluster.managers.iter().enumerate() {
             let world = Rc::clone(&world);
-            if place < FOUNDERS {
-                sim.host(seat.name.as_str(), move || hosts::manager(place, Rc::clone(&world)));
+            if place < scenario.founders() {
+                sim.host(machine.name.as_str(), move || hosts::manager(place, Rc::clone(&world)));
             } else {
-                sim.host(seat.name.as_str(), move || spare_node::run(place, Rc::clone(&world)));
+                sim.host(machine.name.as_str(), move || spare_node::run(place, Rc::clone(&world)));
             }
         }
-        for (place, seat) in world.cluster.workers.iter().enumerate() {
+        for (place, machine) in world.cluster.workers.iter().enumerate() {
             let world = Rc::clone(&world);
-            sim.host(seat.name.as_str(), move || hosts::worker(place, Rc::clone(&world)));
+            sim.host(machine.name.as_str(), move || hosts::worker(place, Rc::clone(&world)));
         }
         Self {
             sim,
             world,
             dice: Dice::new(seed, "run"),
             now_ms: 0,
-            turns_ms: [0; FOUNDERS],
+            turns_ms: vec![0; scenario.founders()],
             trace: Trace::new(),
             checks: Checks::default(),
             findings: Findings::new(),
@@ -134,6 +141,7 @@ impl Run {
             faults.strike(self);
             self.step()?;
         }
+        faults.strike(self); // those that became due during the last step
         faults.heal(self);
         self.world.work_until_ms.set(self.now_ms + WORK_ON_MS);
         while self.now_ms < self.world.work_until_ms.get() {
@@ -154,25 +162,26 @@ impl Run {
 
     pub(crate) fn rest(&mut self, faults: &mut Faults) -> Option<()> {
         let until = self.now_ms + REST_WITHIN_MS;
-        let (mut since, mut told) = (None, None);
+        let mut since = None;
+        let mut noted = None;
         loop {
             faults.strike(self);
             self.step()?;
             if !self.now_ms.is_multiple_of(REST_EVERY_MS) {
                 continue;
             }
-            let restless = unsettled(&self.world);
-            if restless != told {
-                self.note("all", restless.as_deref().unwrap_or("at rest"));
-                told.clone_from(&restless);
+            let unsettled_part = unsettled(&self.world);
+            if unsettled_part != noted {
+                self.note("all", unsettled_part.as_deref().unwrap_or("at rest"));
+                noted.clone_from(&unsettled_part);
             }
-            match (&restless, since) {
+            match (&unsettled_part, since) {
                 (None, Some(since)) if self.now_ms - since >= REST_FOR_MS => break,
                 (None, _) => since = since.or(Some(self.now_ms)),
                 (Some(_), _) => since = None,
             }
             if self.now_ms > until {
-                let why = restless.unwrap_or_default();
+                let why = unsettled_part.unwrap_or_default();
                 return self.found(vec![format!("C not stable within {REST_WITHIN_MS} ms: {why}")]);
             }
         }
@@ -188,14 +197,15 @@ impl Run {
         }
         self.now_ms += STEP_MS;
         self.checks.clocks(&self.world);
-        let mut findings: Findings = self.world.complaints.borrow_mut().drain(..).collect();
+        let mut findings: Findings = self.world.host_findings.borrow_mut().drain(..).collect();
         for place in self.world.left.borrow_mut().drain(..) {
             self.checks.died(place, &self.world);
         }
-        for place in 0..MANAGERS {
+        for place in self.places() {
             findings.extend(self.observe(place));
             findings.extend(self.checks.status(place, &self.world));
         }
+        findings.extend(self.checks.answers(&self.world));
         if self.now_ms.is_multiple_of(SEARCH_EVERY_MS) {
             findings.extend(self.checks.files(&self.world));
         }
@@ -207,10 +217,11 @@ impl Run {
 
     /// Lets the clients send their next call whose turn has come.
     fn give_turns(&mut self) {
+        let turn_ms = CALL_EVERY_MS * self.turns_ms.len() as u64;
         for (place, at_ms) in self.turns_ms.iter_mut().enumerate() {
             if *at_ms <= self.now_ms {
                 self.world.give_turn(place);
-                *at_ms = self.now_ms + self.dice.between(1, 2 * TURN_MS);
+                *at_ms = self.now_ms + self.dice.between(1, 2 * turn_ms);
             }
         }
     }
@@ -249,6 +260,17 @@ impl Run {
         self.checks.died(place, &self.world);
     }
 
+    /// The numbers of the nodes that are managers or may become one.
+    pub(crate) fn places(&self) -> Range<usize> {
+        0..self.world.cluster.managers.len()
+    }
+
+    /// Disconnects two managers from each other.
+    pub(crate) fn cut_link(&mut self, one: usize, other: usize) {
+        let managers = &self.world.cluster.managers;
+        self.sim.partition(managers[one].name.as_str(), managers[other].name.as_str());
+    }
+
     pub(crate) fn note(&mut self, host: &str, what: &str) {
         self.trace.note(self.now_ms, host, what);
     }
@@ -259,11 +281,13 @@ impl Run {
         self.findings.is_empty().then_some(())
     }
 
-    pub(crate) fn complain(&mut self, finding: String) {
+    pub(crate) fn add_finding(&mut self, finding: String) {
         self.findings.push(finding);
     }
 
-    fn report(mut self, faults: Faults) -> Report {
+    fn report(mut self, mut faults: Faults) -> Report {
+        let failed_reads: u32 = self.world.cluster.managers.iter().map(|machine| machine.disk.failed_reads()).sum();
+        faults.hits.extend((failed_reads > 0).then_some(("failed-read", failed_reads)));
         let lives = self.world.lives.borrow();
         let index = lives.values().map(|life| life.manager.replica().index()).max().unwrap_or(0);
         drop(lives);

@@ -4,6 +4,8 @@
 use std::fmt;
 
 use crate::random_choices::Dice;
+use crate::run::WORKERS;
+use crate::scenario::Scenario;
 
 /// The cluster starts without faults until this time.
 const FAULTS_FROM_MS: u64 = 500;
@@ -14,9 +16,13 @@ pub(crate) const FAULTS_UNTIL_MS: u64 = 2_800;
 /// The longest sync of a slow disk.
 pub(crate) const SYNC_MS_MAX: u64 = 300;
 const SECOND_MS: u64 = 1_000;
-/// The largest jumps of a clock: a minute, an hour, and 100 days. All but the first are longer than the leader's timeouts,
-/// and the last one is longer than the life of a certificate.
+/// The largest jumps of a clock: a minute, an hour, and 100 days. All but the first are longer than the leader's
+/// timeouts, and the last one is longer than the life of a certificate.
 const JUMPS_MS: [u64; 4] = [60 * SECOND_MS, 60 * SECOND_MS, 3_600 * SECOND_MS, 100 * 86_400 * SECOND_MS];
+/// The clock's errors at a start: two hours, and two that are longer than the life of a certificate.
+const AHEAD_AT_START_MS: [i64; 3] = [2 * 3_600_000, 100 * 86_400_000, 400 * 86_400_000];
+/// About the number of reads in a manager's start.
+const READS_IN_START: u64 = 30;
 
 /// A fault. Managers and workers are numbered from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +55,16 @@ pub(crate) enum Fault {
     SlowDisk { manager: usize, sync_ms: u64, for_ms: u64 },
     /// No file on the manager's disk can grow.
     FullDisk { manager: usize, for_ms: u64 },
+    /// After this many others, a read of the manager's disk fails, even if the manager has restarted in between.
+    FailedRead { manager: usize, after: u64 },
+    /// Two managers are disconnected from each other.
+    CutLink { one: usize, other: usize, for_ms: u64 },
+    /// The manager's disk and keyring are copied, to be put back later.
+    CopyDisk { manager: usize },
+    /// The wall clocks of all managers are set right.
+    ClocksSetRight,
+    /// A client removes the worker by force, and revokes a secret that the worker has.
+    RemoveWorker { worker: usize },
 }
 
 impl Fault {
@@ -69,6 +85,11 @@ impl Fault {
             Self::ClocksJump { .. } => "clocks-jump",
             Self::SlowDisk { .. } => "slow-disk",
             Self::FullDisk { .. } => "full-disk",
+            Self::FailedRead { .. } => "failed-read",
+            Self::CutLink { .. } => "cut-link",
+            Self::CopyDisk { .. } => "copy-disk",
+            Self::ClocksSetRight => "clocks-set-right",
+            Self::RemoveWorker { .. } => "remove-worker",
         }
     }
 }
@@ -80,19 +101,80 @@ impl fmt::Display for Fault {
 }
 
 /// The faults with their times, in order. They may overlap. No disk is lost permanently.
-pub(crate) fn schedule(seed: u64, managers: usize, workers: usize) -> Vec<(u64, Fault)> {
+pub(crate) fn schedule(seed: u64, scenario: Scenario) -> Vec<(u64, Fault)> {
     let dice = Dice::new(seed, "schedule");
     let mut faults = Vec::new();
     let mut at = FAULTS_FROM_MS + dice.below(FAULTS_FROM_MS / 3);
     while at < FAULTS_UNTIL_MS {
-        faults.push((at, fault(&dice, managers, workers)));
+        faults.push((at, fault(&dice, scenario.managers(), WORKERS)));
         at += dice.between(120, 600);
     }
+    let dice = Dice::new(seed, "scenario's faults");
+    let founders = scenario.founders();
+    faults.extend(match scenario {
+        Scenario::Plain => Vec::new(),
+        Scenario::FailedReads => (0..5).flat_map(|_| failed_read(&dice, scenario.managers())).collect(),
+        Scenario::FiveManagers => (0..6).map(|_| (any_time(&dice), cut_link(&dice, founders))).collect(),
+        Scenario::RestoredDisk => vec![(any_time(&dice), Fault::CopyDisk { manager: dice.index(founders) })],
+        Scenario::ClockAhead => start_ahead(&dice, founders),
+        Scenario::ForcedRemoval => forced_removal(&dice),
+    });
+    faults.sort_by_key(|(at, _)| *at);
     faults
 }
 
+fn any_time(dice: &Dice) -> u64 {
+    dice.between(FAULTS_FROM_MS, FAULTS_UNTIL_MS)
+}
+
+/// A manager reads most at its start. While it runs, it reads only to take or send a snapshot, or to change a segment.
+fn failed_read(dice: &Dice, managers: usize) -> Vec<(u64, Fault)> {
+    let at = any_time(dice);
+    let manager = dice.index(managers);
+    if dice.one_in(3) {
+        let crash = Fault::Crash { manager, down_ms: dice.between(50, 300) };
+        vec![(at, crash), (at, Fault::FailedRead { manager, after: dice.below(READS_IN_START) })]
+    } else {
+        vec![(at, Fault::FailedRead { manager, after: dice.below(12) })]
+    }
+}
+
+fn cut_link(dice: &Dice, managers: usize) -> Fault {
+    let one = dice.index(managers);
+    let other = (one + 1 + dice.index(managers - 1)) % managers;
+    Fault::CutLink { one, other, for_ms: dice.between(300, 1_500) }
+}
+
+/// One manager or all of them start with a clock that is ahead. It is set right a little later.
+fn start_ahead(dice: &Dice, managers: usize) -> Vec<(u64, Fault)> {
+    let at = dice.between(FAULTS_FROM_MS, FAULTS_UNTIL_MS - 600);
+    let down_ms = dice.between(50, 300);
+    let by_ms = *dice.pick(&AHEAD_AT_START_MS);
+    let manager = dice.index(managers);
+    if dice.one_in(2) {
+        // It stays ahead until the faults end. Else its last reading and a later jump of another clock could be two
+        // wrong clocks to a leader, although there never were two at once.
+        return vec![(at, Fault::Crash { manager, down_ms }), (at, Fault::ClockJump { manager, by_ms })];
+    }
+    let set_right_at = at + down_ms + dice.between(100, 900);
+    vec![(at, Fault::PowerCut { down_ms }), (at, Fault::ClocksJump { by_ms }), (set_right_at, Fault::ClocksSetRight)]
+}
+
+/// The worker is removed once it has had time to get values. Mostly it cannot hear of that until the faults end.
+fn forced_removal(dice: &Dice) -> Vec<(u64, Fault)> {
+    let at = dice.between(FAULTS_UNTIL_MS / 2, FAULTS_UNTIL_MS - 400);
+    let worker = dice.index(WORKERS);
+    let absence = match dice.below(4) {
+        0 => None,
+        1 => Some(Fault::CrashWorker { worker, down_ms: FAULTS_UNTIL_MS }),
+        _ => Some(Fault::CutWorker { worker, for_ms: FAULTS_UNTIL_MS }),
+    };
+    absence.into_iter().chain([Fault::RemoveWorker { worker }]).map(|fault| (at, fault)).collect()
+}
+
 fn fault(dice: &Dice, managers: usize, workers: usize) -> Fault {
-    let (manager, worker) = (dice.index(managers), dice.index(workers));
+    let manager = dice.index(managers);
+    let worker = dice.index(workers);
     let other = (manager + 1 + dice.index(managers - 1)) % managers;
     let for_ms = dice.between(75, 900);
     match dice.below(28) {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use wardroom_api::channel::{request, within};
 use wardroom_api::{CallError, CallKind, Client, v1};
 use wardroom_state::State;
-use wardroom_state::secret::VersionState;
-use wardroom_state::service::UpdateState;
+use wardroom_state::model::secret::VersionState;
+use wardroom_state::model::service::UpdateState;
 
 use crate::programs::{FAILS, RUNS};
 use crate::random_choices::Dice;
@@ -35,7 +35,7 @@ pub(crate) async fn roll(client: &Client, dice: &Dice, world: &World) {
         _ => return,
     };
     match answer {
-        Ok(()) => *world.moves.borrow_mut().entry(kind).or_default() += 1,
+        Ok(()) => world.count(kind),
         Err(error) => tracing::debug!(kind, %error, "the change failed"),
     }
 }

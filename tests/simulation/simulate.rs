@@ -1,5 +1,6 @@
-//! Simulates a cluster under random faults, and checks its invariants. One seed is three managers, two workers and a node
-//! that changes its role, all in one thread with simulated time. `assets/manual/simulation.md` describes the options.
+//! Simulates a cluster under random faults, and checks its invariants. One seed is three or five managers, two workers
+//! and a node that changes its role, all in one thread with simulated time. `assets/manual/simulation.md` describes the
+//! options.
 //!
 //! Each seed runs in a process of its own, because mad-turmoil replaces the clock and the randomness of the whole
 //! process, and its seed can be set only once.
@@ -10,6 +11,7 @@ mod checks;
 mod clock;
 mod disk;
 mod drill;
+mod endings;
 mod faults;
 mod history;
 mod hosts;
@@ -19,15 +21,19 @@ mod log;
 mod manager_changes;
 mod net;
 mod node_setup;
+mod ordered_calls;
+mod own_certificate;
 mod planted_bugs;
 mod programs;
 mod random_choices;
 mod run;
+mod scenario;
 mod schedule;
 mod service_changes;
 mod spare_node;
 mod summary;
 mod trace;
+mod watcher;
 mod workload;
 mod world;
 
@@ -40,7 +46,8 @@ use rand::rngs::StdRng;
 
 use drill::Drill;
 use planted_bugs::PlantedBug;
-use run::{MANAGERS, WORKERS, run};
+use run::{Setup, run};
+use scenario::Scenario;
 
 /// The number of findings to print. Later ones usually follow from the first.
 const SHOWN: usize = 12;
@@ -49,21 +56,23 @@ const SHOWN: usize = 12;
 const USUAL: u64 = 12;
 
 const USAGE: &str = "\
-usage: cargo sim [--seeds COUNT] [--from SEED] [--jobs COUNT]
-       cargo sim --seed SEED [--plant BUG] [--drill slow-disks|full-leader|wrong-clock|power-cut]
-       cargo sim --plant all [--jobs COUNT]";
+usage: cargo sim [--seeds COUNT] [--from SEED] [--scenario SCENARIO] [--jobs COUNT]
+       cargo sim --seed SEED [--scenario SCENARIO] [--drill DRILL] [--plant BUG]
+       cargo sim --seeds once-failed [--jobs COUNT]
+       cargo sim --plant all [--jobs COUNT]
+`wardroom help simulation` lists the scenarios, drills and bugs.";
 
 /// What the command line asks for.
 enum Task {
-    Campaign { first: u64, count: u64, jobs: usize },
-    One { seed: u64, plant: PlantedBug, drill: Option<Drill> },
+    Campaign { seeds: Vec<u64>, scenario: Option<Scenario>, jobs: usize },
+    One(Setup),
     PlantAll { jobs: usize },
 }
 
 fn main() -> ExitCode {
     let done = match parse(std::env::args().skip(1)) {
-        Some(Task::One { seed, plant, drill }) => return simulate(seed, plant, drill),
-        Some(Task::Campaign { first, count, jobs }) => campaign::run(first, count, jobs),
+        Some(Task::One(setup)) => return simulate(setup),
+        Some(Task::Campaign { seeds, scenario, jobs }) => campaign::run(&seeds, scenario, jobs),
         Some(Task::PlantAll { jobs }) => campaign::plant_all(jobs),
         None => {
             eprintln!("{USAGE}");
@@ -77,37 +86,67 @@ fn main() -> ExitCode {
 }
 
 fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Task> {
-    let (mut count, mut first, mut seed, mut plant, mut drill, mut jobs) = (None, None, None, None, None, None);
+    let mut options = Options::default();
     while let Some(option) = arguments.next() {
         let value = arguments.next()?;
         match option.as_str() {
-            "--seeds" => count = Some(value.parse().ok()?),
-            "--from" => first = Some(value.parse().ok()?),
-            "--seed" => seed = Some(value.parse().ok()?),
-            "--plant" => plant = Some(value),
-            "--drill" => drill = Some(Drill::named(&value)?),
-            "--jobs" => jobs = Some(value.parse().ok().filter(|jobs| *jobs > 0)?),
+            "--seeds" => options.seeds = Some(value),
+            "--from" => options.first = Some(value.parse().ok()?),
+            "--seed" => options.seed = Some(value.parse().ok()?),
+            "--scenario" => options.scenario = Some(Scenario::named(&value)?),
+            "--plant" => options.plant = Some(value),
+            "--drill" => options.drill = Some(Drill::named(&value)?),
+            "--jobs" => options.jobs = Some(value.parse().ok().filter(|jobs| *jobs > 0)?),
             _ => return None,
         }
     }
-    let cores = || std::thread::available_parallelism().map_or(1, usize::from);
-    match (count, first, seed, plant.as_deref(), drill) {
-        (None, None, None, Some("all"), None) => Some(Task::PlantAll { jobs: jobs.unwrap_or_else(cores) }),
-        (None, None, Some(seed), plant, drill) => {
-            let plant = plant.map_or(Some(PlantedBug::NothingPlanted), PlantedBug::named)?;
-            Some(Task::One { seed, plant, drill: drill.or(plant.drill()) })
+    options.task()
+}
+
+#[derive(Default)]
+struct Options {
+    seeds: Option<String>,
+    first: Option<u64>,
+    seed: Option<u64>,
+    scenario: Option<Scenario>,
+    plant: Option<String>,
+    drill: Option<Drill>,
+    jobs: Option<usize>,
+}
+
+impl Options {
+    /// Returns `None` if the options do not fit together.
+    fn task(self) -> Option<Task> {
+        let Self { seeds, first, seed, scenario, plant, drill, jobs } = self;
+        let jobs = jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
+        match (seeds.as_deref(), first, seed, plant.as_deref(), drill) {
+            (None, None, None, Some("all"), None) if scenario.is_none() => Some(Task::PlantAll { jobs }),
+            (Some("once-failed"), None, None, None, None) => {
+                let seeds = scenario::ONCE_FAILED.iter().flat_map(|(_, seeds)| seeds.iter().copied());
+                Some(Task::Campaign { seeds: seeds.collect(), scenario, jobs })
+            }
+            (None, None, Some(seed), None, None) => {
+                let scenario = scenario.unwrap_or_else(|| Scenario::of(seed));
+                Some(Task::One(Setup { seed, scenario, plant: PlantedBug::NothingPlanted, drill }))
+            }
+            (None, None, Some(seed), plant, drill) => {
+                let plant = plant.map_or(Some(PlantedBug::NothingPlanted), PlantedBug::named)?;
+                let scenario = scenario.unwrap_or(plant.scenario());
+                Some(Task::One(Setup { seed, scenario, plant, drill: drill.or(plant.drill()) }))
+            }
+            (count, first, None, None, None) => {
+                let count = count.map_or(Ok(USUAL), str::parse).ok()?;
+                let first = first.unwrap_or(1);
+                Some(Task::Campaign { seeds: (first..first.saturating_add(count)).collect(), scenario, jobs })
+            }
+            _ => None,
         }
-        (count, first, None, None, None) => Some(Task::Campaign {
-            first: first.unwrap_or(1),
-            count: count.unwrap_or(USUAL),
-            jobs: jobs.unwrap_or_else(cores),
-        }),
-        _ => None,
     }
 }
 
 /// Simulates one seed, and prints its faults, findings and summary. Fails if an invariant was violated.
-fn simulate(seed: u64, plant: PlantedBug, drill: Option<Drill>) -> ExitCode {
+fn simulate(setup: Setup) -> ExitCode {
+    let Setup { seed, scenario, plant, .. } = setup;
     // Set the seed before any library uses randomness, because it decides the order of hash maps.
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     std::panic::set_hook(Box::new(panicked));
@@ -116,11 +155,11 @@ fn simulate(seed: u64, plant: PlantedBug, drill: Option<Drill>) -> ExitCode {
     #[cfg(debug_assertions)]
     let _brought_back = plant.bring_back();
     log::begin();
-    println!("seed {seed}, {plant:?}");
-    for (at_ms, fault) in schedule::schedule(seed, MANAGERS, WORKERS) {
+    println!("seed {seed}, scenario {}, {plant:?}", scenario.name());
+    for (at_ms, fault) in schedule::schedule(seed, scenario) {
         println!("  {at_ms:>5} ms {fault}");
     }
-    let report = run(seed, plant, drill);
+    let report = run(setup);
     for finding in report.findings.iter().take(SHOWN) {
         println!("BROKEN {finding}");
     }

@@ -8,106 +8,104 @@ use std::rc::Rc;
 use wardroom_keys::SeededRandom;
 use wardroom_state::State;
 use wardroom_state::command::{Actor, Command};
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::{Node, Role};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{Node, Role};
 
 use crate::hosts::start;
-use crate::node_setup::ManagerSeat;
+use crate::node_setup::ManagerMachine;
 use crate::world::{RunningManager, World};
 
 /// Runs the node until its host crashes.
 pub(crate) async fn run(place: usize, world: Rc<World>) -> turmoil::Result {
-    let seat = Rc::clone(&world.cluster.managers[place]);
+    let machine = Rc::clone(&world.cluster.managers[place]);
     loop {
-        let raft_id = wait_for_promotion(&seat, &world).await;
-        let life = world.next_life(&seat.name);
-        if seat.raft_id.replace(raft_id) != raft_id {
-            seat.disk.wipe();
-            let known = world.lives.borrow().values().map(|life| life.manager.replica().index()).max();
-            let random = SeededRandom::new(world.seed).derive(&format!("certificate {life}"));
-            world.cluster.certify(&seat, known.unwrap_or_default(), &random);
-        }
-        let manager = match start(&seat, world.seed, &life).await {
-            Ok(manager) => manager,
-            Err(error) => {
-                world.complain(format!("I1 {life} did not start: {error}"));
-                return std::future::pending().await;
-            }
-        };
-        world.begins(place, RunningManager::new(manager.clone()));
-        wait_for_demotion(&seat, &world, raft_id).await;
-        seat.disk.cancel_sync_failure();
+        let raft_id = wait_for_promotion(&machine, &world).await;
+        let life = world.next_life(&machine.name);
+        take_raft_id(&machine, raft_id, &life, &world);
+        let manager = start(place, &life, &world).await;
+        wait_for_demotion(&machine, &world, raft_id).await;
+        machine.disk.cancel_sync_failure();
         world.leave(place);
         manager.shutdown().await;
     }
 }
 
+/// With a new Raft id, a node begins on an empty disk and with a new certificate.
+pub(crate) fn take_raft_id(machine: &ManagerMachine, raft_id: u64, life: &str, world: &World) {
+    if machine.raft_id.replace(raft_id) != raft_id {
+        machine.disk.wipe();
+        let known = world.lives.borrow().values().map(|life| life.manager.replica().index()).max();
+        let random = SeededRandom::new(world.seed).derive(&format!("certificate {life}"));
+        world.cluster.certify(machine, known.unwrap_or_default(), &random);
+    }
+}
+
 /// Waits until the cluster has assigned another Raft id to this node, or demoted it.
-async fn wait_for_demotion(seat: &ManagerSeat, world: &World, raft_id: u64) {
+async fn wait_for_demotion(machine: &ManagerMachine, world: &World, raft_id: u64) {
     loop {
-        let news = world.news();
-        if wanted(seat, world).is_some_and(|wanted| wanted != raft_id) {
+        let changes = world.changes();
+        if wanted(machine, world).is_some_and(|wanted| wanted != raft_id) {
             return;
         }
-        news.come().await;
+        changes.come().await;
     }
 }
 
 /// Waits until the cluster knows this node's address and wants it as a manager. Returns its Raft id.
-async fn wait_for_promotion(seat: &ManagerSeat, world: &World) -> u64 {
+pub(crate) async fn wait_for_promotion(machine: &ManagerMachine, world: &World) -> u64 {
     loop {
-        let news = world.news();
-        let address = newest(world, seat, |node| node.address.clone());
-        match wanted(seat, world) {
-            Some(_) if address != Some(seat.address()) => tell_address(seat, world).await,
+        let changes = world.changes();
+        let address = newest(world, machine, |node| node.address.clone());
+        match wanted(machine, world) {
+            Some(_) if address != Some(machine.address()) => announce_address(machine, world).await,
             Some(raft_id) if raft_id != 0 => return raft_id,
             _ => {}
         }
-        news.come().await;
+        changes.come().await;
     }
 }
 
 /// The Raft id that the cluster has assigned to this node, or 0 for a worker. `None` if no manager knows the node.
-fn wanted(seat: &ManagerSeat, world: &World) -> Option<u64> {
-    newest(world, seat, |node| if node.is_in_raft() { node.raft_id } else { 0 })
+pub(crate) fn wanted(machine: &ManagerMachine, world: &World) -> Option<u64> {
+    newest(world, machine, |node| if node.is_in_raft() { node.raft_id } else { 0 })
 }
 
 /// Reads this node's entry from the manager with the newest state.
-fn newest<T>(world: &World, seat: &ManagerSeat, look: impl Fn(&Node) -> T) -> Option<T> {
+fn newest<T>(world: &World, machine: &ManagerMachine, look: impl Fn(&Node) -> T) -> Option<T> {
     let lives = world.lives.borrow();
     let knows_most = lives.values().max_by_key(|life| life.manager.replica().index())?;
-    let id = NodeId::new(&seat.node_id);
+    let id = NodeId::new(&machine.node_id);
     knows_most.manager.replica().read(|state| state.nodes().get(&id).map(look))
 }
 
 /// Reports this node's address, as its request for a new certificate does in either role.
-async fn tell_address(seat: &ManagerSeat, world: &World) {
+async fn announce_address(machine: &ManagerMachine, world: &World) {
     let leading = |life: &&RunningManager| life.leadership().mine;
     let leader = world.lives.borrow().values().find(leading).map(|life| (life.manager.clone(), life.host.clone()));
     let Some((leader, host)) = leader else { return };
-    let actor = Actor { name: format!("worker:{}", seat.node_id), from: seat.name.clone() };
-    let command = Command::SetNodeAddress { node: NodeId::new(&seat.node_id), address: seat.address() };
-    // The leader's host proposes it, because each host counts its own elapsed time from its last start. Ignore a failure,
-    // because the caller tries again after the next change. Each new leader makes one.
+    let actor = Actor { name: format!("worker:{}", machine.node_id), from: machine.name.clone() };
+    let command = Command::SetNodeAddress { node: NodeId::new(&machine.node_id), address: machine.address() };
+    // The leader's host proposes it, because each host counts its own elapsed time from its last start. Ignore a
+    // failure, because the caller tries again after the next change. Each new leader makes one.
     let _ = host.spawn(async move { leader.proposer().propose(actor, command).await }).await;
 }
 
 /// The reason why a node does not have the role that the cluster wants, or `None` if all have it. Records which nodes
 /// are managers.
 pub(crate) fn unsettled(world: &World, lives: &Ref<'_, BTreeMap<usize, RunningManager>>) -> Option<String> {
-    let seats = world.cluster.managers.iter().enumerate();
+    let machines = world.cluster.managers.iter().enumerate().filter(|(_, machine)| !machine.is_removed.get());
     let first = lives.values().next()?;
     first.manager.replica().read(|state: &State| {
-        for (place, seat) in seats {
-            let Some(node) = state.nodes().get(&NodeId::new(&seat.node_id)) else {
+        for (place, machine) in machines {
+            let Some(node) = state.nodes().get(&NodeId::new(&machine.node_id)) else {
                 return Some("the cluster has not begun".to_owned());
             };
             if node.role != node.desired_role {
-                return Some(format!("{} is {} and wanted as {}", seat.name, node.role, node.desired_role));
+                return Some(format!("{} is {} and wanted as {}", machine.name, node.role, node.desired_role));
             }
-            seat.votes.set(node.role == Role::Manager);
-            if seat.votes.get() != lives.contains_key(&place) {
-                return Some(format!("{} is a {} and does not do its work", seat.name, node.role));
+            machine.votes.set(node.role == Role::Manager);
+            if machine.votes.get() != lives.contains_key(&place) {
+                return Some(format!("{} is a {} and does not do its work", machine.name, node.role));
             }
         }
         None

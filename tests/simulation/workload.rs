@@ -7,7 +7,6 @@ use wardroom_api::channel::{request, within};
 use wardroom_api::{CallError, Client, v1};
 
 use crate::checks::listed;
-use crate::drill::DrillCall;
 use crate::history::{Answer, ClientRequest, ListedSecrets};
 use crate::planted_bugs::PlantedBug;
 use crate::programs::RUNS;
@@ -43,14 +42,9 @@ pub(crate) async fn run(life: &str, place: usize, client: &Client, world: &World
         if !world.begun.get() || now_ms() >= world.work_until_ms.get() {
             continue;
         }
-        if let Some(call) = world.drill_call.take() {
-            let made = match call {
-                DrillCall::RotateDeks => key_changes::rotate_deks(client).await,
-                DrillCall::UpdateToFailingProgram => service_changes::update_to_failing_program(client).await,
-            };
-            if made.is_err() {
-                world.drill_call.set(Some(call)); // another client tries again
-            }
+        let ordered = world.ordered_calls.borrow_mut().pop_front();
+        if let Some(call) = ordered {
+            call.make(life, client, &dice, world).await;
             continue;
         }
         match dice.below(100) {
@@ -79,19 +73,24 @@ pub(crate) async fn run(life: &str, place: usize, client: &Client, world: &World
         let Some(ask) = choose(&dice, world, name) else {
             continue;
         };
-        let number = world.history.borrow_mut().ask(life, ask.clone(), now_ms());
         if let (ClientRequest::CreateSecret { value, .. }, PlantedBug::LoggedValue) = (&ask, world.cluster.plant) {
             world.cluster.managers[place].disk.memory.tamper("debug.log", value.as_bytes().to_vec());
         }
-        let answer = call(client, ask.clone(), &dice).await;
-        if let (ClientRequest::RotateSecret { secret, value }, PlantedBug::RepeatedCall) = (ask, world.cluster.plant) {
-            // The value must be new, and must not contain the first one, because the checks search for values.
-            let value = value.replacen("canary", "repeat", 1);
-            let again = ClientRequest::RotateSecret { secret, value };
-            let _ = call(client, again, &dice).await;
-        }
-        world.history.borrow_mut().answered(number, answer, now_ms());
+        send(life, ask, client, &dice, world).await;
     }
+}
+
+/// Makes a call, and records it with its outcome.
+pub(crate) async fn send(life: &str, ask: ClientRequest, client: &Client, dice: &Dice, world: &World) {
+    let number = world.history.borrow_mut().ask(life, ask.clone(), now_ms());
+    let answer = call(client, ask.clone(), dice).await;
+    if let (ClientRequest::RotateSecret { secret, value }, PlantedBug::RepeatedCall) = (ask, world.cluster.plant) {
+        // The value must be new, and must not contain the first one, because the checks search for values.
+        let value = value.replacen("canary", "repeat", 1);
+        let again = ClientRequest::RotateSecret { secret, value };
+        let _ = call(client, again, dice).await;
+    }
+    world.history.borrow_mut().answered(number, answer, now_ms());
 }
 
 /// Chooses the next call. Returns `None` if the chosen kind has no suitable object.

@@ -2,18 +2,19 @@
 //! running manager. All of it is used by one thread.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::future::select_all;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, broadcast, watch};
+use wardroom_agent::Instructions;
 use wardroom_api::v1::ManagerStatus;
 use wardroom_manager::{Applied, Leadership, Manager};
 
-use crate::drill::DrillCall;
 use crate::history::History;
 use crate::node_setup::SimulatedCluster;
+use crate::ordered_calls::OrderedCall;
 
 pub(crate) struct World {
     pub(crate) seed: u64,
@@ -21,8 +22,12 @@ pub(crate) struct World {
     pub(crate) history: RefCell<History>,
     /// The running managers, by number. Changed by [`World::begins`], [`World::ends`] and [`World::all_end`].
     pub(crate) lives: RefCell<BTreeMap<usize, RunningManager>>,
-    /// The manager that each worker's latest process has a session with, by the worker's name.
-    pub(crate) served_by: RefCell<BTreeMap<String, watch::Receiver<Option<String>>>>,
+    /// Why managers have refused to start, by number, until [`crate::faults`] has judged that.
+    pub(crate) refused_starts: RefCell<BTreeMap<usize, String>>,
+    /// The latest process of each worker, by number.
+    pub(crate) workers: RefCell<BTreeMap<usize, RunningWorker>>,
+    /// The versions that a manager's answers have shown as erased since the last step: their ids and names.
+    pub(crate) said_erased: RefCell<Vec<(String, String)>>,
     /// Counts the starts and ends of managers.
     changes: watch::Sender<u64>,
     /// For each manager, the signal that its client may send the next call.
@@ -35,14 +40,23 @@ pub(crate) struct World {
     pub(crate) work_until_ms: Cell<u64>,
     /// Whether clients leave the managers and the leader as they are.
     pub(crate) managers_stay: Cell<bool>,
-    /// The next call of any client, if a drill needs one.
-    pub(crate) drill_call: Cell<Option<DrillCall>>,
+    /// The calls that the next clients make in place of random ones.
+    pub(crate) ordered_calls: RefCell<VecDeque<OrderedCall>>,
+    /// Those of them that were confirmed.
+    pub(crate) confirmed_calls: RefCell<Vec<OrderedCall>>,
     /// Managers that have shut down in order since the last step.
     pub(crate) left: RefCell<Vec<usize>>,
     /// The numbers of confirmed changes to members, keys and services, by kind.
     pub(crate) moves: RefCell<BTreeMap<&'static str, u32>>,
     /// Errors that the hosts have reported.
-    pub(crate) complaints: RefCell<Vec<String>>,
+    pub(crate) host_findings: RefCell<Vec<String>>,
+}
+
+/// A worker's process, as the checks see it between two steps.
+pub(crate) struct RunningWorker {
+    /// The manager that it has a session with.
+    pub(crate) served_by: watch::Receiver<Option<String>>,
+    pub(crate) instructions: watch::Receiver<Instructions>,
 }
 
 /// A running manager process, as the checks see it between two steps.
@@ -59,13 +73,14 @@ impl RunningManager {
     /// Call this on the manager's host.
     pub(crate) fn new(manager: Manager) -> Self {
         let applied = manager.replica().subscribe();
-        let (leadership, mut status) = (manager.leadership(), manager.status());
-        status.mark_changed(); // `news` begins with the first status
+        let leadership = manager.leadership();
+        let mut status = manager.status();
+        status.mark_changed(); // `changes` begins with the first status
         Self { manager, host: Handle::current(), applied, leadership, status }
     }
 
     /// The leadership and the status, if one of them has changed since the last call.
-    pub(crate) fn news(&mut self) -> Option<(Leadership, ManagerStatus)> {
+    pub(crate) fn changes(&mut self) -> Option<(Leadership, ManagerStatus)> {
         let is_new = self.leadership.has_changed().unwrap_or(false) || self.status.has_changed().unwrap_or(false);
         is_new.then(|| (self.leadership.borrow_and_update().clone(), self.status.borrow_and_update().clone()))
     }
@@ -93,15 +108,18 @@ impl World {
             cluster,
             history: RefCell::default(),
             lives: RefCell::default(),
-            served_by: RefCell::default(),
+            refused_starts: RefCell::default(),
+            workers: RefCell::default(),
+            said_erased: RefCell::default(),
             starts: RefCell::default(),
             begun: Cell::new(false),
             work_until_ms: Cell::new(u64::MAX),
             managers_stay: Cell::new(false),
-            drill_call: Cell::new(None),
+            ordered_calls: RefCell::default(),
+            confirmed_calls: RefCell::default(),
             left: RefCell::default(),
             moves: RefCell::default(),
-            complaints: RefCell::default(),
+            host_findings: RefCell::default(),
         }
     }
 
@@ -140,7 +158,7 @@ impl World {
 
     /// Watches for changes from now on. Call this before you read the state, and wait afterwards, so that no change is
     /// missed.
-    pub(crate) fn news(&self) -> ChangeWatch {
+    pub(crate) fn changes(&self) -> ChangeWatch {
         let lives = self.lives.borrow();
         ChangeWatch {
             changes: self.changes.subscribe(),
@@ -156,12 +174,22 @@ impl World {
 
     /// The current Raft id of a node, or 0 if it is not a manager.
     pub(crate) fn raft_id(&self, node_id: &str) -> u64 {
-        let mut seats = self.cluster.managers.iter();
-        seats.find(|seat| seat.node_id == node_id).map_or(0, |seat| seat.raft_id.get())
+        let mut machines = self.cluster.managers.iter();
+        machines.find(|machine| machine.node_id == node_id).map_or(0, |machine| machine.raft_id.get())
     }
 
-    pub(crate) fn complain(&self, text: String) {
-        self.complaints.borrow_mut().push(text);
+    /// Has the next client make this call, and others after it until one succeeds.
+    pub(crate) fn order(&self, call: OrderedCall) {
+        self.ordered_calls.borrow_mut().push_back(call);
+    }
+
+    /// Counts a confirmed change.
+    pub(crate) fn count(&self, kind: &'static str) {
+        *self.moves.borrow_mut().entry(kind).or_default() += 1;
+    }
+
+    pub(crate) fn add_finding(&self, text: String) {
+        self.host_findings.borrow_mut().push(text);
     }
 }
 

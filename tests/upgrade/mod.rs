@@ -5,7 +5,8 @@
 //! the directory of an embedded cluster, a backup and an operator's bundle. Zeros at the ends of log segments are left
 //! out. The certificates expire in 2036.
 //!
-//! `release-0.3/` contains the directory of a daemon of that release (commit 79a9906b). Its snapshot ends with an index.
+//! `release-0.3/` contains the directory of a daemon of that release (commit 79a9906b). Its snapshot ends with an
+//! index.
 
 mod rolling;
 
@@ -39,7 +40,8 @@ fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     fs::set_permissions(to, fs::Permissions::from_mode(0o700)).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        let from = entry.path();
+        let to = to.join(entry.file_name());
         if from.is_dir() {
             copy(&from, &to);
             continue;
@@ -153,7 +155,8 @@ fn a_backup_and_a_bundle_of_the_first_release_can_be_used() {
     let daemon = Daemon::local(&binary(), folder.path(), "harbour");
     let passphrase = folder.path().join("passphrase");
     fs::write(&passphrase, PASSPHRASE).unwrap();
-    let (backup, passphrase) = (written("cluster.age"), passphrase.to_str().unwrap().to_owned());
+    let backup = written("cluster.age");
+    let passphrase = passphrase.to_str().unwrap().to_owned();
     let listen = daemon.address.clone();
     let restore =
         ["backup", "restore", "--passphrase-file", &passphrase, "--listen-addr", &listen, backup.to_str().unwrap()];

@@ -94,7 +94,8 @@ fn a_cluster_is_upgraded_node_by_node() {
     all[0].run(&service).ok();
 
     let sockets: Vec<(PathBuf, PathBuf)> = all[..3].iter().map(|daemon| (old.clone(), daemon.socket.clone())).collect();
-    let (stop, acknowledged) = (AtomicBool::new(false), Mutex::new(Vec::new()));
+    let stop = AtomicBool::new(false);
+    let acknowledged = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         scope.spawn(|| write(&sockets, &stop, &acknowledged));
         let stopped = StopOnDrop(&stop);

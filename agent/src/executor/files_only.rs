@@ -14,14 +14,15 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
 use super::process::end_of;
-use super::{Executor, Exit, Job, Running, WorkloadEvent, reload, unit};
+use super::reload::ReloadError;
+use super::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent, reload, unit};
 use crate::files::Reach;
 use crate::files::service_paths::{ServicePath, ServicePaths};
 use crate::reads::started_at;
 use crate::sandbox;
 
 /// Ties a task to a process, as `PID:STARTED`: the process id and the 22nd field of its `/proc/PID/stat`.
-const FOR_PROCESS: &str = "WARDROOM_RUN_PID";
+pub(super) const FOR_PROCESS: &str = "WARDROOM_RUN_PID";
 
 #[derive(Debug, Default)]
 pub struct FilesOnly {
@@ -38,24 +39,24 @@ impl Executor for FilesOnly {
     }
 
     /// Refuses files that their readers could not see, so that they never count as delivered.
-    async fn prepare(&self, job: &Job) -> Result<(), String> {
+    async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         let Some(files) = &job.hidden else { return Ok(()) };
-        sandbox::check_host_sees(files, self.service_paths.as_deref().map(ServicePaths::folder))
+        Ok(sandbox::check_host_sees(files, self.service_paths.as_deref().map(ServicePaths::folder))?)
     }
 
-    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, String> {
+    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let process = for_process(&job.run.env);
-        let of = process.map_or(Ok(Lasts::UntilStopped), watch)?;
+        let lifetime = process.map_or(Ok(Lifetime::UntilStopped), watch)?;
         let paths = self.service_paths.as_ref().filter(|_| process.is_none());
         let path = paths.map(|paths| paths.add(&job.service.name, &job.secrets_dir)).transpose()?;
         self.secrets_dir.send_replace(Some(job.secrets_dir.clone()));
-        Ok(Box::new(WithoutProcess { job: job.clone(), of, path }))
+        Ok(Box::new(WithoutProcess { job: job.clone(), lifetime, path }))
     }
 }
 
 struct WithoutProcess {
     job: Job,
-    of: Lasts,
+    lifetime: Lifetime,
     path: Option<ServicePath>,
 }
 
@@ -72,16 +73,16 @@ impl WithoutProcess {
 }
 
 /// Tells the host's programs to read the files of `job`.
-async fn notify(job: &Job) -> Result<(), String> {
+async fn notify(job: &Job) -> Result<(), ReloadError> {
     let Some(hook) = &job.run.reload else { return Ok(()) };
     match (hook.restarted_unit(), &hook.how) {
         (Some(name), _) => unit::restart(name, job).await,
-        (None, Some(how)) => reload::tell(how, job).await,
+        (None, Some(how)) => reload::notify(how, job).await,
         (None, None) => Ok(()),
     }
 }
 
-enum Lasts {
+enum Lifetime {
     UntilStopped,
     /// Until a process ends. The handle becomes readable then.
     With(AsyncFd<OwnedFd>),
@@ -95,13 +96,13 @@ impl Running for WithoutProcess {
     }
 
     async fn next(&mut self) -> WorkloadEvent {
-        match &self.of {
-            Lasts::UntilStopped => std::future::pending().await,
-            Lasts::Over => {}
+        match &self.lifetime {
+            Lifetime::UntilStopped => std::future::pending().await,
+            Lifetime::Over => {}
             // Treat an error as the end, because the real end would not be noticed any more.
-            Lasts::With(process) => drop(process.readable().await.map(|_ready| ())),
+            Lifetime::With(process) => drop(process.readable().await.map(|_ready| ())),
         }
-        self.of = Lasts::Over;
+        self.lifetime = Lifetime::Over;
         WorkloadEvent::Ended(Exit::with_code(0))
     }
 
@@ -109,26 +110,27 @@ impl Running for WithoutProcess {
         self.restarted_unit().is_some()
     }
 
-    async fn remove_copies(&mut self) -> Result<(), String> {
+    async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
         match self.restarted_unit() {
-            Some(name) => unit::stop(name, &self.job).await,
+            Some(name) => Ok(unit::stop(name, &self.job).await?),
             None => Ok(()),
         }
     }
 
-    async fn changed(&mut self, _absolute: &[String]) -> Result<(), String> {
+    async fn changed(&mut self, _absolute: &[String]) -> Result<(), ExecutorError> {
         self.path.as_ref().map_or(Ok(()), ServicePath::update)?;
         let restarts = self.job.run.reload.as_ref().is_some_and(|hook| hook.restarted_unit().is_some());
         // Of several tasks on one node, only one restarts the unit.
-        if restarts && !self.is_current() { Ok(()) } else { notify(&self.job).await }
+        if restarts && !self.is_current() { Ok(()) } else { Ok(notify(&self.job).await?) }
     }
 
-    async fn signal(&mut self, _signal: &str) -> Result<(), String> {
-        Err("a task of the files executor has no process to signal; use on-change swap".into())
+    async fn signal(&mut self, _signal: &str) -> Result<(), ExecutorError> {
+        Err(ExecutorError::NoProcess)
     }
 
     async fn stop(&mut self, _grace: Duration) -> Exit {
         if let Err(error) = self.remove_copies().await {
+            let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
         let successor = self.path.take().filter(ServicePath::is_current).and_then(|path| path.successor());
@@ -136,6 +138,7 @@ impl Running for WithoutProcess {
         if let Some(secrets_dir) = successor
             && let Err(error) = notify(&Job { secrets_dir, ..self.job.clone() }).await
         {
+            let error = error.to_string();
             tracing::warn!(task = %self.job.task, error, "programs were not told of the service's remaining task");
         }
         Exit::with_code(0)
@@ -146,15 +149,15 @@ fn for_process(env: &[String]) -> Option<&str> {
     env.iter().find_map(|variable| variable.strip_prefix(FOR_PROCESS)?.strip_prefix('='))
 }
 
-fn watch(process: &str) -> Result<Lasts, String> {
-    let malformed = || format!("{FOR_PROCESS} must be a process id and its start time");
+fn watch(process: &str) -> Result<Lifetime, ExecutorError> {
+    let malformed = || ExecutorError::InvalidProcess;
     let (pid, started) = process.split_once(':').ok_or_else(malformed)?;
     let pid = pid.parse().ok().filter(|&pid: &i32| pid > 0).and_then(Pid::from_raw).ok_or_else(malformed)?;
     let started: u64 = started.parse().map_err(|_| malformed())?;
     let handle = end_of(pid);
     // Check the start time after taking the handle. If the process id was reused, the start time differs.
     let is_running = started_at(pid.as_raw_nonzero().get().unsigned_abs()) == Some(started);
-    Ok(handle.ok().filter(|_| is_running).map_or(Lasts::Over, Lasts::With))
+    Ok(handle.ok().filter(|_| is_running).map_or(Lifetime::Over, Lifetime::With))
 }
 
 #[cfg(test)]

@@ -8,72 +8,90 @@ use tokio::time::{Instant, sleep_until};
 
 use wardroom_api::v1::HealthCheck;
 
-use super::WorkloadEvent;
+use super::process::SpawnError;
+use super::{Exit, WorkloadEvent};
 
-/// The result of one health check: success, or the reason for the failure.
-pub(super) type Outcome = Result<(), String>;
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CheckError {
+    #[error("cannot start the check: {0}")]
+    Start(#[from] SpawnError),
+    #[error("no answer within {0:?}")]
+    Timeout(Duration),
+    #[error("{}", .0.error)]
+    Failed(Exit),
+    /// `output` is masked.
+    #[error("{output} ({})", exit.error)]
+    FailedWithOutput { exit: Exit, output: String },
+}
 
-pub(super) type Asking = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+/// The result of one health check.
+pub(super) type Outcome = Result<(), CheckError>;
 
-pub(super) type Ask = Box<dyn Fn() -> Asking + Send + Sync>;
+pub(super) type RunningCheck = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+
+pub(super) type StartCheck = Box<dyn Fn() -> RunningCheck + Send + Sync>;
 
 pub(super) struct Checks {
-    ask: Ask,
+    start_check: StartCheck,
     interval: Duration,
     retries: u32,
     starting_until: Instant,
     failures: u32,
-    was_well: bool,
+    was_healthy: bool,
     due: Instant,
-    asking: Option<(Instant, Asking)>,
+    running: Option<(Instant, RunningCheck)>,
 }
 
 impl Checks {
-    pub(super) fn new(health: &HealthCheck, ask: Ask) -> Self {
-        let (now, interval) = (Instant::now(), Duration::from_millis(health.interval_or_default_ms()));
+    pub(super) fn new(health: &HealthCheck, start_check: StartCheck) -> Self {
+        let now = Instant::now();
+        let interval = Duration::from_millis(health.interval_or_default_ms());
         Self {
-            ask,
+            start_check,
             interval,
             retries: health.retries_or_default(),
             starting_until: later(now, Duration::from_millis(health.start_period_ms)),
             failures: 0,
-            was_well: false,
+            was_healthy: false,
             due: later(now, interval),
-            asking: None,
+            running: None,
         }
     }
 
     /// Waits for the next change. Can be cancelled without losing anything.
     pub(super) async fn next(&mut self) -> WorkloadEvent {
         loop {
-            if self.asking.is_none() {
+            if self.running.is_none() {
                 sleep_until(self.due).await;
-                self.asking = Some((Instant::now(), (self.ask)()));
+                self.running = Some((Instant::now(), (self.start_check)()));
             }
-            let Some((asked_at, asking)) = &mut self.asking else {
+            let Some((started_at, running)) = &mut self.running else {
                 continue;
             };
-            let (asked_at, outcome) = (*asked_at, asking.await);
-            self.asking = None;
+            let started_at = *started_at;
+            let outcome = running.await;
+            self.running = None;
             self.due = later(Instant::now(), self.interval);
-            if let Some(news) = self.judge(outcome, asked_at) {
-                return news;
+            if let Some(event) = self.record(outcome, started_at) {
+                return event;
             }
         }
     }
 
-    fn judge(&mut self, outcome: Outcome, asked_at: Instant) -> Option<WorkloadEvent> {
+    fn record(&mut self, outcome: Outcome, started_at: Instant) -> Option<WorkloadEvent> {
         match outcome {
             Ok(()) => {
-                let is_news = !self.was_well || self.failures > 0;
-                (self.was_well, self.failures) = (true, 0);
-                is_news.then_some(WorkloadEvent::Healthy)
+                let has_changed = !self.was_healthy || self.failures > 0;
+                self.was_healthy = true;
+                self.failures = 0;
+                has_changed.then_some(WorkloadEvent::Healthy)
             }
-            Err(_) if !self.was_well && asked_at < self.starting_until => None,
-            Err(words) => {
+            Err(_) if !self.was_healthy && started_at < self.starting_until => None,
+            Err(error) => {
+                let message = error.to_string();
                 self.failures += 1;
                 let is_unhealthy = self.failures >= self.retries;
-                Some(if is_unhealthy { WorkloadEvent::Unhealthy(words) } else { WorkloadEvent::Ailing(words) })
+                Some(if is_unhealthy { WorkloadEvent::Unhealthy(message) } else { WorkloadEvent::Failing(message) })
             }
         }
     }
@@ -108,15 +126,15 @@ mod tests {
     fn checks(health: &HealthCheck, mut outcomes: Vec<Outcome>) -> Checks {
         outcomes.reverse();
         let outcomes = Mutex::new(outcomes);
-        let ask = move || -> Asking {
+        let start_check = move || -> RunningCheck {
             let outcome = outcomes.lock().expect("nobody panics").pop().unwrap_or(Ok(()));
             Box::pin(async move { outcome })
         };
-        Checks::new(health, Box::new(ask))
+        Checks::new(health, Box::new(start_check))
     }
 
-    fn ill(words: &str) -> Outcome {
-        Err(words.to_owned())
+    fn failure(message: &str) -> Outcome {
+        Err(CheckError::Failed(Exit { code: 1, error: message.to_owned() }))
     }
 
     #[test]
@@ -130,20 +148,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_consecutive_failures_count() {
-        let outcomes = vec![ill("a"), Ok(()), ill("b"), ill("c"), ill("d")];
+        let outcomes = vec![failure("a"), Ok(()), failure("b"), failure("c"), failure("d")];
         let mut checks = checks(&health(3, 0), outcomes);
         let begun = Instant::now();
-        assert_eq!(checks.next().await, WorkloadEvent::Ailing("a".into()));
+        assert_eq!(checks.next().await, WorkloadEvent::Failing("a".into()));
         assert_eq!(begun.elapsed(), Duration::from_secs(1), "the first is after one interval");
         assert_eq!(checks.next().await, WorkloadEvent::Healthy);
-        assert_eq!(checks.next().await, WorkloadEvent::Ailing("b".into()));
-        assert_eq!(checks.next().await, WorkloadEvent::Ailing("c".into()));
+        assert_eq!(checks.next().await, WorkloadEvent::Failing("b".into()));
+        assert_eq!(checks.next().await, WorkloadEvent::Failing("c".into()));
         assert_eq!(checks.next().await, WorkloadEvent::Unhealthy("d".into()));
     }
 
     #[tokio::test(start_paused = true)]
     async fn failures_in_the_start_period_do_not_count_before_the_first_success() {
-        let outcomes = vec![ill("a"), ill("b"), Ok(()), ill("c")];
+        let outcomes = vec![failure("a"), failure("b"), Ok(()), failure("c")];
         let mut checks = checks(&health(1, 60_000), outcomes);
         assert_eq!(checks.next().await, WorkloadEvent::Healthy);
         assert_eq!(checks.next().await, WorkloadEvent::Unhealthy("c".into()));
@@ -151,7 +169,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cancelled_wait_loses_no_check() {
-        let mut checks = checks(&health(1, 0), vec![ill("a")]);
+        let mut checks = checks(&health(1, 0), vec![failure("a")]);
         for _ in 0..9 {
             let short = tokio::time::timeout(Duration::from_millis(100), checks.next());
             assert!(short.await.is_err());

@@ -4,6 +4,7 @@
 //! values.
 
 mod container;
+mod error;
 mod files_only;
 mod health;
 mod process;
@@ -20,25 +21,21 @@ use std::time::Duration;
 use tokio::sync::watch;
 use wardroom_api::v1::{Executor as Kind, RunSpec};
 
-pub use container::{Containers, Engine};
-pub(crate) use container::{attached_body, exit_code, images, inspect, kill, read_in_container, remove_container};
+pub use container::{ContainerError, Containers, Engine, LocalEngineError, PullError, RegistryError};
+pub(crate) use container::{attached_body, images, inspect, kill, read_in_container, remove_container};
+pub use error::ExecutorError;
 pub use files_only::FilesOnly;
-pub use process::Processes;
-pub use reload::{ProcessGroup, host_command};
+pub use process::{Processes, SignalError, SpawnError};
+pub use reload::{CommandError, PidfileError, ProcessGroup, ReloadError, host_command};
 
+use crate::assignments::ServiceInfo;
 use crate::files::Reach;
 use crate::ids::TaskId;
 use crate::output::Log;
 use crate::reads::TaskReads;
 use crate::values::Value;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ServiceInfo {
-    pub id: String,
-    pub name: String,
-    pub labels: BTreeMap<String, String>,
-}
-
+/// Everything that an executor knows about a task.
 #[derive(Clone, Default)]
 pub struct Job {
     pub task: TaskId,
@@ -80,7 +77,7 @@ pub enum WorkloadEvent {
     /// Its health check succeeded for the first time, or again after failures.
     Healthy,
     /// Its health check failed, but not often enough to be unhealthy.
-    Ailing(String),
+    Failing(String),
     /// Its health check has failed too often, so it must be stopped.
     Unhealthy(String),
     /// Its state is unknown for this reason. An empty text means that the state is known again.
@@ -88,19 +85,22 @@ pub enum WorkloadEvent {
     Ended(Exit),
 }
 
-pub fn cannot_start(command: &str, reason: &str) -> String {
-    format!("cannot start '{}': {reason}", command.escape_default())
+/// The host's ids that correspond to user 0 and group 0 in a task.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct IdOffsets {
+    pub uid: u32,
+    pub gid: u32,
 }
 
-/// Runs workloads of one kind. Errors are texts for users.
+/// Runs workloads of one kind.
 #[tonic::async_trait]
 pub trait Executor: Send + Sync {
     /// Which users need access to the task's directory by its path on the host.
     fn reach(&self) -> Reach;
 
-    /// The host's ids that correspond to user 0 and group 0 in the task.
-    fn owners_from(&self) -> (u32, u32) {
-        (0, 0)
+    /// What is added to the owner of each file.
+    fn id_offsets(&self) -> IdOffsets {
+        IdOffsets::default()
     }
 
     /// Facts about the node, for placement constraints.
@@ -108,14 +108,15 @@ pub trait Executor: Send + Sync {
         BTreeMap::new()
     }
 
-    /// Refuses workloads that cannot start on this node, and fetches what is missing. Can be cancelled at any await point.
-    async fn prepare(&self, _job: &Job) -> Result<(), String> {
+    /// Refuses workloads that cannot start on this node, and fetches what is missing. Can be cancelled at any await
+    /// point.
+    async fn prepare(&self, _job: &Job) -> Result<(), ExecutorError> {
         Ok(())
     }
 
     /// Starts the workload, and returns once its own command runs. After an error, no process is left that could read
     /// the files. `absolute` are the absolute paths at which a container must find some of its files.
-    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, String>;
+    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError>;
 
     /// Removes the workload, and returns once none of its processes runs. Called after the task's supervision has
     /// panicked. That dropped its [`Running`], which kills the workload, but does not wait for its end.
@@ -151,18 +152,18 @@ pub trait Running: Send {
     }
 
     /// Removes those copies, before the files change. [`Running::changed`] has them made again.
-    async fn remove_copies(&mut self) -> Result<(), String> {
+    async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
         Ok(())
     }
 
     /// Notifies programs that the files have changed, as the service specifies. Some files are also visible at the
     /// paths in `_absolute`.
-    async fn changed(&mut self, _absolute: &[String]) -> Result<(), String> {
+    async fn changed(&mut self, _absolute: &[String]) -> Result<(), ExecutorError> {
         Ok(())
     }
 
     /// Sends the signal that a grant specifies for changes, such as `SIGHUP`.
-    async fn signal(&mut self, signal: &str) -> Result<(), String>;
+    async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError>;
 
     /// Asks the workload to stop, kills it after `grace`, and returns when it has ended.
     async fn stop(&mut self, grace: Duration) -> Exit;
@@ -176,17 +177,12 @@ pub struct Executors {
 }
 
 impl Executors {
-    pub(crate) fn of(&self, run: &RunSpec) -> Result<Arc<dyn Executor>, String> {
+    pub(crate) fn of(&self, run: &RunSpec) -> Result<Arc<dyn Executor>, ExecutorError> {
         match Kind::try_from(run.executor) {
             Ok(Kind::Process | Kind::Unspecified) => Ok(Arc::clone(&self.process)),
             Ok(Kind::Files) => Ok(Arc::clone(&self.files)),
-            Ok(Kind::Container) => {
-                let missing = "this worker runs no containers; use the process or the files executor";
-                self.container.clone().ok_or_else(|| missing.to_owned())
-            }
-            Err(_) => {
-                Err(format!("this worker does not know executor {}; update it to the managers' version", run.executor))
-            }
+            Ok(Kind::Container) => self.container.clone().ok_or(ExecutorError::NoContainers),
+            Err(_) => Err(ExecutorError::UnknownExecutor(run.executor)),
         }
     }
 }

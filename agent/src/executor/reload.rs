@@ -4,9 +4,11 @@
 //! as failed, so that a rotation is rolled back. The programs continue with the values that they have read.
 
 use std::ffi::OsStr;
-use std::process::Stdio;
+use std::io;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use rustix::io::Errno;
 use rustix::process::{Pid, PidfdFlags, Signal as Number, kill_process_group, pidfd_open, pidfd_send_signal};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -15,45 +17,83 @@ use wardroom_api::v1::reload::How;
 use wardroom_api::v1::{PidfileSignal, ReloadCommand};
 
 use super::Job;
-use super::process::signal_number;
+use super::process::{SignalError, signal_number};
 use super::shim::SECRETS_DIR;
 use crate::output::read_end;
-use crate::sandbox;
+use crate::sandbox::HiddenFolderHint;
 
 /// The time limit. It is long enough for programs that are reloaded by a script.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The search path for host programs, because the command gets no environment.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-pub(super) async fn tell(how: &How, job: &Job) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+pub enum ReloadError {
+    #[error("reload failed: {source}{hint}")]
+    Pidfile { source: PidfileError, hint: HiddenFolderHint },
+    #[error("systemctl {verb} {} failed: {source}", unit.escape_default())]
+    Systemctl { verb: &'static str, unit: String, source: CommandError },
+    #[error("the reload command failed: {source}{hint}")]
+    Command { source: CommandError, hint: HiddenFolderHint },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PidfileError {
+    #[error(transparent)]
+    UnknownSignal(#[from] SignalError),
+    #[error("cannot read the pidfile {}: {source}", path.escape_default())]
+    Read { path: String, source: io::Error },
+    #[error("the pidfile {} contains no process id", path.escape_default())]
+    NoProcessId { path: String },
+    #[error("process {} of the pidfile {} cannot be signalled: {source}", pid.as_raw_nonzero(), path.escape_default())]
+    Signal { path: String, pid: Pid, source: Errno },
+}
+
+/// Why a command of the host has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error("there is no command")]
+    Empty,
+    #[error("{}: {source}", program.escape_default())]
+    Start { program: String, source: io::Error },
+    #[error("not done within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error(transparent)]
+    Wait(io::Error),
+    #[error("{0}")]
+    Failed(ExitStatus),
+    /// `stderr` is masked.
+    #[error("{stderr} ({status})")]
+    FailedWithOutput { status: ExitStatus, stderr: String },
+}
+
+pub(super) async fn notify(how: &How, job: &Job) -> Result<(), ReloadError> {
     match how {
         How::Pidfile(PidfileSignal { path, signal }) => {
-            send(path, signal).map_err(|words| sandbox::explain_hidden(format!("reload failed: {words}"), &[path]))
+            send(path, signal).map_err(|source| ReloadError::Pidfile { source, hint: HiddenFolderHint::of(&[path]) })
         }
-        How::Unit(unit) => {
-            let words = ["systemctl", "reload", "--", unit].map(ToOwned::to_owned);
-            run(&words, job, TIMEOUT)
-                .await
-                .map_err(|words| format!("systemctl reload {} failed: {words}", unit.escape_default()))
-        }
-        How::Command(ReloadCommand { words }) => {
-            let ran = run(words, job, TIMEOUT).await;
+        How::Unit(unit) => systemctl("reload", unit, job, TIMEOUT).await,
+        How::Command(ReloadCommand { words: command }) => {
+            let ran = run(command, job, TIMEOUT).await;
             // The program or any of its arguments may be a path.
-            ran.map_err(|reason| sandbox::explain_hidden(format!("the reload command failed: {reason}"), words))
+            ran.map_err(|source| ReloadError::Command { source, hint: HiddenFolderHint::of(command) })
         }
     }
 }
 
-fn send(path: &str, signal: &str) -> Result<(), String> {
+pub(super) async fn systemctl(verb: &'static str, unit: &str, job: &Job, limit: Duration) -> Result<(), ReloadError> {
+    let command = ["systemctl", verb, "--", unit].map(ToOwned::to_owned);
+    run(&command, job, limit).await.map_err(|source| ReloadError::Systemctl { verb, unit: unit.to_owned(), source })
+}
+
+fn send(path: &str, signal: &str) -> Result<(), PidfileError> {
     let signal = signal_number(signal)?;
-    let named = path.escape_default();
-    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read the pidfile {named}: {error}"))?;
+    let text = std::fs::read_to_string(path).map_err(|source| PidfileError::Read { path: path.to_owned(), source })?;
     let number = text.split_whitespace().next().and_then(|pid| pid.parse().ok()).filter(|&pid: &i32| pid > 1);
-    let pid = number.and_then(Pid::from_raw).ok_or_else(|| format!("the pidfile {named} contains no process id"))?;
+    let pid = number.and_then(Pid::from_raw).ok_or_else(|| PidfileError::NoProcessId { path: path.to_owned() })?;
     // Signal through a handle, so that the signal cannot reach another process with the same id.
-    pidfd_open(pid, PidfdFlags::empty()).and_then(|process| pidfd_send_signal(process, signal)).map_err(|errno| {
-        format!("process {} of the pidfile {named} cannot be signalled: {errno}", pid.as_raw_nonzero())
-    })
+    let sent = pidfd_open(pid, PidfdFlags::empty()).and_then(|process| pidfd_send_signal(process, signal));
+    sent.map_err(|source| PidfileError::Signal { path: path.to_owned(), pid, source })
 }
 
 /// Without input, terminal and the worker's environment, and in a process group of its own.
@@ -86,28 +126,28 @@ impl Drop for ProcessGroup {
     }
 }
 
-pub(super) async fn run(words: &[String], job: &Job, limit: Duration) -> Result<(), String> {
-    let (program, args) = words.split_first().ok_or("there is no command")?;
+async fn run(command: &[String], job: &Job, limit: Duration) -> Result<(), CommandError> {
+    let (program, args) = command.split_first().ok_or(CommandError::Empty)?;
     let mut child = host_command(program)
         .args(args)
         .env(SECRETS_DIR, &job.secrets_dir)
         .spawn()
-        .map_err(|error| format!("{}: {error}", program.escape_default()))?;
+        .map_err(|source| CommandError::Start { program: program.clone(), source })?;
     let mut group = ProcessGroup::of(&child);
     let running = async {
-        let said = read_end(child.stderr.take()).await;
+        let stderr = read_end(child.stderr.take()).await;
         let ended = child.wait().await;
         // The process was reaped, so its id may be reused from now on.
         group.0 = None;
-        (said, ended)
+        (stderr, ended)
     };
     let ended = timeout(limit, running).await;
-    let (said, ended) = ended.map_err(|_elapsed| format!("not done within {} s", limit.as_secs()))?;
-    let status = ended.map_err(|error| error.to_string())?;
-    match job.log.last_words(said.expose()).as_str() {
+    let (stderr, ended) = ended.map_err(|_elapsed| CommandError::Timeout(limit))?;
+    let status = ended.map_err(CommandError::Wait)?;
+    match job.log.excerpt(stderr.expose()).as_str() {
         _ if status.success() => Ok(()),
-        "" => Err(status.to_string()),
-        words => Err(format!("{words} ({status})")),
+        "" => Err(CommandError::Failed(status)),
+        stderr => Err(CommandError::FailedWithOutput { status, stderr: stderr.to_owned() }),
     }
 }
 
@@ -135,20 +175,20 @@ mod tests {
     #[tokio::test]
     async fn a_command_gets_only_the_path_of_the_files() {
         let home = tempfile::tempdir().unwrap();
-        let told = home.path().join("told");
-        tell(&sh(&format!("env > {}", told.display())), &job()).await.unwrap();
-        let env = std::fs::read_to_string(told).unwrap();
+        let env_file = home.path().join("env");
+        notify(&sh(&format!("env > {}", env_file.display())), &job()).await.unwrap();
+        let env = std::fs::read_to_string(env_file).unwrap();
         assert!(env.contains("WARDROOM_SECRETS_DIR=/run/x/t1/secrets"));
         assert!(!env.contains("CARGO"), "{env}");
     }
 
     #[tokio::test]
     async fn the_error_contains_the_output_of_a_failed_command() {
-        let words = tell(&sh("echo 'bad config' >&2; exit 3"), &job()).await.unwrap_err();
-        assert_eq!(words, "the reload command failed: bad config (exit status: 3)");
+        let error = notify(&sh("echo 'bad config' >&2; exit 3"), &job()).await.unwrap_err().to_string();
+        assert_eq!(error, "the reload command failed: bad config (exit status: 3)");
         let gone = command(&["/no/such/program"]);
-        let words = tell(&gone, &job()).await.unwrap_err();
-        assert!(words.contains("No such file"), "{words}");
+        let error = notify(&gone, &job()).await.unwrap_err().to_string();
+        assert!(error.contains("No such file"), "{error}");
     }
 
     #[tokio::test]
@@ -156,15 +196,15 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("pid").display().to_string();
         let how = How::Pidfile(PidfileSignal { path: path.clone(), signal: "SIGUSR1".into() });
-        assert!(tell(&how, &job()).await.unwrap_err().contains("cannot read the pidfile"));
+        assert!(notify(&how, &job()).await.unwrap_err().to_string().contains("cannot read the pidfile"));
         let mut process = std::process::Command::new("sleep").arg("1000").spawn().unwrap();
         std::fs::write(&path, format!("{}\n", process.id())).unwrap();
-        tell(&how, &job()).await.unwrap();
+        notify(&how, &job()).await.unwrap();
         assert_eq!(process.wait().unwrap().signal(), Some(Number::USR1.as_raw()));
-        assert!(tell(&how, &job()).await.unwrap_err().contains("cannot be signalled"), "it is gone");
+        assert!(notify(&how, &job()).await.unwrap_err().to_string().contains("cannot be signalled"), "it is gone");
         for nobody in ["", "x", "-1", "0", "1"] {
             std::fs::write(&path, nobody).unwrap();
-            assert!(tell(&how, &job()).await.unwrap_err().contains("contains no process id"), "{nobody}");
+            assert!(notify(&how, &job()).await.unwrap_err().to_string().contains("contains no process id"), "{nobody}");
         }
     }
 }

@@ -12,8 +12,8 @@
 //!
 //! The kernel kills the command when the worker ends (`PDEATHSIG`), but not the command's children (`sh -c 'a | b'`).
 //! They keep running with the values that they have read. A pid namespace would end them too, but needs an init, which
-//! the shim cannot be because the command replaces it. Where this matters, run the worker in a systemd unit or container
-//! of its own, so that its whole control group ends with it.
+//! the shim cannot be because the command replaces it. Where this matters, run the worker in a systemd unit or
+//! container of its own, so that its whole control group ends with it.
 #![allow(unsafe_code)] // for unshare(2), signal(2) and handles by number
 
 use std::convert::Infallible;
@@ -25,7 +25,7 @@ use std::process::{Command, ExitCode};
 
 use rustix::fd::{BorrowedFd, OwnedFd};
 use rustix::fs::{CWD, Mode, OFlags, openat};
-use rustix::io::FdFlags;
+use rustix::io::{Errno, FdFlags};
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change, mount_remount};
 use rustix::process::{Gid, Signal, Uid, getppid, set_parent_process_death_signal};
 use rustix::thread::{
@@ -44,10 +44,45 @@ const MOUNTED_AT: &str = "/run/secrets";
 /// Marks the mount of the task's program, but not that of a health check, so that `reads` can tell which of them has
 /// read a secret. The flag has no other effect that matters, because the access times of secrets directories are never
 /// used.
-const OF_PROGRAM: MountFlags = MountFlags::NODIRATIME;
+const PROGRAM_MARK: MountFlags = MountFlags::NODIRATIME;
 
 /// The exit code of a shell when a command cannot be run.
 const CANNOT_RUN: u8 = 126;
+
+/// Why the command does not run. The worker gets its text.
+#[derive(Debug, thiserror::Error)]
+enum ShimError {
+    #[error("{COMMAND} cannot read its request")]
+    InvalidRequest,
+    #[error("cannot request to be killed with the worker: {0}")]
+    DeathSignal(#[source] Errno),
+    #[error("the worker has ended")]
+    WorkerEnded,
+    #[error(transparent)]
+    Step(FailedStep),
+    #[error("{source}; {advice}")]
+    Forbidden { source: FailedStep, advice: &'static str },
+    #[error("cannot list its open files: {0}")]
+    OpenFiles(#[source] std::io::Error),
+    #[error("cannot enter {}: {source}", dir.display())]
+    WorkingDirectory { dir: PathBuf, source: std::io::Error },
+    #[error("there is no command")]
+    NoCommand,
+    #[error(transparent)]
+    Exec(std::io::Error),
+}
+
+/// A system call that prepares the mounts or the user.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {action}: {source}")]
+struct FailedStep {
+    action: &'static str,
+    source: Errno,
+}
+
+fn step(action: &'static str) -> impl Fn(Errno) -> FailedStep {
+    move |source| FailedStep { action, source }
+}
 
 /// The request to the shim, as its first argument.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +96,7 @@ pub struct Request {
     pub check: bool,
     /// The directory with the files of all tasks, which the command must not see.
     pub hide: Option<PathBuf>,
-    /// The user id and the group id.
+    /// The user id and the group id. A pair, because a running worker may start the program of a newer release.
     pub user: Option<(u32, u32)>,
     pub groups: Vec<u32>,
     pub dir: Option<PathBuf>,
@@ -85,7 +120,7 @@ impl Request {
 /// Runs the shim if `args` request it, and returns only if that fails. `args` are the arguments of the process,
 /// beginning with its own name. Call this first in `main`, before any thread is started. `None` means that the program
 /// was started for another purpose.
-pub fn run_if_asked(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
+pub fn run_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);
     (args.next()? == COMMAND).then(|| run(args))
 }
@@ -93,17 +128,17 @@ pub fn run_if_asked(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode
 /// Runs the shim with the arguments that follow [`COMMAND`]. Returns only if that fails.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     // Standard input is a pipe to the worker, which the command must not inherit.
-    let answer = take_answer();
+    let error_pipe = take_error_pipe();
     let mut args = args.into_iter();
     let request = args.next().and_then(|text| serde_json::from_str::<Request>(text.to_str()?).ok());
-    let request = request.ok_or_else(|| format!("{COMMAND} cannot read its request"));
-    let reason = match request.and_then(|request| become_task(&request, args)) {
-        Err(reason) => reason,
+    let request = request.ok_or(ShimError::InvalidRequest);
+    let error = match request.and_then(|request| become_task(&request, args)) {
+        Err(error) => error,
         Ok(never) => match never {},
     };
-    if let Some(answer) = answer {
+    if let Some(error_pipe) = error_pipe {
         // Ignore write errors, because then the worker has ended.
-        let _ = std::fs::File::from(answer).write_all(reason.as_bytes());
+        let _ = std::fs::File::from(error_pipe).write_all(error.to_string().as_bytes());
     }
     ExitCode::from(CANNOT_RUN)
 }
@@ -126,11 +161,11 @@ fn ignore_signals(numbers: &[i32]) {
 }
 
 /// Moves the worker's pipe from standard input to a handle that closes when the command replaces the shim.
-fn take_answer() -> Option<OwnedFd> {
-    let answer = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 3).ok()?;
+fn take_error_pipe() -> Option<OwnedFd> {
+    let error_pipe = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), 3).ok()?;
     let null = openat(CWD, "/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
     rustix::stdio::dup2_stdin(&null).ok()?;
-    Some(answer)
+    Some(error_pipe)
 }
 
 fn take_stdin(number: i32) {
@@ -143,46 +178,46 @@ fn take_stdin(number: i32) {
     }
 }
 
-fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -> Result<Infallible, String> {
+fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -> Result<Infallible, ShimError> {
     match request.stdin {
         Some(number) => take_stdin(number),
         None => reset_signals(),
     }
     ignore_signals(&request.ignored_signals);
     end_with_parent(request.parent)?;
-    let mut seen = request.secrets_dir.as_path();
+    let mut secrets_dir = request.secrets_dir.as_path();
     if request.mount {
-        own_mounts(request).map_err(|step| refusal(request, step, sandbox::ALLOW_MOUNTS))?;
-        seen = Path::new(MOUNTED_AT);
+        own_mounts(request).map_err(|failed| with_advice(request, failed, sandbox::ALLOW_MOUNTS))?;
+        secrets_dir = Path::new(MOUNTED_AT);
     }
     if request.stdin.is_none() {
-        close_at_exec().map_err(|error| format!("cannot list its open files: {error}"))?;
+        close_at_exec().map_err(ShimError::OpenFiles)?;
     }
     if let Some((uid, gid)) = request.user {
-        switch_user(uid, gid, &request.groups).map_err(|step| refusal(request, step, sandbox::ALLOW_USERS))?;
+        switch_user(uid, gid, &request.groups).map_err(|failed| with_advice(request, failed, sandbox::ALLOW_USERS))?;
         // Do this after the change of user, which resets the setting.
         end_with_parent(request.parent)?;
     }
     if let Some(dir) = &request.dir {
-        std::env::set_current_dir(dir).map_err(|error| format!("cannot enter {}: {error}", dir.display()))?;
+        std::env::set_current_dir(dir).map_err(|source| ShimError::WorkingDirectory { dir: dir.clone(), source })?;
     }
-    let program = command.next().ok_or("there is no command")?;
-    Err(Command::new(program).args(command).env(SECRETS_DIR, seen).exec().to_string())
+    let program = command.next().ok_or(ShimError::NoCommand)?;
+    Err(ShimError::Exec(Command::new(program).args(command).env(SECRETS_DIR, secrets_dir).exec()))
 }
 
-/// Describes a failed step. `advice` is for a worker whose unit forbids it; a command at a terminal has no unit.
-fn refusal(request: &Request, (doing, errno): (&str, rustix::io::Errno), advice: &str) -> String {
+/// `advice` is for a worker whose unit forbids the step; a command at a terminal has no unit.
+fn with_advice(request: &Request, source: FailedStep, advice: &'static str) -> ShimError {
     let is_task = request.stdin.is_none();
-    match errno {
-        rustix::io::Errno::PERM if is_task => format!("cannot {doing}: {errno}; {advice}"),
-        rustix::io::Errno::ROFS if is_task => format!("cannot {doing}: {errno}; create it before the daemon starts"),
-        _ => format!("cannot {doing}: {errno}"),
+    match source.source {
+        Errno::PERM if is_task => ShimError::Forbidden { source, advice },
+        Errno::ROFS if is_task => ShimError::Forbidden { source, advice: "create it before the daemon starts" },
+        _ => ShimError::Step(source),
     }
 }
 
-fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Step<()> {
-    let step = |doing: &'static str| move |errno| (doing, errno);
-    let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
+fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Result<(), FailedStep> {
+    let uid = Uid::from_raw(uid);
+    let gid = Gid::from_raw(gid);
     // Give the output streams to the new user, because a program that opens /dev/stdout again must own them. Only
     // pipes: a file, a terminal or /dev/null would stay that user's after the command.
     let is_pipe = |stream: &BorrowedFd<'_>| {
@@ -190,8 +225,8 @@ fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> Step<()> {
     };
     for stream in [rustix::stdio::stdout(), rustix::stdio::stderr()].into_iter().filter(is_pipe) {
         match rustix::fs::fchown(stream, Some(uid), None) {
-            Ok(()) | Err(rustix::io::Errno::PERM | rustix::io::Errno::ROFS) => {}
-            Err(errno) => return Err(("change the owner of its output", errno)),
+            Ok(()) | Err(Errno::PERM | Errno::ROFS) => {}
+            Err(errno) => return Err(step("change the owner of its output")(errno)),
         }
     }
     if rustix::process::geteuid().is_root() {
@@ -215,7 +250,7 @@ fn close_at_exec() -> std::io::Result<()> {
         // since, like the one of the directory listing, the call fails with EBADF.
         let handle = unsafe { BorrowedFd::borrow_raw(number) };
         match rustix::io::fcntl_setfd(handle, FdFlags::CLOEXEC) {
-            Ok(()) | Err(rustix::io::Errno::BADF) => {}
+            Ok(()) | Err(Errno::BADF) => {}
             Err(errno) => return Err(errno.into()),
         }
     }
@@ -223,21 +258,17 @@ fn close_at_exec() -> std::io::Result<()> {
 }
 
 /// Makes the kernel kill this process when the worker ends for any reason.
-fn end_with_parent(parent: u32) -> Result<(), String> {
-    set_parent_process_death_signal(Some(Signal::KILL))
-        .map_err(|errno| format!("cannot request to be killed with the worker: {errno}"))?;
+fn end_with_parent(parent: u32) -> Result<(), ShimError> {
+    set_parent_process_death_signal(Some(Signal::KILL)).map_err(ShimError::DeathSignal)?;
     // The worker may have ended before the call above, which would then have no effect.
     let now = getppid().and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok());
-    if now == Some(parent) { Ok(()) } else { Err("the worker has ended".into()) }
+    if now == Some(parent) { Ok(()) } else { Err(ShimError::WorkerEnded) }
 }
-
-type Step<T> = Result<T, (&'static str, rustix::io::Errno)>;
 
 /// Creates a mount namespace in which `/run/secrets` is this task's directory and `hide` is empty.
 ///
 /// The directory is mounted instead of its files, so that a new set of files is visible at once.
-fn own_mounts(request: &Request) -> Step<()> {
-    let step = |doing: &'static str| move |errno| (doing, errno);
+fn own_mounts(request: &Request) -> Result<(), FailedStep> {
     make_directory(Path::new("/run"))
         .and_then(|()| make_directory(Path::new(MOUNTED_AT)))
         .map_err(step("create /run/secrets"))?;
@@ -249,13 +280,13 @@ fn own_mounts(request: &Request) -> Step<()> {
         .map_err(step("detach the mounts"))?;
     mount_bind_recursive(&request.secrets_dir, MOUNTED_AT).map_err(step("bind the secrets directory"))?;
     // Repeat all flags, because a remount drops those that are missing.
-    let quiet = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    let restrictions = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     // The host's mount may already have the flag that serves as the mark. For a health check, RELATIME replaces it.
-    let reader = if request.check { MountFlags::RELATIME } else { OF_PROGRAM };
-    mount_remount(MOUNTED_AT, MountFlags::BIND | MountFlags::RDONLY | quiet | reader, "")
+    let reader = if request.check { MountFlags::RELATIME } else { PROGRAM_MARK };
+    mount_remount(MOUNTED_AT, MountFlags::BIND | MountFlags::RDONLY | restrictions | reader, "")
         .map_err(step("make the secrets read-only"))?;
     if let Some(hide) = &request.hide {
-        mount("wardroom", hide, "tmpfs", MountFlags::RDONLY | quiet, c"size=4k,nr_inodes=1,mode=0")
+        mount("wardroom", hide, "tmpfs", MountFlags::RDONLY | restrictions, c"size=4k,nr_inodes=1,mode=0")
             .map_err(step("hide the other tasks' secrets"))?;
     }
     Ok(())
@@ -263,7 +294,7 @@ fn own_mounts(request: &Request) -> Step<()> {
 
 fn make_directory(path: &Path) -> rustix::io::Result<()> {
     match rustix::fs::mkdir(path, Mode::from_raw_mode(0o755)) {
-        Err(rustix::io::Errno::EXIST) => Ok(()),
+        Err(Errno::EXIST) => Ok(()),
         other => other,
     }
 }
@@ -291,7 +322,7 @@ mod tests {
 
     #[test]
     fn other_commands_of_the_program_do_not_start_the_shim() {
-        assert!(run_if_asked(["wardroom", "demo"].map(OsString::from)).is_none());
-        assert!(run_if_asked(["wardroom"].map(OsString::from)).is_none());
+        assert!(run_if_requested(["wardroom", "demo"].map(OsString::from)).is_none());
+        assert!(run_if_requested(["wardroom"].map(OsString::from)).is_none());
     }
 }

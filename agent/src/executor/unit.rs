@@ -1,36 +1,30 @@
 //! Stops and starts a systemd unit that copies a task's files at its start, as `LoadCredential=` does.
 //!
-//! systemd removes those copies when the unit stops. So the unit is stopped before a file is replaced or erased, and the
-//! receipt of an erasure holds for the copy, too.
+//! systemd removes those copies when the unit stops. So the unit is stopped before a file is replaced or erased, and
+//! the receipt of an erasure holds for the copy, too.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use super::Job;
-use super::reload::{host_command, run};
+use super::reload::{ReloadError, host_command, systemctl};
 
 /// Longer than the 90 s that systemd gives a unit by default to stop or to start.
 const TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Returns once the unit does not run.
-pub(super) async fn stop(unit: &str, job: &Job) -> Result<(), String> {
-    match systemctl("stop", unit, job).await {
+pub(super) async fn stop(unit: &str, job: &Job) -> Result<(), ReloadError> {
+    match systemctl("stop", unit, job, TIMEOUT).await {
         // A unit that does not exist cannot be stopped, but has no copies either.
         Err(error) if runs(unit).await => Err(error),
         _ => Ok(()),
     }
 }
 
-pub(super) async fn restart(unit: &str, job: &Job) -> Result<(), String> {
+pub(super) async fn restart(unit: &str, job: &Job) -> Result<(), ReloadError> {
     // Resets the count of starts, because systemd refuses the sixth within ten seconds. Fails if there is no count yet.
-    let _ = systemctl("reset-failed", unit, job).await;
-    systemctl("restart", unit, job).await
-}
-
-async fn systemctl(verb: &str, unit: &str, job: &Job) -> Result<(), String> {
-    let words = ["systemctl", verb, "--", unit].map(ToOwned::to_owned);
-    let ran = run(&words, job, TIMEOUT).await;
-    ran.map_err(|error| format!("systemctl {verb} {} failed: {error}", unit.escape_default()))
+    let _ = systemctl("reset-failed", unit, job, TIMEOUT).await;
+    systemctl("restart", unit, job, TIMEOUT).await
 }
 
 /// False also on a machine without systemd.

@@ -16,42 +16,51 @@ pub struct ProcessUser {
     pub home: Option<OsString>,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UserError {
+    #[error("user '{}' is unknown on this machine; create it, or give numbers as uid:gid", user.escape_default())]
+    UnknownUser { user: String },
+    #[error("group '{}' is unknown on this machine; create it, or give its number", group.escape_default())]
+    UnknownGroup { group: String },
+    /// A user id without an account has no group of its own.
+    #[error("user {user} is unknown on this machine, and so is its group; give both, for example {user}:{user}")]
+    NoPrimaryGroup { user: String },
+    #[error(
+        "this worker does not run as root and cannot start a process as {}; start the worker as root, or leave the \
+         user away",
+        user.escape_default()
+    )]
+    NotRoot { user: String },
+}
+
 /// Finds the user of a task. `None` means the worker's own user.
-pub(super) fn find(user: &str, groups: &[String]) -> Result<Option<ProcessUser>, String> {
+pub(super) fn find(user: &str, groups: &[String]) -> Result<Option<ProcessUser>, UserError> {
     if user.is_empty() && groups.is_empty() {
         return Ok(None);
     }
     let found = look_up(user, groups)?;
     if !geteuid().is_root() && found.uid != geteuid().as_raw() {
-        return Err(format!(
-            "this worker does not run as root and cannot start a process as {}; start the worker as root, or leave the \
-             user away",
-            user.escape_default()
-        ));
+        return Err(UserError::NotRoot { user: user.to_owned() });
     }
     Ok(Some(found))
 }
 
 /// Finds a user of this machine, written as `user`, `uid`, `user:group` or `uid:gid`.
-pub fn look_up(user: &str, groups: &[String]) -> Result<ProcessUser, String> {
-    let (who, group) = match user.split_once(':') {
-        Some((who, group)) => (who, Some(group)),
+pub fn look_up(user: &str, groups: &[String]) -> Result<ProcessUser, UserError> {
+    let (name, group) = match user.split_once(':') {
+        Some((name, group)) => (name, Some(group)),
         None => (user, None),
     };
-    let known = known(who)?;
+    let known = known(name)?;
     let gid = match (group, &known) {
         (Some(group), _) => group_id(group)?,
         (None, Some(known)) => known.primary_group_id(),
-        (None, None) => {
-            return Err(format!(
-                "user {who} is unknown on this machine, and so is its group; give both, for example {who}:{who}"
-            ));
-        }
+        (None, None) => return Err(UserError::NoPrimaryGroup { user: name.to_owned() }),
     };
     Ok(ProcessUser {
         uid: match &known {
             Some(known) => known.uid(),
-            None => number(who).ok_or_else(|| unknown(who))?,
+            None => number(name).ok_or_else(|| unknown(name))?,
         },
         gid,
         groups: groups.iter().map(|group| group_id(group)).collect::<Result<_, _>>()?,
@@ -60,21 +69,20 @@ pub fn look_up(user: &str, groups: &[String]) -> Result<ProcessUser, String> {
     })
 }
 
-fn known(who: &str) -> Result<Option<uzers::User>, String> {
-    if who.is_empty() {
+fn known(name: &str) -> Result<Option<uzers::User>, UserError> {
+    if name.is_empty() {
         return Ok(uzers::get_user_by_uid(geteuid().as_raw()));
     }
     // As in Docker, a name that consists of digits is a user id.
-    match number(who) {
+    match number(name) {
         Some(uid) => Ok(uzers::get_user_by_uid(uid)),
-        None => uzers::get_user_by_name(who).map(Some).ok_or_else(|| unknown(who)),
+        None => uzers::get_user_by_name(name).map(Some).ok_or_else(|| unknown(name)),
     }
 }
 
-fn group_id(group: &str) -> Result<u32, String> {
-    number(group).or_else(|| uzers::get_group_by_name(group).map(|known| known.gid())).ok_or_else(|| {
-        format!("group '{}' is unknown on this machine; create it, or give its number", group.escape_default())
-    })
+fn group_id(group: &str) -> Result<u32, UserError> {
+    let id = number(group).or_else(|| uzers::get_group_by_name(group).map(|known| known.gid()));
+    id.ok_or_else(|| UserError::UnknownGroup { group: group.to_owned() })
 }
 
 /// Parses an id. Refuses the id with all bits set, which the kernel treats as "do not change".
@@ -82,8 +90,8 @@ pub fn number(text: &str) -> Option<u32> {
     text.parse().ok().filter(|&id| id != u32::MAX)
 }
 
-fn unknown(who: &str) -> String {
-    format!("user '{}' is unknown on this machine; create it, or give numbers as uid:gid", who.escape_default())
+fn unknown(name: &str) -> UserError {
+    UserError::UnknownUser { user: name.to_owned() }
 }
 
 #[cfg(test)]
@@ -92,7 +100,7 @@ mod tests {
 
     fn refused(user: &str, groups: &[&str]) -> String {
         let groups: Vec<String> = groups.iter().map(|&group| group.to_owned()).collect();
-        find(user, &groups).expect_err("it is refused")
+        find(user, &groups).expect_err("it is refused").to_string()
     }
 
     #[test]
@@ -103,8 +111,8 @@ mod tests {
     #[test]
     fn the_error_names_an_unknown_user() {
         for user in ["no-such-user", "no-such-user:0", "4294967295:0", "-1:0", "12x"] {
-            let words = refused(user, &[]);
-            assert!(words.contains("is unknown"), "{words}");
+            let error = refused(user, &[]);
+            assert!(error.contains("is unknown"), "{error}");
         }
         assert!(refused("0:no-such-group", &[]).contains("group 'no-such-group'"));
         assert!(refused("", &["no-such-group"]).contains("group 'no-such-group'"));

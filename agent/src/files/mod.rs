@@ -15,7 +15,7 @@
 //! exactly one version.
 
 mod erase;
-pub mod eraser;
+pub mod erase_after_kill;
 mod open_beneath;
 mod open_files;
 mod root;
@@ -69,7 +69,7 @@ pub enum Reach {
 pub struct SetName(pub String);
 
 /// Identifies a file and its last change, to detect whether the file was replaced or modified.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileState {
     pub inode: u64,
     /// When the file's bytes, owner or mode last changed, in seconds and nanoseconds. Programs cannot set this time.
@@ -95,8 +95,9 @@ pub trait Files: Send + Sync {
     fn hidden(&self) -> Option<PathBuf>;
 
     /// Writes a complete set and then makes it visible in one step. The previous set stays until it is erased. After an
-    /// error, the previous set is still visible, and nothing of the new one is left. Calls `each` for each newly
-    /// written file when the file is complete, before the set is visible.
+    /// error, the previous set is still visible, and nothing of the new one is left unless the error is
+    /// [`FilesError::Abandoned`]. Calls `each` for each newly written file when the file is complete, before the set is
+    /// visible.
     fn publish_and(
         &self,
         task: &TaskId,
@@ -153,6 +154,9 @@ pub enum FilesError {
         doing: String,
         errno: Errno,
     },
+    /// A set could be neither completed nor erased. It may contain any of its values.
+    #[error("{cause}")]
+    Abandoned { set: SetName, cause: Box<FilesError> },
 }
 
 /// What to change if the kernel or the worker's unit forbids an action, beginning with its separator.

@@ -5,8 +5,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
-use rustix::process::geteuid;
 use wardroom_keys::SecretBytes;
+use wardroom_workbench::skip::root_or_skip;
 
 use super::*;
 
@@ -73,18 +73,4 @@ fn root_gets_its_own_mount_and_removes_it_at_the_end() {
     // A worker that ends removes its mount itself.
     TmpfsFiles::new(choose_root(&node).unwrap()).leave().unwrap();
     assert!(!path.exists());
-}
-
-/// Prints a message if a test is skipped because it needs root. Fails instead where root is required.
-fn root_or_skip(test: &str) -> bool {
-    let root = geteuid().is_root();
-    assert!(
-        root || !std::env::var("WARDROOM_TEST_REQUIRE").is_ok_and(|required| required.contains("root")),
-        "{test} needs root"
-    );
-    if !root {
-        use std::io::Write;
-        writeln!(std::io::stderr(), "SKIPPED {test}: it needs root").unwrap();
-    }
-    root
 }

@@ -1,7 +1,7 @@
 //! Finds out whether another process has a file open or mapped into memory.
 //!
-//! The kernel grants a write lease on a file only if nobody else has the file open, and a mapping counts as open. So this
-//! worker requests one and returns it at once. That needs no access to other processes.
+//! The kernel grants a write lease on a file only if nobody else has the file open, and a mapping counts as open. So
+//! this worker requests one and returns it at once. That needs no access to other processes.
 #![allow(unsafe_code)] // for the lease commands of fcntl(2), which no safe library offers
 
 use nix::libc::{F_SETLEASE, F_UNLCK, F_WRLCK, SIGURG, c_int, fcntl};

@@ -25,7 +25,8 @@ pub struct Root {
 #[derive(Debug, Error)]
 pub enum RootError {
     #[error(
-        "{path} is not in memory (file system type {kind:#x}); secrets are only kept on tmpfs or ramfs, such as /dev/shm"
+        "{path} is not in memory (file system type {kind:#x}); secrets are only kept on tmpfs or ramfs, such as \
+         /dev/shm"
     )]
     NotMemory { path: PathBuf, kind: u64 },
     #[error("no memory-backed directory is available ({tried}); mount a tmpfs at /dev/shm")]
@@ -105,7 +106,7 @@ impl Root {
     }
 
     /// Removes the empty directory, or its mount.
-    pub(crate) fn give_back(&self) -> Result<(), Errno> {
+    pub(crate) fn release(&self) -> Result<(), Errno> {
         if is_mount_point(&self.path) {
             unmount(&self.path, UnmountFlags::DETACH)?;
         }

@@ -25,7 +25,7 @@ const OPTIONS_WITHOUT_SWAP: &CStr = c"noswap,size=64m,nr_inodes=16k,mode=0711";
 /// After this time, an empty directory belongs to no worker that is about to lock it.
 const LOCKED_WITHIN: Duration = Duration::from_secs(60);
 
-static CHOOSING: Mutex<()> = Mutex::new(());
+static ROOT_LOCK: Mutex<()> = Mutex::new(());
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct RootLocation {
@@ -39,14 +39,14 @@ pub fn choose_root(node: &str) -> Result<Root, RootError> {
     check(node)?;
     // Workers in one process choose one after another, so that the cleanup of one does not remove the root that another
     // has just created.
-    let _one_at_a_time = CHOOSING.lock();
+    let _one_at_a_time = ROOT_LOCK.lock();
     first_of(&locations(node), node)
 }
 
 /// Like [`choose_root`], but leaves the files of killed workers, whose containers may not be removed yet.
 pub(crate) fn extra_root(name: &str) -> Result<Root, RootError> {
     check(name)?;
-    let _one_at_a_time = CHOOSING.lock();
+    let _one_at_a_time = ROOT_LOCK.lock();
     first_usable(&locations(name))
 }
 
@@ -54,14 +54,14 @@ pub(crate) fn extra_root(name: &str) -> Result<Root, RootError> {
 /// will not start again. Fails while an agent of the node is running.
 pub fn erase_node_files(node: &str) -> Result<(), RootError> {
     check(node)?;
-    let _one_at_a_time = CHOOSING.lock();
+    let _one_at_a_time = ROOT_LOCK.lock();
     // An error at one location does not prevent the erasure of the others.
     locations(node).iter().map(|location| erase_location(&location.path)).fold(Ok(()), Result::and)
 }
 
 /// Whether an agent of `node` is running and keeps its files where [`choose_root`] would.
 pub fn is_in_use(node: &str) -> bool {
-    let _one_at_a_time = CHOOSING.lock();
+    let _one_at_a_time = ROOT_LOCK.lock();
     let is_busy = |at: &RootLocation| matches!(Root::take(&at.path), Err(RootError::Busy { .. }));
     check(node).is_ok() && locations(node).iter().any(is_busy)
 }
@@ -77,7 +77,7 @@ fn erase_location(path: &Path) -> Result<(), RootError> {
         ) => return Ok(()),
         Err(error) => return Err(error),
     };
-    erase::contents(root.handle()).and_then(|()| root.give_back()).map_err(RootError::io("erase", path))
+    erase::contents(root.handle()).and_then(|()| root.release()).map_err(RootError::io("erase", path))
 }
 
 /// Returns the first usable location. All locations are cleaned up first, because an earlier worker may have used
@@ -201,8 +201,8 @@ fn sweep(path: &Path, node: &str, is_mount: bool) {
     };
     // All users share `/dev/shm`. There, the directories of this user's workers have the same prefix as this one.
     let prefix = name.strip_suffix(node).unwrap_or(name);
-    // A directory that is empty here can be the mount point of a worker that runs in another mount namespace. The kernel
-    // would end that mount if the directory were removed.
+    // A directory that is empty here can be the mount point of a worker that runs in another mount namespace. The
+    // kernel would end that mount if the directory were removed.
     let may_hide_mounts = is_mount && !is_mount_point(parent);
     for entry in entries(parent).filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)) {
         let path = entry.path();
@@ -225,7 +225,7 @@ fn wipe(path: &Path, even_empty: bool) {
         return;
     }
     if let Ok(root) = Root::take(path) {
-        let wiped = erase::contents(root.handle()).and_then(|()| root.give_back());
+        let wiped = erase::contents(root.handle()).and_then(|()| root.release());
         tracing::info!(path = %path.display(), ok = wiped.is_ok(), "removed the directory of a worker that was killed");
     }
 }

@@ -29,6 +29,14 @@ const CLOSED: u32 = 0o700;
 /// The hidden command with which `wardroom-files@.service` waits for the path of a service.
 const WAIT_COMMAND: &str = "internal-wait";
 
+#[derive(Debug, thiserror::Error)]
+pub enum ServicePathError {
+    #[error("cannot create {}: {source}", path.display())]
+    Create { path: PathBuf, source: io::Error },
+    #[error("cannot update {}: {source}", path.display())]
+    Update { path: PathBuf, source: io::Error },
+}
+
 /// The folder with the paths of all services of one worker.
 #[derive(Debug)]
 pub struct ServicePaths {
@@ -59,10 +67,10 @@ impl ServicePaths {
     }
 
     /// Makes the path of `service` lead to `directory`, whose files must be complete.
-    pub(crate) fn add(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, String> {
+    pub(crate) fn add(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
         let mut tasks = self.tasks.lock();
         self.link(service, directory)
-            .map_err(|error| format!("cannot create {}: {error}", self.folder.join(service).display()))?;
+            .map_err(|source| ServicePathError::Create { path: self.folder.join(service), source })?;
         tasks.entry(service.to_owned()).or_default().push(directory.to_owned());
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
@@ -115,11 +123,11 @@ impl ServicePath {
     }
 
     /// Opens or closes the path for other users, after the task's files have changed.
-    pub(crate) fn update(&self) -> Result<(), String> {
+    pub(crate) fn update(&self) -> Result<(), ServicePathError> {
         let tasks = self.paths.tasks.lock();
         let current = tasks.get(&self.service).and_then(|tasks| tasks.last()).unwrap_or(&self.directory);
         let linked = self.paths.link(&self.service, current);
-        linked.map_err(|error| format!("cannot update {}: {error}", self.paths.folder.join(&self.service).display()))
+        linked.map_err(|source| ServicePathError::Update { path: self.paths.folder.join(&self.service), source })
     }
 }
 
@@ -195,7 +203,7 @@ fn file_modes(directory: &Path) -> io::Result<Vec<u32>> {
 
 /// Waits for the path of a service if `args` request it. `args` are the arguments of the process, beginning with its
 /// own name.
-pub fn wait_if_asked(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
+pub fn wait_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);
     (args.next()? == WAIT_COMMAND).then(|| {
         let path = PathBuf::from(args.next().unwrap_or_default());

@@ -82,7 +82,7 @@ fn empty_directories_of_an_engine_are_replaced_but_files_are_not() {
 
     fs::create_dir_all(node.path("api")).unwrap();
     fs::write(node.path("api/notes"), "mine").unwrap();
-    let error = node.paths.add("api", &task).err().unwrap();
+    let error = node.paths.add("api", &task).err().unwrap().to_string();
     assert!(error.contains("api/notes is in the way"), "{error}");
     assert_eq!(fs::read_to_string(node.path("api/notes")).unwrap(), "mine");
     for name in ["", "..", "a/b", "/etc", "..services"] {

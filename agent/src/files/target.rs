@@ -1,5 +1,6 @@
-//! Checks the target paths of grants: relative to the task's directory, or absolute in a container. Managers accept only
-//! valid targets, and explain what is wrong with others. This worker trusts no path, because it creates files as root.
+//! Checks the target paths of grants: relative to the task's directory, or absolute in a container. Managers accept
+//! only valid targets, and explain what is wrong with others. This worker trusts no path, because it creates files as
+//! root.
 //!
 //! Names that begin with `..` are reserved for the links and directories of the sets, as in Kubernetes' atomic writer.
 //!

@@ -84,10 +84,9 @@ impl Files for TmpfsFiles {
         let directory = make_directory(&secrets, &set.0, 0o755).map_err(FilesError::io("create a set"))?;
         let written = write_all(&directory, files, each).and_then(|()| switch(&secrets, &set, files));
         if let Err(error) = written {
-            // Report the first error. Files that cannot be erased now are erased with the task.
-            let _ = erase::tree(&secrets, &set.0);
+            let is_erased = erase::tree(&secrets, &set.0).is_ok();
             let _ = drop_stale_links(&secrets);
-            return Err(error);
+            return Err(if is_erased { error } else { FilesError::Abandoned { set, cause: Box::new(error) } });
         }
         // The new set is visible already. A link that points nowhere is harmless.
         let _ = drop_stale_links(&secrets);
@@ -140,7 +139,7 @@ impl Files for TmpfsFiles {
 
     fn leave(&self) -> Result<(), FilesError> {
         self.wipe()?;
-        self.root.give_back().map_err(FilesError::io("remove the directory"))
+        self.root.release().map_err(FilesError::io("remove the directory"))
     }
 }
 
@@ -168,7 +167,7 @@ fn write_all(set: &OwnedFd, files: &[NewFile<'_>], each: &mut dyn FnMut(Written<
     for (place, file) in files.iter().enumerate() {
         let doing = || FilesError::io(format!("write {}", file.target));
         if let Some(home) = file.kept_in {
-            lead_to(set, file.target, home).map_err(doing())?;
+            link_to(set, file.target, home).map_err(doing())?;
             continue;
         }
         let handle = write_one(set, file).map_err(doing())?;
@@ -183,7 +182,7 @@ fn write_all(set: &OwnedFd, files: &[NewFile<'_>], each: &mut dyn FnMut(Written<
 }
 
 /// Links to the file in an earlier set, relatively, because tasks see the directory under different paths.
-fn lead_to(set: &OwnedFd, target: &Target, home: &SetName) -> rustix::io::Result<()> {
+fn link_to(set: &OwnedFd, target: &Target, home: &SetName) -> rustix::io::Result<()> {
     let mut up = String::from("../");
     for directory in target.directories() {
         make_directory(set, directory, 0o755)?;

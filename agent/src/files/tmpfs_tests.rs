@@ -14,18 +14,18 @@ use super::*;
 
 const TASK: &str = "task1";
 
-struct Bench {
+struct Fixture {
     files: TmpfsFiles,
     home: TempDir,
 }
 
-fn bench() -> Bench {
+fn fixture() -> Fixture {
     let home = tempfile::tempdir_in("/dev/shm").unwrap();
     let files = TmpfsFiles::new(root_at(&home.path().join("node1")).unwrap());
-    Bench { files, home }
+    Fixture { files, home }
 }
 
-impl Bench {
+impl Fixture {
     fn publish(&self, content: &[(&str, &str)]) -> Result<SetName, FilesError> {
         self.publish_with(content, 0o444)
     }
@@ -68,39 +68,39 @@ fn names(directory: &Path) -> Vec<String> {
 
 #[test]
 fn a_set_is_visible_at_its_targets_including_nested_ones() {
-    let bench = bench();
-    let set = bench.publish(&[("db_password", "one"), ("tls/pay.pem", "two")]).unwrap();
-    assert_eq!(bench.read("db_password"), "one");
-    assert_eq!(bench.read("tls/pay.pem"), "two");
-    assert_eq!(bench.listed(), ["..data", set.0.as_str(), "db_password", "tls"]);
-    assert_eq!(fs::read_link(bench.path("tls")).unwrap(), Path::new("..data/tls"));
-    assert!(bench.files.find(&task(), &Target::parse("tls/pay.pem").unwrap()).is_ok());
+    let fixture = fixture();
+    let set = fixture.publish(&[("db_password", "one"), ("tls/pay.pem", "two")]).unwrap();
+    assert_eq!(fixture.read("db_password"), "one");
+    assert_eq!(fixture.read("tls/pay.pem"), "two");
+    assert_eq!(fixture.listed(), ["..data", set.0.as_str(), "db_password", "tls"]);
+    assert_eq!(fs::read_link(fixture.path("tls")).unwrap(), Path::new("..data/tls"));
+    assert!(fixture.files.find(&task(), &Target::parse("tls/pay.pem").unwrap()).is_ok());
 }
 
 #[test]
 fn modes_are_applied_without_dangerous_bits() {
-    let bench = bench();
-    bench.publish_with(&[("a", "x")], 0o7440).unwrap();
-    let file = fs::metadata(bench.path("a")).unwrap();
+    let fixture = fixture();
+    fixture.publish_with(&[("a", "x")], 0o7440).unwrap();
+    let file = fs::metadata(fixture.path("a")).unwrap();
     assert_eq!(file.mode() & 0o7777, 0o440);
-    let secrets = fs::metadata(bench.files.directory(&task())).unwrap();
+    let secrets = fs::metadata(fixture.files.directory(&task())).unwrap();
     assert_eq!(secrets.mode() & 0o7777, 0o755);
-    assert_eq!(fs::metadata(bench.files.directory(&task()).parent().unwrap()).unwrap().mode() & 0o7777, 0o700);
+    assert_eq!(fs::metadata(fixture.files.directory(&task()).parent().unwrap()).unwrap().mode() & 0o7777, 0o700);
 }
 
 #[test]
 fn owners_are_applied_only_if_the_worker_is_root() {
-    let bench = bench();
+    let fixture = fixture();
     let target = Target::parse("a").unwrap();
     let value = SecretBytes::new(b"x".to_vec());
     let file = NewFile { target: &target, uid: 1234, gid: 4321, mode: 0o400, value: &value, kept_in: None };
-    bench.files.publish(&task(), Reach::Task, &[file]).unwrap();
-    let seen = fs::metadata(bench.path("a")).unwrap();
+    fixture.files.publish(&task(), Reach::Task, &[file]).unwrap();
+    let seen = fs::metadata(fixture.path("a")).unwrap();
     if geteuid().is_root() {
         assert_eq!((seen.uid(), seen.gid()), (1234, 4321));
         let nobody = NewFile { uid: u32::MAX, ..file };
         assert!(
-            bench.files.publish(&task(), Reach::Task, &[nobody]).is_err(),
+            fixture.files.publish(&task(), Reach::Task, &[nobody]).is_err(),
             "the id that means `leave it` is nobody's"
         );
     } else {
@@ -110,32 +110,32 @@ fn owners_are_applied_only_if_the_worker_is_root() {
 
 #[test]
 fn a_new_set_replaces_every_target_and_removes_old_names() {
-    let bench = bench();
-    let first = bench.publish(&[("a", "a1"), ("b", "b1"), ("tls/c", "c1")]).unwrap();
-    let second = bench.publish(&[("a", "a2"), ("d", "d2")]).unwrap();
-    assert_eq!((bench.read("a"), bench.read("d")), ("a2".into(), "d2".into()));
-    assert_eq!(bench.listed(), ["..data", first.0.as_str(), second.0.as_str(), "a", "d"]);
-    bench.files.erase_set(&task(), &first).unwrap();
-    assert_eq!(bench.listed(), ["..data", second.0.as_str(), "a", "d"]);
-    assert_eq!(bench.read("a"), "a2");
+    let fixture = fixture();
+    let first = fixture.publish(&[("a", "a1"), ("b", "b1"), ("tls/c", "c1")]).unwrap();
+    let second = fixture.publish(&[("a", "a2"), ("d", "d2")]).unwrap();
+    assert_eq!((fixture.read("a"), fixture.read("d")), ("a2".into(), "d2".into()));
+    assert_eq!(fixture.listed(), ["..data", first.0.as_str(), second.0.as_str(), "a", "d"]);
+    fixture.files.erase_set(&task(), &first).unwrap();
+    assert_eq!(fixture.listed(), ["..data", second.0.as_str(), "a", "d"]);
+    assert_eq!(fixture.read("a"), "a2");
 }
 
 #[test]
 fn i7_a_reader_never_sees_files_of_two_sets() {
-    let bench = bench();
-    bench.publish(&[("left", "0"), ("right", "0")]).unwrap();
+    let fixture = fixture();
+    fixture.publish(&[("left", "0"), ("right", "0")]).unwrap();
     let stop = AtomicBool::new(false);
     let seen = std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             let mut generations = std::collections::BTreeSet::new();
             while !stop.load(Ordering::Relaxed) {
                 // A careful reader stays with the set it began with, for example by opening `..data` once.
-                let set = fs::canonicalize(bench.path("..data")).unwrap();
+                let set = fs::canonicalize(fixture.path("..data")).unwrap();
                 let both = (fs::read_to_string(set.join("left")), fs::read_to_string(set.join("right")));
                 let (Ok(left), Ok(right)) = both else { continue };
                 assert_eq!(left, right, "two files of one set are of one generation");
                 // A reader that opens a file by its name finds a complete value, never a missing or partial one.
-                assert!(bench.read("left").parse::<u32>().is_ok(), "a target is always there and whole");
+                assert!(fixture.read("left").parse::<u32>().is_ok(), "a target is always there and whole");
                 generations.insert(left);
             }
             generations.len()
@@ -144,7 +144,7 @@ fn i7_a_reader_never_sees_files_of_two_sets() {
         let mut sets = std::collections::VecDeque::new();
         for generation in 1..=400_u32 {
             let text = generation.to_string();
-            sets.push_back(bench.publish(&[("left", &text), ("right", &text)]).unwrap());
+            sets.push_back(fixture.publish(&[("left", &text), ("right", &text)]).unwrap());
             if generation % 50 == 0 {
                 std::thread::yield_now();
             }
@@ -153,17 +153,17 @@ fn i7_a_reader_never_sees_files_of_two_sets() {
         reader.join().unwrap()
     });
     assert!(seen > 0, "the reader read");
-    assert_eq!(bench.read("right"), "400");
+    assert_eq!(fixture.read("right"), "400");
 }
 
 #[test]
 fn i6_an_open_handle_reads_no_value_after_the_erasure() {
-    let bench = bench();
+    let fixture = fixture();
     let value = "c4n4ry".repeat(10_000);
-    let set = bench.publish(&[("a", &value), ("tls/b", &value)]).unwrap();
-    let mut before = fs::File::open(bench.path("a")).unwrap();
-    let mut nested = fs::File::open(bench.path("tls/b")).unwrap();
-    bench.files.erase_files(&task(), &set, &[Target::parse("a").unwrap()]).unwrap();
+    let set = fixture.publish(&[("a", &value), ("tls/b", &value)]).unwrap();
+    let mut before = fs::File::open(fixture.path("a")).unwrap();
+    let mut nested = fs::File::open(fixture.path("tls/b")).unwrap();
+    fixture.files.erase_files(&task(), &set, &[Target::parse("a").unwrap()]).unwrap();
     let rest = |file: &mut fs::File| {
         let mut rest = Vec::new();
         file.seek(SeekFrom::Start(0)).unwrap();
@@ -173,116 +173,117 @@ fn i6_an_open_handle_reads_no_value_after_the_erasure() {
     assert!(rest(&mut before).iter().all(|&byte| byte == 0), "zeros or nothing");
     assert_eq!(before.metadata().unwrap().nlink(), 0);
     assert_eq!(rest(&mut nested).len(), value.len(), "the other file is not touched");
-    bench.files.erase_task(&task()).unwrap();
+    fixture.files.erase_task(&task()).unwrap();
     assert!(rest(&mut nested).iter().all(|&byte| byte == 0));
-    assert!(!bench.files.directory(&task()).exists());
-    bench.files.erase_task(&task()).unwrap();
+    assert!(!fixture.files.directory(&task()).exists());
+    fixture.files.erase_task(&task()).unwrap();
 }
 
 #[test]
 fn a_file_counts_as_open_until_the_last_process_has_closed_it() {
-    let bench = bench();
-    let set = bench.publish_with(&[("a", "a1"), ("tls/b", "b1")], 0o400).unwrap();
-    let (a, b) = (Target::parse("a").unwrap(), Target::parse("tls/b").unwrap());
+    let fixture = fixture();
+    let set = fixture.publish_with(&[("a", "a1"), ("tls/b", "b1")], 0o400).unwrap();
+    let a = Target::parse("a").unwrap();
+    let b = Target::parse("tls/b").unwrap();
     if geteuid().is_root() {
-        std::os::unix::fs::chown(bench.path("a"), Some(1234), None).unwrap();
+        std::os::unix::fs::chown(fixture.path("a"), Some(1234), None).unwrap();
     }
-    assert!(!bench.files.is_open(&task(), &set, &a));
-    let handles = [fs::File::open(bench.path("a")).unwrap(), fs::File::open(bench.path("a")).unwrap()];
+    assert!(!fixture.files.is_open(&task(), &set, &a));
+    let handles = [fs::File::open(fixture.path("a")).unwrap(), fs::File::open(fixture.path("a")).unwrap()];
     for handle in handles {
-        assert!(bench.files.is_open(&task(), &set, &a) && !bench.files.is_open(&task(), &set, &b));
+        assert!(fixture.files.is_open(&task(), &set, &a) && !fixture.files.is_open(&task(), &set, &b));
         drop(handle);
     }
-    assert!(!bench.files.is_open(&task(), &set, &a));
-    bench.files.erase_set(&task(), &set).unwrap();
-    assert!(!bench.files.is_open(&task(), &set, &a), "it is gone");
+    assert!(!fixture.files.is_open(&task(), &set, &a));
+    fixture.files.erase_set(&task(), &set).unwrap();
+    assert!(!fixture.files.is_open(&task(), &set, &a), "it is gone");
 }
 
 #[test]
 fn a_file_erased_from_the_visible_set_loses_its_name() {
-    let bench = bench();
+    let fixture = fixture();
     let content = [("a", "a1"), ("tls/b", "b1"), ("tls/c", "c1")];
-    let set = bench.publish(&content).unwrap();
+    let set = fixture.publish(&content).unwrap();
     let erase = |target: &str| {
-        bench.files.erase_files(&task(), &set, &[Target::parse(target).unwrap()]).unwrap();
+        fixture.files.erase_files(&task(), &set, &[Target::parse(target).unwrap()]).unwrap();
     };
     erase("a");
     erase("tls/b");
-    assert_eq!(bench.listed(), ["..data", set.0.as_str(), "tls"]);
-    assert_eq!((bench.read("tls/c"), bench.path("tls/b").exists()), ("c1".into(), false));
+    assert_eq!(fixture.listed(), ["..data", set.0.as_str(), "tls"]);
+    assert_eq!((fixture.read("tls/c"), fixture.path("tls/b").exists()), ("c1".into(), false));
     erase("tls/c");
-    assert_eq!(bench.listed(), ["..data", set.0.as_str()], "an empty directory tells a name too");
-    bench.publish(&content).unwrap();
-    assert_eq!(bench.read("tls/b"), "b1", "and it may come back");
+    assert_eq!(fixture.listed(), ["..data", set.0.as_str()], "an empty directory tells a name too");
+    fixture.publish(&content).unwrap();
+    assert_eq!(fixture.read("tls/b"), "b1", "and it may come back");
 }
 
 #[test]
 fn a_hard_link_does_not_save_a_files_bytes() {
-    let bench = bench();
-    let set = bench.publish(&[("a", "c4n4ry")]).unwrap();
-    let kept = bench.home.path().join("kept");
-    fs::hard_link(bench.files.directory(&task()).join(&set.0).join("a"), &kept).unwrap();
-    bench.files.erase_set(&task(), &set).unwrap();
+    let fixture = fixture();
+    let set = fixture.publish(&[("a", "c4n4ry")]).unwrap();
+    let kept = fixture.home.path().join("kept");
+    fs::hard_link(fixture.files.directory(&task()).join(&set.0).join("a"), &kept).unwrap();
+    fixture.files.erase_set(&task(), &set).unwrap();
     assert_eq!(fs::read(&kept).unwrap(), b"");
 }
 
 #[test]
 fn the_previous_set_stays_if_the_new_one_cannot_be_written() {
-    let bench = bench();
-    let first = bench.publish(&[("a", "a1")]).unwrap();
+    let fixture = fixture();
+    let first = fixture.publish(&[("a", "a1")]).unwrap();
     // A directory blocks the name of the temporary link, so the set cannot be published.
-    fs::create_dir(bench.path("..data_tmp")).unwrap();
-    assert!(bench.publish(&[("a", "a2"), ("new", "n2")]).is_err());
-    assert_eq!(bench.read("a"), "a1");
-    assert_eq!(bench.listed(), ["..data", "..data_tmp", first.0.as_str(), "a"], "nothing of the refused set is left");
+    fs::create_dir(fixture.path("..data_tmp")).unwrap();
+    assert!(fixture.publish(&[("a", "a2"), ("new", "n2")]).is_err());
+    assert_eq!(fixture.read("a"), "a1");
+    assert_eq!(fixture.listed(), ["..data", "..data_tmp", first.0.as_str(), "a"], "nothing of the refused set is left");
 }
 
 #[test]
 fn conflicting_targets_are_refused_and_leave_nothing() {
-    let bench = bench();
+    let fixture = fixture();
     for files in [[("tls", "x"), ("tls/a", "y")], [("tls/a", "x"), ("tls", "y")], [("a", "x"), ("a", "y")]] {
-        assert!(bench.publish(&files).is_err(), "{files:?}");
-        assert_eq!(fs::read_dir(bench.files.directory(&task())).unwrap().count(), 0);
+        assert!(fixture.publish(&files).is_err(), "{files:?}");
+        assert_eq!(fs::read_dir(fixture.files.directory(&task())).unwrap().count(), 0);
     }
 }
 
 #[test]
 fn a_task_id_must_be_a_single_name() {
-    let bench = bench();
+    let fixture = fixture();
     for id in ["", "..", "../x", "a/b", "a b", &"x".repeat(65)] {
-        let outcome = bench.files.publish(&TaskId::new(id), Reach::Task, &[]);
+        let outcome = fixture.files.publish(&TaskId::new(id), Reach::Task, &[]);
         assert!(matches!(outcome, Err(FilesError::TaskName(_))), "{id:?}");
     }
 }
 
 #[test]
 fn planted_links_are_not_followed() {
-    let bench = bench();
+    let fixture = fixture();
     let outside = tempfile::tempdir().unwrap();
     let victim = outside.path().join("victim");
     fs::write(&victim, "keep me").unwrap();
-    let root = bench.files.root().path().to_owned();
+    let root = fixture.files.root().path().to_owned();
     symlink(outside.path(), root.join(TASK)).unwrap();
-    assert!(bench.publish(&[("a", "x")]).is_err(), "a task's directory that is a link is refused");
+    assert!(fixture.publish(&[("a", "x")]).is_err(), "a task's directory that is a link is refused");
     // Wiping removes the link, but not its target.
-    bench.files.wipe().unwrap();
+    fixture.files.wipe().unwrap();
     assert_eq!(names(&root), Vec::<String>::new());
     assert_eq!(fs::read_to_string(&victim).unwrap(), "keep me");
     // The same applies inside a task's directory.
-    bench.publish(&[("a", "x")]).unwrap();
-    symlink(&victim, bench.path("planted")).unwrap();
-    assert!(bench.files.find(&task(), &Target::parse("planted").unwrap()).is_err(), "a link out of the directory");
-    bench.files.erase_task(&task()).unwrap();
+    fixture.publish(&[("a", "x")]).unwrap();
+    symlink(&victim, fixture.path("planted")).unwrap();
+    assert!(fixture.files.find(&task(), &Target::parse("planted").unwrap()).is_err(), "a link out of the directory");
+    fixture.files.erase_task(&task()).unwrap();
     assert_eq!(fs::read_to_string(&victim).unwrap(), "keep me");
 }
 
 #[test]
 fn a_new_start_wipes_the_files_of_the_previous_run() {
-    let bench = bench();
-    bench.publish_with(&[("a", "c4n4ry"), ("tls/b", "c4n4ry")], 0o400).unwrap();
-    let mut before = fs::File::open(bench.path("a")).unwrap();
-    let root = bench.files.root().path().to_owned();
-    let Bench { files, home } = bench;
+    let fixture = fixture();
+    fixture.publish_with(&[("a", "c4n4ry"), ("tls/b", "c4n4ry")], 0o400).unwrap();
+    let mut before = fs::File::open(fixture.path("a")).unwrap();
+    let root = fixture.files.root().path().to_owned();
+    let Fixture { files, home } = fixture;
     drop(files);
     let again = TmpfsFiles::new(root_at(&home.path().join("node1")).unwrap());
     again.wipe().unwrap();
@@ -296,8 +297,8 @@ fn a_new_start_wipes_the_files_of_the_previous_run() {
 
 #[test]
 fn an_unreadable_file_is_erased_too() {
-    let bench = bench();
-    let set = bench.publish_with(&[("a", "c4n4ry")], 0).unwrap();
-    bench.files.erase_set(&task(), &set).unwrap();
-    assert!(!bench.files.directory(&task()).join(&set.0).exists());
+    let fixture = fixture();
+    let set = fixture.publish_with(&[("a", "c4n4ry")], 0).unwrap();
+    fixture.files.erase_set(&task(), &set).unwrap();
+    assert!(!fixture.files.directory(&task()).join(&set.0).exists());
 }

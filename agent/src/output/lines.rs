@@ -21,9 +21,10 @@ const END_BYTES: usize = 4096;
 pub(super) const LINE_BYTES_MAX: usize = 16 * 1024;
 /// The length at which the beginning of a long line is stored. It is larger than the stored length, so that a value at
 /// the end of the stored part is complete and is recognized.
-const LOOK_BYTES: usize = LINE_BYTES_MAX + PIECE_BYTES;
+const WINDOW_BYTES: usize = LINE_BYTES_MAX + PIECE_BYTES;
 
-/// Reads a process's output into its task's log until the last writer has closed the stream. Never holds the process up.
+/// Reads a process's output into its task's log until the last writer has closed the stream. Never holds the process
+/// up.
 pub(crate) async fn drain(mut from: impl AsyncRead + Unpin, log: Arc<Log>, stream: Stream) {
     let mut lines = Lines::default();
     loop {
@@ -39,8 +40,8 @@ pub(crate) async fn drain(mut from: impl AsyncRead + Unpin, log: Arc<Log>, strea
     lines.end(|line| log.write(stream, line));
 }
 
-/// The tasks that read a workload's output. They end when this is dropped, because processes that outlive the workload may
-/// keep the output open, and with it the task's log.
+/// The tasks that read a workload's output. They end when this is dropped, because processes that outlive the workload
+/// may keep the output open, and with it the task's log.
 #[derive(Default)]
 pub(crate) struct OutputReaders {
     tasks: JoinSet<()>,
@@ -77,7 +78,8 @@ pub async fn read_end(from: Option<impl AsyncRead + Unpin>) -> SecretBytes {
         if read == 0 {
             return kept;
         }
-        let (old, new) = (kept.expose(), &buffer.expose()[..read]);
+        let old = kept.expose();
+        let new = &buffer.expose()[..read];
         let stays = &old[old.len().saturating_sub(END_BYTES - new.len())..];
         kept = SecretBytes::new([stays, new].concat());
     }
@@ -92,8 +94,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// Passes every line that `bytes` completes to `take`, and the beginnings of lines that are too long. `take` returns
-    /// how many bytes it has stored, and is called again with the rest.
+    /// Passes every line that `bytes` completes to `take`, and the beginnings of lines that are too long. `take`
+    /// returns how many bytes it has stored, and is called again with the rest.
     pub(crate) fn feed(&mut self, bytes: &[u8], mut take: impl FnMut(&[u8]) -> usize) {
         for piece in bytes.split_inclusive(|&byte| byte == b'\n') {
             let (mut text, whole) = match piece.strip_suffix(b"\n") {
@@ -101,10 +103,10 @@ impl Lines {
                 None => (piece, false),
             };
             while !text.is_empty() {
-                let (now, later) = text.split_at(text.len().min(LOOK_BYTES - self.begun.len()));
+                let (now, later) = text.split_at(text.len().min(WINDOW_BYTES - self.begun.len()));
                 self.begun.extend_from_slice(now);
                 text = later;
-                if self.begun.len() == LOOK_BYTES {
+                if self.begun.len() == WINDOW_BYTES {
                     self.pass_on_beginning(&mut take);
                 }
             }
@@ -180,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_long_line_continues_in_further_lines() {
-        for length in [LINE_BYTES_MAX, LINE_BYTES_MAX + 1, LOOK_BYTES, 40_000, 2 * LINE_BYTES_MAX, 5 * LOOK_BYTES] {
+        for length in [LINE_BYTES_MAX, LINE_BYTES_MAX + 1, WINDOW_BYTES, 40_000, 2 * LINE_BYTES_MAX, 5 * WINDOW_BYTES] {
             let long: Vec<u8> = (0..length).map(|at| b'a' + u8::try_from(at % 23).expect("below 23")).collect();
             for end in [&b"\n"[..], b"\r\n"] {
                 let found = lines(&[&long[..length / 2], &long[length / 2..], end, b"next\n"]);
@@ -193,7 +195,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn lines_do_not_depend_on_how_reads_are_split(text in proptest::collection::vec(prop_oneof![Just(b'\n'), any::<u8>()], 0..200), cut in 1_usize..20) {
+        fn lines_do_not_depend_on_how_reads_are_split(
+            text in proptest::collection::vec(prop_oneof![Just(b'\n'), any::<u8>()], 0..200),
+            cut in 1_usize..20,
+        ) {
             let whole = lines(&[&text]);
             let pieces: Vec<&[u8]> = text.chunks(cut).collect();
             prop_assert_eq!(whole, lines(&pieces));

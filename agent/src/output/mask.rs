@@ -1,5 +1,5 @@
-//! Masks secret values in a line: every value that the task has or had, in plain text, base64 or hexadecimal. A value of
-//! several lines is searched for line by line, and a long value in pieces.
+//! Masks secret values in a line: every value that the task has or had, in plain text, base64 or hexadecimal. A value
+//! of several lines is searched for line by line, and a long value in pieces.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ const VALUE_LINE_BYTES_MIN: usize = 8;
 /// Longer values are searched for in pieces of this size, so that a part of a value is found, too.
 pub(super) const PIECE_BYTES: usize = 1024;
 /// Larger values are searched for in plain text only.
-const SPELT_BYTES_MAX: usize = 16 * 1024;
+const ENCODED_BYTES_MAX: usize = 16 * 1024;
 /// The maximum length of an output excerpt in a report.
-const WORDS_CHARS_MAX: usize = 300;
+const EXCERPT_CHARS_MAX: usize = 300;
 
 enum Search {
     For(AhoCorasick),
@@ -45,7 +45,7 @@ impl Mask {
     pub(super) fn know(&mut self, values: BTreeMap<VersionId, Arc<Value>>) {
         let gone = self.values.iter().filter(|(id, _)| !values.contains_key(*id));
         for (_, value) in gone {
-            self.former.remember(&spellings(value.bytes.expose()));
+            self.former.remember(&encodings(value.bytes.expose()));
         }
         self.values = values;
         self.search = None;
@@ -113,35 +113,35 @@ impl Mask {
 }
 
 fn search(values: &BTreeMap<VersionId, Arc<Value>>) -> Search {
-    let patterns: Vec<SecretBytes> = values.values().flat_map(|value| spellings(value.bytes.expose())).collect();
+    let patterns: Vec<SecretBytes> = values.values().flat_map(|value| encodings(value.bytes.expose())).collect();
     let made =
         AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(patterns.iter().map(SecretBytes::expose));
     made.map_or(Search::TooMuch, Search::For)
 }
 
 /// Returns the texts that are searched for to find one value.
-fn spellings(value: &[u8]) -> Vec<SecretBytes> {
+fn encodings(value: &[u8]) -> Vec<SecretBytes> {
     let bare = value.trim_ascii_end();
-    let mut spellings = Vec::new();
+    let mut encodings = Vec::new();
     if bare.contains(&b'\n') {
         let lines = bare.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
         for line in lines.filter(|line| line.len() >= VALUE_LINE_BYTES_MIN) {
-            pieces(line, &mut spellings);
+            pieces(line, &mut encodings);
         }
     } else if bare.len() >= VALUE_BYTES_MIN {
-        pieces(bare, &mut spellings);
+        pieces(bare, &mut encodings);
     }
-    if bare.len() >= VALUE_BYTES_MIN && bare.len() <= SPELT_BYTES_MAX {
-        for spelt in [value, bare] {
+    if bare.len() >= VALUE_BYTES_MIN && bare.len() <= ENCODED_BYTES_MAX {
+        for plain in [value, bare] {
             for engine in [STANDARD_NO_PAD, URL_SAFE_NO_PAD] {
-                pieces(engine.encode(spelt).as_bytes(), &mut spellings);
+                pieces(engine.encode(plain).as_bytes(), &mut encodings);
             }
-            let hex = hex(spelt);
-            pieces(hex.as_bytes(), &mut spellings);
-            pieces(hex.to_ascii_uppercase().as_bytes(), &mut spellings);
+            let hex = hex(plain);
+            pieces(hex.as_bytes(), &mut encodings);
+            pieces(hex.to_ascii_uppercase().as_bytes(), &mut encodings);
         }
     }
-    spellings
+    encodings
 }
 
 fn pieces(text: &[u8], into: &mut Vec<SecretBytes>) {
@@ -164,7 +164,7 @@ pub(super) fn one_line(text: &[u8]) -> String {
     let words: Vec<&str> = text.split(|char: char| char.is_control()).map(str::trim).collect();
     let line = words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     let chars = line.chars().count();
-    line.chars().skip(chars.saturating_sub(WORDS_CHARS_MAX)).collect()
+    line.chars().skip(chars.saturating_sub(EXCERPT_CHARS_MAX)).collect()
 }
 
 #[cfg(test)]
@@ -250,6 +250,6 @@ mod tests {
     #[test]
     fn text_is_shortened_to_one_line() {
         assert_eq!(one_line(b"first\n\n  second\x1b[31m\n"), "first second [31m");
-        assert_eq!(one_line(&vec![b'x'; 1000]).len(), WORDS_CHARS_MAX);
+        assert_eq!(one_line(&vec![b'x'; 1000]).len(), EXCERPT_CHARS_MAX);
     }
 }

@@ -5,8 +5,9 @@
 //! ```
 //!
 //! A task never blocks on its output: everything it writes is read, and old lines are dropped if no reader has fetched
-//! them in time. The output of an ended task may explain why it ended, so it is kept until the managers forget the task.
-//! Masking prevents accidental leaks in logs, but is no security boundary: a program can still print a value backwards.
+//! them in time. The output of an ended task may explain why it ended, so it is kept until the managers forget the
+//! task. Masking prevents accidental leaks in logs, but is no security boundary: a program can still print a value
+//! backwards.
 
 mod fingerprints;
 mod lines;
@@ -44,7 +45,7 @@ pub fn excerpt(output: &[u8], values: impl Iterator<Item = SecretBytes>) -> Stri
 pub(crate) fn masked(output: &[u8], values: impl Iterator<Item = Arc<Value>>) -> String {
     let log = Log::default();
     log.know(values.enumerate().map(|(at, value)| (VersionId::new(at.to_string()), value)).collect());
-    log.last_words(output)
+    log.excerpt(output)
 }
 
 #[derive(Default)]
@@ -61,7 +62,7 @@ pub(crate) struct Kept {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ending {
     pub(crate) at_ms: i64,
-    pub(crate) words: String,
+    pub(crate) summary: String,
 }
 
 impl Log {
@@ -98,21 +99,21 @@ impl Log {
     }
 
     /// Returns the end of a check's or hook's output as one masked line, for use in a report.
-    pub(crate) fn last_words(&self, output: &[u8]) -> String {
-        let mut words = String::new();
+    pub(crate) fn excerpt(&self, output: &[u8]) -> String {
+        let mut summary = String::new();
         self.0.send_if_modified(|kept| {
-            words = mask::one_line(kept.mask.hide(output).expose());
+            summary = mask::one_line(kept.mask.hide(output).expose());
             false
         });
-        words
+        summary
     }
 
     /// Ends the log after the workload has ended and all its output was written. Drops the plaintext of all values.
     /// Only the first call counts.
-    pub(crate) fn end(&self, words: &str) {
+    pub(crate) fn end(&self, summary: &str) {
         self.0.send_modify(|kept| {
             kept.mask = Mask::default();
-            kept.ending.get_or_insert_with(|| Ending { at_ms: SystemClock.now_ms(), words: words.to_owned() });
+            kept.ending.get_or_insert_with(|| Ending { at_ms: SystemClock.now_ms(), summary: summary.to_owned() });
         });
     }
 
@@ -125,8 +126,8 @@ impl Log {
         self.0.subscribe()
     }
 
-    /// Returns lines from number `from` on, as many as fit into `bytes`, but at least one if there is any. With the last
-    /// line of an ended log, also returns how the task has ended.
+    /// Returns lines from number `from` on, as many as fit into `bytes`, but at least one if there is any. With the
+    /// last line of an ended log, also returns how the task has ended.
     pub(crate) fn read(&self, from: u64, bytes: usize) -> (Read, Option<Ending>) {
         let kept = self.0.borrow();
         let read = kept.ring.read(from, bytes);
@@ -164,15 +165,17 @@ impl Logs {
     }
 
     /// Ends a log. It stays available within the limits. Above them, the tasks that ended first lose their lines.
-    pub(crate) fn end(&self, log: &Arc<Log>, service: &str, words: &str) {
-        log.end(words);
+    pub(crate) fn end(&self, log: &Arc<Log>, service: &str, summary: &str) {
+        log.end(summary);
         let mut all = self.0.lock();
         // If the task was started again, only the log of its new instance is kept.
         let Some(place) = all.iter().position(|kept| Arc::ptr_eq(&kept.log, log)) else { return };
         let ended = TaskLog { ended_of: Some(service.to_owned()), ..all.remove(place) };
         all.push(ended);
         let mut have_ended = all.iter().enumerate().filter(|(_, kept)| kept.ended_of.is_some());
-        if let (Some((first, _)), true) = (have_ended.next(), have_ended.count() >= ENDED_TASKS_MAX) {
+        if let Some((first, _)) = have_ended.next()
+            && have_ended.count() >= ENDED_TASKS_MAX
+        {
             all.remove(first);
         }
         make_room(ENDED_SERVICE_BYTES_MAX, all.iter().filter(|kept| kept.ended_of.as_deref() == Some(service)));

@@ -13,10 +13,10 @@ use super::kernel_events::{Events, raise_thread_priority};
 use super::processes::{Proc, Process, ProcessEnds, ProcessTable};
 use super::watched_files::{FileId, Opened, Report, Watched};
 use super::{Opener, Readers, Reading, ReadingCallback};
-use crate::report::ReceiptKey;
+use crate::ids::ReceiptKey;
 
-/// The pause after events that only repeat earlier ones. The kernel merges those that arrive meanwhile, so a program that
-/// reads its files constantly causes little load.
+/// The pause after events that only repeat earlier ones. The kernel merges those that arrive meanwhile, so a program
+/// that reads its files constantly causes little load.
 const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
 
 /// The watch on a worker's files. Its thread ends when this is dropped.
@@ -38,14 +38,14 @@ struct Orders {
 }
 
 impl EventThread {
-    pub(super) fn begin(tell: &ReadingCallback) -> io::Result<Self> {
-        Self::with(Events::open()?, tell)
+    pub(super) fn begin(callback: &ReadingCallback) -> io::Result<Self> {
+        Self::with(Events::open()?, callback)
     }
 
-    fn with(events: Events, tell: &ReadingCallback) -> io::Result<Self> {
+    fn with(events: Events, callback: &ReadingCallback) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             events,
-            files: Files { watched: Mutex::default(), processes: Proc::default(), tell: Arc::clone(tell) },
+            files: Files { watched: Mutex::default(), processes: Proc::default(), callback: Arc::clone(callback) },
             wake: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
             orders: Mutex::default(),
         });
@@ -63,10 +63,10 @@ impl EventThread {
             Ok(id) => {
                 let replaced = watched.add(id, key.clone(), Arc::clone(readers), Instant::now());
                 drop(watched);
-                files.tell(replaced);
-                files.tell([(key, Reading::Watched)]);
+                files.report(replaced);
+                files.report([(key, Reading::Watched)]);
             }
-            Err(error) => tracing::debug!(%error, target = key.3, "cannot watch a file for readers"),
+            Err(error) => tracing::debug!(%error, target = key.target, "cannot watch a file for readers"),
         }
     }
 
@@ -152,7 +152,7 @@ impl Shared {
 pub(super) struct Files {
     watched: Mutex<Watched>,
     processes: Proc,
-    tell: ReadingCallback,
+    callback: ReadingCallback,
 }
 
 impl Files {
@@ -160,8 +160,8 @@ impl Files {
         self.watched.lock().readers(id)
     }
 
-    /// Handles the opening of a file. `reader` is `None` if that process is unknown or has ended. Returns whether it was
-    /// news.
+    /// Handles the opening of a file. `reader` is `None` if that process is unknown or has ended. Returns whether it
+    /// was news.
     pub(super) fn opened_by(&self, id: FileId, by: Opener, reader: Option<Process>) -> bool {
         // List the processes without the lock, because deliveries wait for it. The list is kept for the search.
         if self.watched.lock().needs_search(id) {
@@ -171,7 +171,7 @@ impl Files {
         match opened {
             Opened::Again => return false,
             Opened::Nothing => {}
-            Opened::Report(report) => self.tell([report]),
+            Opened::Report(report) => self.report([report]),
         }
         true
     }
@@ -181,43 +181,37 @@ impl Files {
             self.processes.ended(*process);
             self.processes.all();
             let reports = self.watched.lock().ended(*process, Instant::now(), &self.processes);
-            self.tell(reports);
+            self.report(reports);
         }
     }
 
     /// Reports all watched files as unknown after lost events, because each of them may have been read.
     pub(super) fn lost(&self) {
         let all = self.watched.lock().lost();
-        self.tell(all.into_iter().map(|key| (key, Reading::Unknown)));
+        self.report(all.into_iter().map(|key| (key, Reading::Unknown)));
     }
 
-    fn tell(&self, reports: impl IntoIterator<Item = Report>) {
+    fn report(&self, reports: impl IntoIterator<Item = Report>) {
         for (key, reading) in reports {
-            (self.tell)(key, reading);
+            (self.callback)(key, reading);
         }
     }
 }
 
 #[cfg(test)]
 pub(super) mod tests {
-    #![allow(clippy::unwrap_used, clippy::print_stderr)] // a failed unwrap is a failed test; a skipped test must be visible
-
-    use rustix::process::geteuid;
+    // A failed unwrap is a failed test, and a skipped test must be visible.
+    #![allow(clippy::unwrap_used)]
 
     use super::*;
 
-    pub(in crate::reads) fn inotify(tell: &ReadingCallback) -> EventThread {
-        EventThread::with(Events::inotify().unwrap(), tell).unwrap()
+    pub(in crate::reads) fn inotify(callback: &ReadingCallback) -> EventThread {
+        EventThread::with(Events::inotify().unwrap(), callback).unwrap()
     }
 
     /// Returns a watch through fanotify, or `None` without root.
     pub(in crate::reads) fn fanotify() -> Option<impl FnOnce(&ReadingCallback) -> EventThread> {
-        let required = std::env::var("WARDROOM_TEST_REQUIRE").is_ok_and(|required| required.contains("root"));
-        let is_root = geteuid().is_root();
-        assert!(is_root || !required, "fanotify needs root");
-        if !is_root {
-            eprintln!("SKIPPED: fanotify needs root");
-        }
-        is_root.then_some(|tell: &ReadingCallback| EventThread::with(Events::fanotify().unwrap(), tell).unwrap())
+        wardroom_workbench::skip::root_or_skip("the tests of reads with fanotify")
+            .then_some(|callback: &ReadingCallback| EventThread::with(Events::fanotify().unwrap(), callback).unwrap())
     }
 }

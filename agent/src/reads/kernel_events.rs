@@ -1,9 +1,9 @@
-//! Learns from the kernel that a file was opened. Fanotify tells which process did it, and through which mount, but needs
-//! root. Inotify tells neither.
+//! Learns from the kernel that a file was opened. Fanotify tells which process did it, and through which mount, but
+//! needs root. Inotify tells neither.
 //!
 //! With inotify, the watched events are reads, and closes of files that were not open for writing. The latter cover
-//! programs that map a file into memory, which causes no read event. This worker writes and erases files without causing
-//! either event.
+//! programs that map a file into memory, which causes no read event. This worker writes and erases files without
+//! causing either event.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -44,7 +44,9 @@ impl Events {
                 Ok(fanotify) => return Ok(fanotify),
                 Err(error) => tracing::warn!(
                     %error,
-                    "the kernel does not allow fanotify, so everybody who reads a secret counts as the program of its task, and after a rotation a program may keep the old value; allow what wardroom.service allows: CAP_SYS_ADMIN, fanotify_init and fanotify_mark"
+                    "the kernel does not allow fanotify, so everybody who reads a secret counts as the program \
+                     of its task, and after a rotation a program may keep the old value; allow what \
+                     wardroom.service allows: CAP_SYS_ADMIN, fanotify_init and fanotify_mark"
                 ),
             }
         }
@@ -74,7 +76,7 @@ impl Events {
             }
             Self::Inotify(inotify) => {
                 let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-                inotify::add_watch(inotify, path, WatchFlags::ACCESS | WatchFlags::CLOSE_NOWRITE).map(watch_id)
+                inotify::add_watch(inotify, path, WatchFlags::ACCESS | WatchFlags::CLOSE_NOWRITE).map(FileId::Watch)
             }
         }
     }
@@ -101,8 +103,8 @@ fn read_fanotify(fanotify: &Fanotify, files: &Files) -> Result<bool, Errno> {
     loop {
         match fanotify.read_events() {
             Ok(events) => {
-                let news = events.iter().filter(|event| take(event, files));
-                if news.count() == 0 && !events.is_empty() {
+                let changes = events.iter().filter(|event| take(event, files));
+                if changes.count() == 0 && !events.is_empty() {
                     return Ok(false);
                 }
             }
@@ -133,7 +135,7 @@ fn take(event: &FanotifyEvent, files: &Files) -> bool {
 }
 
 fn id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
-    fstat(file).map(|stat| (stat.st_dev, stat.st_ino))
+    fstat(file).map(|stat| FileId::Inode { device: stat.st_dev, inode: stat.st_ino })
 }
 
 /// Decides which process opened `file`. The kernel opens the handle through the same mount as the reader did.
@@ -152,22 +154,18 @@ fn opener(readers: &Readers, file: BorrowedFd<'_>, pid: u32) -> Opener {
 fn read_inotify(inotify: &OwnedFd, files: &Files) -> Result<bool, Errno> {
     let mut buffer = [MaybeUninit::uninit(); BUFFER_BYTES];
     let mut events = Reader::new(inotify, &mut buffer);
-    let mut are_news = true;
+    let mut are_all_new = true;
     loop {
         match events.next() {
             Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => files.lost(),
             Ok(event) if event.events().intersects(ReadFlags::ACCESS | ReadFlags::CLOSE_NOWRITE) => {
-                are_news &= files.opened_by(watch_id(event.wd()), Opener::Unsure, None);
+                are_all_new &= files.opened_by(FileId::Watch(event.wd()), Opener::Unsure, None);
             }
             Ok(_) | Err(Errno::INTR) => {}
-            Err(Errno::AGAIN) => return Ok(are_news),
+            Err(Errno::AGAIN) => return Ok(are_all_new),
             Err(error) => return Err(error),
         }
     }
-}
-
-fn watch_id(watch: i32) -> FileId {
-    (0, u64::from(watch.unsigned_abs()))
 }
 
 /// Gives this thread real-time priority, so that it runs as soon as there is an event. The parents of a `cat` in a

@@ -12,8 +12,8 @@
 //! - **files**: every reader except this worker counts, because the readers are programs of the host.
 //!
 //! A reader in a container may have ended before its parents were inspected, or share the host's process ids, so that a
-//! daemon looks like an `exec`. Without root, the worker uses inotify, which does not tell who reads. Such readers count
-//! as the program, unless a health check or an `exec` is running that may have been the reader.
+//! daemon looks like an `exec`. Without root, the worker uses inotify, which does not tell who reads. Such readers
+//! count as the program, unless a health check or an `exec` is running that may have been the reader.
 //!
 //! A task may have several processes, and each keeps the version that it has read. So a new version counts as read only
 //! once no process of the task has an earlier one: each has read the new version or ended (`values_in_use`).
@@ -42,8 +42,8 @@ use self::event_thread::EventThread;
 use self::kernel_events::Events;
 pub use self::processes::started_at;
 use crate::assignments::AssignedFile;
+use crate::ids::ReceiptKey;
 use crate::ids::TaskId;
-use crate::report::ReceiptKey;
 
 /// What is known about the reading of one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,11 +84,11 @@ pub(crate) enum Reads {
 
 impl Reads {
     /// Starts the watch. If the kernel does not allow it, nothing is reported.
-    pub(crate) fn begin(watcher: Watcher, tell: ReadingCallback) -> Arc<Self> {
+    pub(crate) fn begin(watcher: Watcher, callback: ReadingCallback) -> Arc<Self> {
         Arc::new(match watcher {
             Watcher::Nobody => Self::Nothing,
-            Watcher::Simulated => Self::Simulated(tell),
-            Watcher::Kernel => EventThread::begin(&tell)
+            Watcher::Simulated => Self::Simulated(callback),
+            Watcher::Kernel => EventThread::begin(&callback)
                 .inspect_err(|error| tracing::warn!(%error, "cannot track which programs read their secrets"))
                 .map_or(Self::Nothing, Self::Kernel),
         })
@@ -111,7 +111,7 @@ impl TaskReads {
     /// Starts watching `file`, which is not visible yet. Simulated files have no `handle`.
     pub(crate) fn written(&self, file: &AssignedFile, handle: Option<BorrowedFd<'_>>) {
         match (&*self.all, handle) {
-            (Reads::Simulated(tell), _) => tell(self.key(file), Reading::Read(Instant::now())),
+            (Reads::Simulated(callback), _) => callback(self.key(file), Reading::Read(Instant::now())),
             (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, self.key(file), &self.readers),
             _ => {}
         }
@@ -147,8 +147,12 @@ impl TaskReads {
     }
 
     fn key(&self, file: &AssignedFile) -> ReceiptKey {
-        let (secret, version, target) = file.about();
-        (self.task.clone(), secret.to_string(), version, target)
+        ReceiptKey {
+            task: self.task.clone(),
+            secret: file.secret.to_string(),
+            version: file.version,
+            target: file.target.clone(),
+        }
     }
 }
 

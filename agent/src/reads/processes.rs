@@ -21,8 +21,8 @@ pub(super) struct Process {
 /// A time since the start of the machine, in hundredths of a second.
 pub(super) type Ticks = u64;
 
-/// The time between the opening of a file and the event about it, even on a busy machine. Programs often fork right after
-/// they have read a file, so what a parent reads within this time after a fork counts as read before it.
+/// The time between the opening of a file and the event about it, even on a busy machine. Programs often fork right
+/// after they have read a file, so what a parent reads within this time after a fork counts as read before it.
 pub(super) const DELAY: Ticks = 5;
 
 /// The relevant fields of `/proc/PID/stat`.
@@ -183,18 +183,18 @@ struct Status {
     inside: Option<u32>,
 }
 
-/// Decides by its parents whether a process in a container belongs to the container's program. It does if one of them is
-/// the container's first process, `first`, which is 0 if it is not known yet. The process must have opened a file through
-/// the container's mount.
+/// Decides by its parents whether a process in a container belongs to the container's program. It does if one of them
+/// is the container's first process, `first`, which is 0 if it is not known yet. The process must have opened a file
+/// through the container's mount.
 pub(super) fn opener_in_container(pid: u32, first: u32) -> Opener {
-    climb(pid, first, status)
+    walk_ancestors(pid, first, status)
 }
 
 fn status(pid: u32) -> Option<Status> {
     parse_status(&std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?)
 }
 
-fn climb(mut pid: u32, first: u32, status: impl Fn(u32) -> Option<Status>) -> Opener {
+fn walk_ancestors(mut pid: u32, first: u32, status: impl Fn(u32) -> Option<Status>) -> Opener {
     let mut child = None;
     for _ in 0..PARENTS_MAX {
         match (status(pid), child) {
@@ -318,7 +318,7 @@ pub(super) mod tests {
 
     /// A process table with pid, parent and the pid inside the container, which is 0 outside.
     fn opener_among(table: &[(u32, u32, u32)], first: u32, pid: u32) -> Opener {
-        climb(pid, first, |pid| {
+        walk_ancestors(pid, first, |pid| {
             let found = table.iter().find(|(number, ..)| *number == pid);
             found.map(|&(_, parent, inside)| Status { parent, inside: (inside != 0).then_some(inside) })
         })
@@ -370,11 +370,11 @@ pub(super) mod tests {
 
     #[test]
     fn a_parent_that_ends_during_the_search_is_skipped() {
-        let looked = Cell::new(0);
-        let opener = climb(62, 60, |pid| {
-            looked.set(looked.get() + 1);
+        let lookups = Cell::new(0);
+        let opener = walk_ancestors(62, 60, |pid| {
+            lookups.set(lookups.get() + 1);
             match pid {
-                62 if looked.get() == 1 => Some(Status { parent: 61, inside: Some(8) }),
+                62 if lookups.get() == 1 => Some(Status { parent: 61, inside: Some(8) }),
                 62 => Some(Status { parent: 60, inside: Some(8) }),
                 60 => Some(Status { parent: 50, inside: Some(1) }),
                 _ => None,

@@ -15,22 +15,22 @@ use super::event_thread::tests::{fanotify, inotify};
 use super::processes::{DELAY, Proc, ProcessTable};
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// One watched file of a task, and the results reported for it.
 struct Watching {
     _home: TempDir,
     path: PathBuf,
     reads: Arc<TaskReads>,
-    told: Receiver<Reading>,
+    readings: Receiver<Reading>,
 }
 
 impl Watching {
     fn by(kernel: impl FnOnce(&ReadingCallback) -> EventThread) -> Self {
-        let (say, told) = channel();
-        let say = Mutex::new(say);
-        let tell: ReadingCallback = Arc::new(move |_key, reading| say.lock().send(reading).unwrap());
-        let all = Arc::new(Reads::Kernel(kernel(&tell)));
+        let (sender, readings) = channel();
+        let sender = Mutex::new(sender);
+        let callback: ReadingCallback = Arc::new(move |_key, reading| sender.lock().send(reading).unwrap());
+        let all = Arc::new(Reads::Kernel(kernel(&callback)));
         // The tests of the whole program cover processes and containers, which need mounts.
         let reads = Arc::new(TaskReads::new(&all, &TaskId::new("t"), Kind::Files));
         let home = tempfile::tempdir_in("/dev/shm").unwrap();
@@ -39,7 +39,7 @@ impl Watching {
         file.write_all(b"value").unwrap();
         reads.written(&wanted(), Some(file.as_fd()));
         drop(file);
-        let watching = Self { _home: home, path, reads, told };
+        let watching = Self { _home: home, path, reads, readings };
         assert_eq!(watching.next(), Reading::Watched);
         watching
     }
@@ -56,7 +56,7 @@ impl Watching {
     }
 
     fn next(&self) -> Reading {
-        self.told.recv_timeout(PATIENCE).unwrap()
+        self.readings.recv_timeout(TIMEOUT).unwrap()
     }
 
     /// Makes another program read the file.
@@ -78,7 +78,7 @@ impl Watching {
         assert!(matches!(reading, Reading::Read(_)), "{reading:?}");
         self.cat();
         self.settle();
-        assert!(self.told.try_recv().is_err(), "the first reading is told, and no other");
+        assert!(self.readings.try_recv().is_err(), "the first reading is told, and no other");
     }
 }
 
@@ -102,7 +102,7 @@ fn fanotify_ignores_reads_by_this_worker() {
     let watching = Watching::by(kernel);
     std::fs::read(&watching.path).unwrap();
     watching.settle();
-    assert!(watching.told.try_recv().is_err(), "its own reading does not count");
+    assert!(watching.readings.try_recv().is_err(), "its own reading does not count");
     watching.cat();
     watching.assert_read();
 }
@@ -124,7 +124,7 @@ fn a_new_version_counts_as_read_once_no_process_has_the_old_one() {
     watching.rotate();
     watching.cat();
     watching.settle();
-    assert!(watching.told.try_recv().is_err(), "the shell has the old value");
+    assert!(watching.readings.try_recv().is_err(), "the shell has the old value");
     // A child of the shell, which has a copy of the shell's memory and waits for a writer.
     run(&format!("mkfifo {path}.wait; (read line < {path}.wait) &"));
     let processes = Proc::default();
@@ -133,7 +133,7 @@ fn a_new_version_counts_as_read_once_no_process_has_the_old_one() {
         std::thread::yield_now();
     }
     run(&format!("read value < {path}"));
-    assert!(watching.told.try_recv().is_err(), "the child still has the old value");
+    assert!(watching.readings.try_recv().is_err(), "the child still has the old value");
     std::fs::write(format!("{path}.wait"), "end\n").unwrap();
     assert!(matches!(watching.next(), Reading::Read(_)));
     drop(shell.stdin.take());
@@ -154,7 +154,7 @@ fn inotify_ignores_writes_by_this_worker() {
     file.write_all(b"other").unwrap();
     drop(file);
     watching.settle();
-    assert!(watching.told.try_recv().is_err(), "an erasure is no reading");
+    assert!(watching.readings.try_recv().is_err(), "an erasure is no reading");
     watching.cat();
     watching.assert_read();
 }
@@ -175,7 +175,7 @@ fn the_reader_is_unknown_while_a_health_check_runs() {
     assert_eq!(watching.next(), Reading::Unknown);
     drop(check);
     watching.settle();
-    while watching.told.try_recv().is_ok() {}
+    while watching.readings.try_recv().is_ok() {}
     watching.cat();
     watching.assert_read();
 }
@@ -186,16 +186,17 @@ fn a_file_that_is_erased_is_not_watched() {
     watching.reads.gone(&wanted());
     watching.cat();
     watching.settle();
-    assert!(watching.told.try_recv().is_err());
+    assert!(watching.readings.try_recv().is_err());
 }
 
 #[test]
 fn simulated_programs_read_at_once() {
-    let (say, told) = channel();
-    let say = Mutex::new(say);
-    let all = Reads::begin(Watcher::Simulated, Arc::new(move |key, reading| say.lock().send((key, reading)).unwrap()));
+    let (sender, readings) = channel();
+    let sender = Mutex::new(sender);
+    let all =
+        Reads::begin(Watcher::Simulated, Arc::new(move |key, reading| sender.lock().send((key, reading)).unwrap()));
     TaskReads::new(&all, &TaskId::new("t"), Kind::Process).written(&wanted(), None);
-    let ((task, _, version, target), reading) = told.try_recv().unwrap();
+    let (ReceiptKey { task, version, target, .. }, reading) = readings.try_recv().unwrap();
     assert_eq!((task.as_str(), version, target.as_str()), ("t", 1, "pw"));
     assert!(matches!(reading, Reading::Read(_)));
 }

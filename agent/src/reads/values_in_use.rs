@@ -85,7 +85,7 @@ impl TargetReads {
         processes: &impl ProcessTable,
     ) -> bool {
         let may_be = self.waits_for.is_none() || self.waits_for == reader;
-        *version == self.present && !self.is_read && may_be && self.look(task, processes)
+        *version == self.present && !self.is_read && may_be && self.search(task, processes)
     }
 
     /// Whether the next reading of the present version leads to a search among all processes.
@@ -94,7 +94,7 @@ impl TargetReads {
     }
 
     /// Returns whether no process has another version, so that the present one counts as read.
-    pub(super) fn look(&mut self, task: &str, processes: &impl ProcessTable) -> bool {
+    pub(super) fn search(&mut self, task: &str, processes: &impl ProcessTable) -> bool {
         self.waits_for = None;
         // Nothing else was ever read in most tasks, which makes the search needless.
         if self.needs_search() {
@@ -105,8 +105,8 @@ impl TargetReads {
             self.waits_for = reader.or_else(|| {
                 let all = processes.all();
                 let mut forked = all.iter().filter(|(_, stat)| stat.is_forked);
-                let heir = forked.find(|&(&pid, _)| self.version_of(pid, &all, task, processes).is_some_and(is_other));
-                heir.map(|(&pid, stat)| Process { pid, started: stat.started })
+                let child = forked.find(|&(&pid, _)| self.version_of(pid, &all, task, processes).is_some_and(is_other));
+                child.map(|(&pid, stat)| Process { pid, started: stat.started })
             });
         }
         self.is_read = self.waits_for.is_none();
@@ -126,7 +126,8 @@ impl TargetReads {
     }
 
     fn forget_ended(&mut self, processes: &impl ProcessTable) {
-        let (all, now) = (processes.all(), processes.now());
+        let all = processes.all();
+        let now = processes.now();
         self.by_process.retain(|process, _| {
             // The list may be older than the process.
             let is_new = process.started.saturating_add(DELAY) >= now;

@@ -33,7 +33,7 @@ fn each_process_with_the_old_version_has_to_read_the_new_one_or_end() {
     assert!(!read(&mut reads, 2, processes.find(11), &processes));
     assert_eq!(reads.waits_for(), processes.find(12));
     processes.end(12);
-    assert!(reads.look(TASK, &processes), "it has ended");
+    assert!(reads.search(TASK, &processes), "it has ended");
     assert_eq!(reads.waits_for(), None);
 }
 

@@ -9,10 +9,16 @@ use tokio::time::Instant;
 use super::processes::{Process, ProcessTable};
 use super::values_in_use::{TargetReads, Version};
 use super::{Opener, Readers, Reading};
-use crate::report::ReceiptKey;
+use crate::ids::ReceiptKey;
 
-/// The kernel's id of a file: device and inode, or the number of a watch.
-pub(super) type FileId = (u64, u64);
+/// The kernel's id of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum FileId {
+    /// With fanotify.
+    Inode { device: u64, inode: u64 },
+    /// With inotify.
+    Watch(i32),
+}
 
 pub(super) type Report = (ReceiptKey, Reading);
 
@@ -20,8 +26,20 @@ pub(super) type Report = (ReceiptKey, Reading);
 pub(super) struct Watched {
     files: HashMap<FileId, (ReceiptKey, Arc<Readers>)>,
     ids: BTreeMap<ReceiptKey, FileId>,
-    /// What processes have read, by task and target.
-    targets: BTreeMap<(String, String), TargetReads>,
+    /// What processes have read.
+    targets: BTreeMap<TargetKey, TargetReads>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct TargetKey {
+    task: String,
+    target: String,
+}
+
+impl TargetKey {
+    fn of(file: &ReceiptKey) -> Self {
+        Self { task: file.task.clone(), target: file.target.clone() }
+    }
 }
 
 /// The effect of a process's opening a file.
@@ -42,10 +60,9 @@ impl Watched {
             self.ids.remove(&before);
         }
         self.ids.insert(key.clone(), id);
-        let (task, secret, version, target) = key;
-        let reads = self.targets.entry((task.clone(), target.clone())).or_default();
-        let (secret, version) = reads.replace((secret, version))?;
-        Some(((task, secret, version, target), Reading::Read(now)))
+        let reads = self.targets.entry(TargetKey::of(&key)).or_default();
+        let (secret, version) = reads.replace((key.secret, key.version))?;
+        Some((ReceiptKey { secret, version, ..key }, Reading::Read(now)))
     }
 
     /// Stops watching a file. What processes have read stays known, because they still have the value.
@@ -56,13 +73,13 @@ impl Watched {
     }
 
     pub(super) fn forget_task(&mut self, task: &str) {
-        let first = (task.to_owned(), String::new(), 0, String::new());
-        let of_task = self.ids.range(first..).take_while(|((of, ..), _)| of == task);
+        let first = ReceiptKey { task: task.to_owned(), ..ReceiptKey::default() };
+        let of_task = self.ids.range(first..).take_while(|(key, _)| key.task == task);
         let of_task: Vec<ReceiptKey> = of_task.map(|(key, _)| key.clone()).collect();
         for key in &of_task {
             self.forget(key);
         }
-        self.targets.retain(|(of, _), _| of != task);
+        self.targets.retain(|key, _| key.task != task);
     }
 
     pub(super) fn readers(&self, id: FileId) -> Option<Arc<Readers>> {
@@ -71,10 +88,10 @@ impl Watched {
 
     /// Whether the opening of this file leads to a search among all processes.
     pub(super) fn needs_search(&self, id: FileId) -> bool {
-        let Some(((task, _, _, target), _)) = self.files.get(&id) else {
+        let Some((key, _)) = self.files.get(&id) else {
             return false;
         };
-        self.targets.get(&(task.clone(), target.clone())).is_some_and(TargetReads::needs_search)
+        self.targets.get(&TargetKey::of(key)).is_some_and(TargetReads::needs_search)
     }
 
     /// Handles the opening of a file. `reader` is `None` if that process is unknown or has ended. A version counts as
@@ -90,9 +107,8 @@ impl Watched {
         let Some((key, readers)) = self.files.get(&id) else {
             return Opened::Nothing;
         };
-        let (task, secret, number, target) = key;
-        let version: Version = (secret.clone(), *number);
-        let reads = self.targets.entry((task.clone(), target.clone())).or_default();
+        let version: Version = (key.secret.clone(), key.version);
+        let reads = self.targets.entry(TargetKey::of(key)).or_default();
         if by == Opener::Unsure && reader.is_none() && reads.counts_as_read(&version) {
             return Opened::Again;
         }
@@ -104,7 +120,7 @@ impl Watched {
         if !reads.opened(&version, reader, processes) {
             return Opened::Again;
         }
-        if reads.is_read_now(&version, reader, task, processes) {
+        if reads.is_read_now(&version, reader, &key.task, processes) {
             Opened::Report((key.clone(), reading(reads, now)))
         } else {
             Opened::Nothing
@@ -119,11 +135,14 @@ impl Watched {
     /// Handles the end of such a process.
     pub(super) fn ended(&mut self, process: Process, now: Instant, processes: &impl ProcessTable) -> Vec<Report> {
         let mut reports = Vec::new();
-        for ((task, target), reads) in &mut self.targets {
+        for (TargetKey { task, target }, reads) in &mut self.targets {
             reads.forget(process);
-            if reads.waits_for() == Some(process) && reads.look(task, processes) {
+            if reads.waits_for() == Some(process) && reads.search(task, processes) {
                 let (secret, version) = reads.present().clone();
-                reports.push(((task.clone(), secret, version, target.clone()), reading(reads, now)));
+                reports.push((
+                    ReceiptKey { task: task.clone(), secret, version, target: target.clone() },
+                    reading(reads, now),
+                ));
             }
         }
         reports

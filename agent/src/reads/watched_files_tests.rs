@@ -3,14 +3,15 @@
 use super::*;
 use crate::reads::processes::tests::Processes;
 
-const FILE: FileId = (1, 7);
+const FILE: FileId = FileId::Watch(7);
 
 fn key(version: u32) -> ReceiptKey {
-    ("task".into(), "secret".into(), version, "pw".into())
+    ReceiptKey { task: "task".into(), secret: "secret".into(), version, target: "pw".into() }
 }
 
 fn watched() -> (Watched, Arc<Readers>) {
-    let (mut watched, readers) = (Watched::default(), Arc::<Readers>::default());
+    let mut watched = Watched::default();
+    let readers = Arc::<Readers>::default();
     watched.add(FILE, key(1), Arc::clone(&readers), Instant::now());
     (watched, readers)
 }
@@ -34,7 +35,8 @@ fn only_the_first_reading_by_an_unknown_process_is_reported() {
 #[test]
 fn only_the_first_reading_by_the_program_is_reported() {
     let (mut watched, _) = watched();
-    let (now, processes) = (Instant::now(), Processes::default().with(7, 1, 0, false));
+    let now = Instant::now();
+    let processes = Processes::default().with(7, 1, 0, false);
     let program = processes.find(7);
     assert_eq!(watched.opened_by(FILE, Opener::Other, program, now, &processes), Opened::Nothing);
     let read = Opened::Report((key(1), Reading::Read(now)));
@@ -46,7 +48,8 @@ fn only_the_first_reading_by_the_program_is_reported() {
 #[test]
 fn an_unknown_reader_counts_unless_a_session_is_running() {
     let (mut watched, readers) = watched();
-    let (now, processes) = (Instant::now(), Processes::default());
+    let now = Instant::now();
+    let processes = Processes::default();
     readers.sessions.lock().insert("check".into());
     assert_eq!(opened(&mut watched, now), Opened::Report((key(1), Reading::Unknown)));
     assert_eq!(watched.opened_by(FILE, Opener::Other, None, now, &processes), Opened::Nothing);
@@ -62,7 +65,7 @@ fn an_erased_file_is_forgotten_and_its_id_may_be_reused() {
     watched.add(FILE, key(2), Arc::clone(&readers), now);
     watched.forget(&key(1));
     assert_eq!(watched.lost(), [key(2)], "the number belongs to the later file");
-    watched.add((1, 8), key(2), readers, now);
+    watched.add(FileId::Watch(8), key(2), readers, now);
     assert_eq!(opened(&mut watched, now), Opened::Nothing, "written again, under another number");
     watched.add(FILE, key(3), Arc::default(), now);
     watched.forget_task("tas");
@@ -74,10 +77,11 @@ fn an_erased_file_is_forgotten_and_its_id_may_be_reused() {
 #[test]
 fn after_lost_events_a_later_version_does_not_count_as_read() {
     let (mut watched, readers) = watched();
-    let (now, processes) = (Instant::now(), Processes::default().with(7, 1, 0, false));
+    let now = Instant::now();
+    let processes = Processes::default().with(7, 1, 0, false);
     assert_eq!(watched.lost(), [key(1)]);
-    watched.add((1, 8), key(2), readers, now);
-    let opened = watched.opened_by((1, 8), Opener::Program, processes.find(7), now, &processes);
+    watched.add(FileId::Watch(8), key(2), readers, now);
+    let opened = watched.opened_by(FileId::Watch(8), Opener::Program, processes.find(7), now, &processes);
     assert_eq!(opened, Opened::Report((key(2), Reading::Unknown)), "another process may have read v1 unnoticed");
 }
 
@@ -87,11 +91,11 @@ fn a_version_that_only_some_processes_have_read_is_reported_when_the_previous_on
     let processes = Processes::default().with(7, 1, 0, false).with(8, 1, 0, false);
     let now = Instant::now();
     watched.opened_by(FILE, Opener::Program, processes.find(7), now, &processes);
-    assert_eq!(watched.add((1, 8), key(2), Arc::clone(&readers), now), None);
-    let opened = watched.opened_by((1, 8), Opener::Program, processes.find(8), now, &processes);
+    assert_eq!(watched.add(FileId::Watch(8), key(2), Arc::clone(&readers), now), None);
+    let opened = watched.opened_by(FileId::Watch(8), Opener::Program, processes.find(8), now, &processes);
     assert_eq!(opened, Opened::Nothing, "the other process still has v1");
     let partly_read = Some((key(2), Reading::Read(now)));
-    assert_eq!(watched.add((1, 9), key(1), readers, now), partly_read, "the failed version is in use");
-    let opened = watched.opened_by((1, 9), Opener::Program, processes.find(8), now, &processes);
+    assert_eq!(watched.add(FileId::Watch(9), key(1), readers, now), partly_read, "the failed version is in use");
+    let opened = watched.opened_by(FileId::Watch(9), Opener::Program, processes.find(8), now, &processes);
     assert_eq!(opened, Opened::Report((key(1), Reading::Read(now))), "both have v1 again");
 }

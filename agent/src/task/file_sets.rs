@@ -1,8 +1,8 @@
 //! Publishes the sets of files of one task, reads them back, and erases what is no longer wanted.
 //!
-//! A replaced set stays for a short grace period, because programs may be about to open its files. A file that a program
-//! has open or mapped into memory stays until the program has closed it or the managers withdraw the file, because an
-//! erasure changes the bytes that the program reads.
+//! A replaced set stays for a short grace period, because programs may be about to open its files. A file that a
+//! program has open or mapped into memory stays until the program has closed it or the managers withdraw the file,
+//! because an erasure changes the bytes that the program reads.
 //!
 //! A removed target is erased from every set at once, even from the visible set if no new one can be published. A file
 //! counts as erased when no set contains it any more, and then its receipt is sent.
@@ -17,6 +17,7 @@ use wardroom_keys::{SecretBytes, receipt_digest};
 
 use super::{Shared, TaskTimings};
 use crate::assignments::{AssignedFile, AssignedTask, FileKey};
+use crate::executor::IdOffsets;
 use crate::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target};
 use crate::ids::TaskId;
 use crate::reads::TaskReads;
@@ -42,8 +43,8 @@ struct Stored {
 enum Stage {
     /// The visible set has the file.
     Visible,
-    /// The file is erased from `goes_at` on, once no program has it open.
-    Replaced { at: Instant, goes_at: Instant },
+    /// The file is erased from `erase_at` on, once no program has it open.
+    Replaced { at: Instant, erase_at: Instant },
     /// The file is to be erased. If that has failed, it is retried.
     Unwanted { retry_at: Instant },
 }
@@ -74,9 +75,18 @@ impl Planned {
     }
 }
 
+/// A new file, as it was read back.
+struct ReadBack {
+    /// Its index among the wanted files.
+    place: usize,
+    state: FileState,
+    /// The digest of its bytes.
+    content: [u8; 32],
+}
+
 /// Why a set was not published.
 #[derive(Debug, Error)]
-pub(super) enum Refused {
+pub(super) enum PublishError {
     #[error("a secret value is missing; the manager sends it again with the next session")]
     Missing,
     #[error(transparent)]
@@ -88,7 +98,7 @@ pub(super) enum Refused {
 pub(super) struct FileSets {
     task: TaskId,
     files: Arc<dyn Files>,
-    pace: TaskTimings,
+    timings: TaskTimings,
     /// Every file whose bytes exist. The visible ones are in the order of their assignment.
     stored: Vec<Stored>,
     visible_set: Option<SetName>,
@@ -103,7 +113,7 @@ pub(super) struct FileSets {
     /// Detects whether the task's program reads its files.
     reads: Arc<TaskReads>,
     /// The first user id and group id of the task's user namespace on this host.
-    pub(super) owners_from: (u32, u32),
+    pub(super) id_offsets: IdOffsets,
 }
 
 impl FileSets {
@@ -112,14 +122,14 @@ impl FileSets {
             task: task.id.clone(),
             context: Context::of(task, &shared.node),
             files: Arc::clone(&shared.files),
-            pace: shared.pace,
+            timings: shared.timings,
             stored: Vec::new(),
             visible_set: None,
             replaced_sets: Vec::new(),
             withdrawn: Vec::new(),
             proven: Vec::new(),
             reads,
-            owners_from: (0, 0),
+            id_offsets: IdOffsets::default(),
         }
     }
 
@@ -142,12 +152,12 @@ impl FileSets {
         reach: Reach,
         wanted: &[AssignedFile],
         shared: &Shared,
-    ) -> Result<Vec<[u8; 32]>, Refused> {
+    ) -> Result<Vec<[u8; 32]>, PublishError> {
         let mut files = shared.templates.spend(|budget| self.plan(reach, wanted, shared, budget))?;
         let new = wanted.iter().zip(&files).map(|(file, planned)| NewFile {
             target: &planned.target,
-            uid: file.uid.saturating_add(self.owners_from.0),
-            gid: file.gid.saturating_add(self.owners_from.1),
+            uid: file.uid.saturating_add(self.id_offsets.uid),
+            gid: file.gid.saturating_add(self.id_offsets.gid),
             mode: file.mode,
             value: planned.content(),
             kept_in: planned.stored.as_ref().map(|stored| &stored.home),
@@ -155,12 +165,18 @@ impl FileSets {
         let new: Vec<NewFile<'_>> = new.collect();
         // Read the files back before they are visible, so that every later read is by another program.
         let mut written = Vec::new();
-        let name = self.files.publish_and(&self.task, reach, &new, &mut |file| {
+        let published = self.files.publish_and(&self.task, reach, &new, &mut |file| {
             self.reads.written(&wanted[file.place], file.handle);
-            written.push((file.place, file.state, files[file.place].digest(&file.read_back)));
-        })?;
-        for (place, state, content) in written {
-            let (file, target) = (wanted[place].clone(), files[place].target.clone());
+            let content = files[file.place].digest(&file.read_back);
+            written.push(ReadBack { place: file.place, state: file.state, content });
+        });
+        if let Err(FilesError::Abandoned { set, .. }) = &published {
+            self.abandon(set, wanted, &files);
+        }
+        let name = published?;
+        for ReadBack { place, state, content } in written {
+            let file = wanted[place].clone();
+            let target = files[place].target.clone();
             let stored = Stored { file, target, home: name.clone(), state, content, stage: Stage::Visible };
             files[place].stored = Some(stored);
         }
@@ -178,6 +194,22 @@ impl FileSets {
         Ok(digests)
     }
 
+    /// Counts the new files of a set that was left half written as existing, until they are erased.
+    fn abandon(&mut self, set: &SetName, wanted: &[AssignedFile], files: &[Planned]) {
+        let now = Instant::now();
+        let new = wanted.iter().zip(files).filter(|(_, planned)| planned.stored.is_none());
+        self.stored.extend(new.map(|(file, planned)| Stored {
+            file: file.clone(),
+            target: planned.target.clone(),
+            home: set.clone(),
+            // These two are compared only for visible files.
+            state: FileState::default(),
+            content: [0; 32],
+            stage: Stage::Unwanted { retry_at: now },
+        }));
+        self.replaced_sets.push((set.clone(), now));
+    }
+
     /// Finds the value of each file, expands templates, and finds the visible files that stay as they are.
     fn plan(
         &self,
@@ -185,12 +217,12 @@ impl FileSets {
         wanted: &[AssignedFile],
         shared: &Shared,
         budget: &Budget,
-    ) -> Result<Vec<Planned>, Refused> {
+    ) -> Result<Vec<Planned>, PublishError> {
         let find = |file: &AssignedFile| {
-            let value = shared.values.find(&file.version_id).ok_or(Refused::Missing)?;
+            let value = shared.values.find(&file.version_id).ok_or(PublishError::Missing)?;
             Ok((file.target.clone(), value))
         };
-        let by_target: BTreeMap<String, Arc<Value>> = wanted.iter().map(find).collect::<Result<_, Refused>>()?;
+        let by_target: BTreeMap<String, Arc<Value>> = wanted.iter().map(find).collect::<Result<_, PublishError>>()?;
         let mut files = Vec::new();
         for file in wanted {
             let target = Target::parse(&file.target).map_err(FilesError::from)?;
@@ -220,24 +252,24 @@ impl FileSets {
 
     fn replace(&mut self, name: SetName, files: Vec<Stored>) {
         let at = Instant::now();
-        let goes_at = at + self.pace.swap_grace;
+        let erase_at = at + self.timings.swap_grace;
         self.stored.retain(|stored| !files.iter().any(|new| new.home == stored.home && new.target == stored.target));
         for stored in &mut self.stored {
             if !files.iter().any(|new| new.target == stored.target) {
                 stored.stage = Stage::Unwanted { retry_at: at };
             } else if stored.is_visible() {
-                stored.stage = Stage::Replaced { at, goes_at };
+                stored.stage = Stage::Replaced { at, erase_at };
             }
         }
         self.stored.extend(files);
         let before = self.visible_set.replace(name);
-        self.replaced_sets.extend(before.map(|name| (name, goes_at)));
+        self.replaced_sets.extend(before.map(|name| (name, erase_at)));
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {
         let files = self.stored.iter().filter_map(|stored| match stored.stage {
             Stage::Visible => None,
-            Stage::Replaced { goes_at: due, .. } | Stage::Unwanted { retry_at: due } => Some(due),
+            Stage::Replaced { erase_at: due, .. } | Stage::Unwanted { retry_at: due } => Some(due),
         });
         let is_empty = |name: &SetName| self.stored.iter().all(|stored| stored.home != *name);
         let sets = self.replaced_sets.iter().filter(|(name, _)| is_empty(name)).map(|(_, due)| *due);
@@ -248,16 +280,16 @@ impl FileSets {
     pub(super) fn erase_due(&mut self) -> (Vec<AssignedFile>, Option<FilesError>) {
         let now = Instant::now();
         for stored in &mut self.stored {
-            let Stage::Replaced { at, goes_at } = &mut stored.stage else { continue };
-            if *goes_at > now {
+            let Stage::Replaced { at, erase_at } = &mut stored.stage else { continue };
+            if *erase_at > now {
                 continue;
             }
-            let is_withdrawn = self.withdrawn.contains(&stored.file.about());
+            let is_withdrawn = self.withdrawn.contains(&stored.file.key());
             if is_withdrawn || !self.files.is_open(&self.task, &stored.home, &stored.target) {
                 stored.stage = Stage::Unwanted { retry_at: now };
             } else {
                 // Each look opens the file, so a program that watches it is notified. Therefore, do not look too often.
-                *goes_at = now + (now - *at).clamp(self.pace.erase_retry, 10 * self.pace.erase_retry);
+                *erase_at = now + (now - *at).clamp(self.timings.erase_retry, 10 * self.timings.erase_retry);
             }
         }
         self.erase()
@@ -268,8 +300,8 @@ impl FileSets {
         if self.withdrawn != files {
             self.withdrawn = files.to_vec();
             for stored in &mut self.stored {
-                if let Stage::Replaced { at, goes_at } = &mut stored.stage {
-                    *goes_at = *at + self.pace.swap_grace;
+                if let Stage::Replaced { at, erase_at } = &mut stored.stage {
+                    *erase_at = *at + self.timings.swap_grace;
                 }
             }
         }
@@ -300,8 +332,9 @@ impl FileSets {
 
     /// Erases unwanted files, and directories that are no longer needed.
     fn erase(&mut self) -> (Vec<AssignedFile>, Option<FilesError>) {
-        let (before, now) = (self.all(), Instant::now());
-        let retry_at = now + self.pace.erase_retry;
+        let before = self.all();
+        let now = Instant::now();
+        let retry_at = now + self.timings.erase_retry;
         let mut failure = None;
         self.stored.retain_mut(|stored| {
             if !matches!(stored.stage, Stage::Unwanted { retry_at } if retry_at <= now) {
@@ -319,7 +352,7 @@ impl FileSets {
             self.files.erase_set(&self.task, name).map_err(|error| failure = Some(error)).is_err()
         });
         let left = self.all();
-        let gone = before.into_iter().filter(|(about, _)| !left.contains_key(about));
+        let gone = before.into_iter().filter(|(key, _)| !left.contains_key(key));
         (gone.map(|(_, file)| file).collect(), failure)
     }
 
@@ -346,7 +379,7 @@ impl FileSets {
 
     fn all(&self) -> BTreeMap<FileKey, AssignedFile> {
         let files = self.stored.iter().map(|stored| &stored.file);
-        files.map(|file| (file.about(), file.clone())).collect()
+        files.map(|file| (file.key(), file.clone())).collect()
     }
 
     fn visible(&self) -> impl Iterator<Item = &Stored> {

@@ -31,12 +31,13 @@ async fn a_rotation_does_not_touch_the_other_files() {
         versions
     };
     sets.publish(Reach::Task, &[file("tls/a", 1), file("b", 2)], &shared).unwrap();
-    let (a, b) = (identity("tls/a"), identity("b"));
+    let a = identity("tls/a");
+    let b = identity("b");
     for version in 3..=6 {
         let digests = sets.publish(Reach::Task, &[file("tls/a", 1), file("b", version)], &shared);
         assert_eq!(digests.unwrap().len(), 2, "both are read back and proven");
         assert_eq!(identity("tls/a"), a, "not written, not linked, not moved");
-        tokio::time::advance(shared.pace.swap_grace).await;
+        tokio::time::advance(shared.timings.swap_grace).await;
         assert!(sets.erase_due().1.is_none());
         assert_eq!(held(&sets), [1, version]);
     }

@@ -10,8 +10,8 @@ use wardroom_keys::SecretBytes;
 
 use super::*;
 use crate::assignments::tests::Change;
-use crate::assignments::{Desired, Update};
-use crate::executor::{Executor, ServiceInfo};
+use crate::assignments::{Desired, ServiceInfo, Update};
+use crate::executor::Executor;
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::reads::Watcher;
 use crate::report::Ledger;
@@ -38,18 +38,18 @@ pub(super) struct TestWorker {
     /// The tasks that the next message lists as started by this worker.
     pub(super) started: BTreeSet<TaskId>,
     sequence: u64,
-    pub(super) heard: Heard,
+    pub(super) received: Received,
 }
 
 /// The reports that the manager has received, in their order.
 #[derive(Default)]
-pub(super) struct Heard {
+pub(super) struct Received {
     pub(super) tasks: BTreeMap<String, TaskReport>,
     pub(super) receipts: BTreeMap<(String, u32, String), Receipt>,
     pub(super) reports: Vec<ReportRequest>,
 }
 
-impl Heard {
+impl Received {
     pub(super) fn state(&self, task: &str) -> Option<TaskState> {
         self.tasks.get(task).map(TaskReport::state)
     }
@@ -80,7 +80,7 @@ pub(super) fn test_worker_on(executor: impl FnOnce(Arc<Simulated>) -> Arc<dyn Ex
         logs: logs.clone(),
         reads: Reads::begin(Watcher::Nobody, Arc::new(|_, _| ())),
         node: Arc::default(),
-        pace: TaskTimings::default(),
+        timings: TaskTimings::default(),
     };
     let worker = Arc::new(Mutex::new(Worker::new(shared.clone())));
     let timed = Arc::clone(&worker);
@@ -98,7 +98,7 @@ pub(super) fn test_worker_on(executor: impl FnOnce(Arc<Simulated>) -> Arc<dyn Ex
         driver: String::new(),
         started: BTreeSet::new(),
         sequence: 0,
-        heard: Heard::default(),
+        received: Received::default(),
     }
 }
 
@@ -158,8 +158,8 @@ impl TestWorker {
     }
 
     /// Opens a new session, whose complete message has these changes.
-    pub(super) fn come_back(&mut self, changes: Vec<Change>) {
-        self.worker().assignments.broken_off();
+    pub(super) fn reconnect_with(&mut self, changes: Vec<Change>) {
+        self.worker().assignments.disconnected();
         self.outbox.change(Ledger::connected);
         self.sequence = 0;
         self.send(changes);
@@ -195,17 +195,17 @@ impl TestWorker {
     }
 
     /// Takes reports until `enough` is true of them.
-    pub(super) async fn until(&mut self, enough: impl Fn(&Heard) -> bool) {
+    pub(super) async fn until(&mut self, enough: impl Fn(&Received) -> bool) {
         let listening = async {
-            while !enough(&self.heard) {
+            while !enough(&self.received) {
                 let report = self.outbox.next("session").await;
-                self.heard.reports.push(report.clone());
+                self.received.reports.push(report.clone());
                 for task in report.tasks {
-                    self.heard.tasks.insert(task.task_id.clone(), task);
+                    self.received.tasks.insert(task.task_id.clone(), task);
                 }
                 for receipt in report.receipts {
                     let key = (receipt.task_id.clone(), receipt.version, receipt.target.clone());
-                    self.heard.receipts.insert(key, receipt);
+                    self.received.receipts.insert(key, receipt);
                 }
                 self.outbox.change(Ledger::acknowledged);
             }
@@ -215,6 +215,6 @@ impl TestWorker {
 
     pub(super) async fn running(&mut self, files: Vec<AssignedFile>) {
         self.bring(Desired::Running, files);
-        self.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
+        self.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     }
 }

@@ -15,15 +15,15 @@ use crate::report::Ledger;
 
 const LEASE: Duration = Duration::from_secs(60);
 /// Just before the lease expires.
-const ALMOST: Duration = Duration::from_millis(59_999);
-const MOMENT: Duration = Duration::from_millis(1);
+const ALMOST_LEASE: Duration = Duration::from_millis(59_999);
+const TICK: Duration = Duration::from_millis(1);
 
 /// A running task with `a` of version 1, which has a lease, and `b` of version 2, which has none.
 async fn leased() -> TestWorker {
     let mut test = test_worker();
     test.leases.insert(version_id(1), LEASE);
     test.running(vec![file("a", 1), file("b", 2)]).await;
-    (test.heard.reports, test.heard.receipts) = Default::default();
+    (test.received.reports, test.received.receipts) = Default::default();
     test
 }
 
@@ -32,8 +32,8 @@ fn targets(test: &TestWorker) -> Vec<String> {
 }
 
 /// The versions and states in each report, and whether it was an inventory.
-fn said(test: &TestWorker) -> Vec<(Vec<(u32, HoldingState)>, bool)> {
-    let reports = test.heard.reports.iter();
+fn sent_receipts(test: &TestWorker) -> Vec<(Vec<(u32, HoldingState)>, bool)> {
+    let reports = test.received.reports.iter();
     let receipts = |report: &wardroom_api::v1::ReportRequest| {
         let receipts = report.receipts.iter();
         receipts.map(|receipt| (receipt.version, receipt.state())).collect()
@@ -44,9 +44,9 @@ fn said(test: &TestWorker) -> Vec<(Vec<(u32, HoldingState)>, bool)> {
 #[tokio::test(start_paused = true)]
 async fn an_expired_file_is_erased_and_its_task_keeps_running() {
     let test = leased().await;
-    sleep(ALMOST).await;
+    sleep(ALMOST_LEASE).await;
     assert_eq!(targets(&test), ["a", "b"], "not before its time");
-    sleep(2 * MOMENT).await;
+    sleep(2 * TICK).await;
     assert_eq!(targets(&test), ["b"]);
     assert!(!test.files.contains(&value(1)), "no set has it");
     assert!(test.values.find(&version_id(1)).is_none(), "nor has this worker's own memory");
@@ -58,19 +58,19 @@ async fn an_expired_file_is_erased_and_its_task_keeps_running() {
 async fn contact_with_a_manager_renews_every_lease() {
     let test = leased().await;
     for _ in 0..10 {
-        sleep(ALMOST).await;
+        sleep(ALMOST_LEASE).await;
         test.contact();
     }
-    sleep(ALMOST).await;
+    sleep(ALMOST_LEASE).await;
     assert_eq!(targets(&test), ["a", "b"]);
-    sleep(2 * MOMENT).await;
+    sleep(2 * TICK).await;
     assert_eq!(targets(&test), ["b"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn expired_files_are_restored_before_an_inventory_is_sent() {
     let mut test = leased().await;
-    let pid = test.heard.tasks["t1"].pid;
+    let pid = test.received.tasks["t1"].pid;
     sleep(2 * LEASE).await;
     test.outbox.change(Ledger::connected);
     // The new session's assignment has not arrived yet.
@@ -81,14 +81,14 @@ async fn expired_files_are_restored_before_an_inventory_is_sent() {
     test.outbox.change(Ledger::acknowledged);
     let early = tokio::time::timeout(LEASE, test.outbox.next("session")).await;
     assert!(early.is_err(), "{:?}", early.unwrap());
-    test.come_back(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
-    test.until(|heard| heard.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
+    test.reconnect_with(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
+    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
     let everything = vec![(1, HoldingState::Present), (2, HoldingState::Present)];
-    assert_eq!(said(&test), [(everything, true)]);
-    let receipt = &test.heard.receipts[&("t1".into(), 1, "a".into())];
+    assert_eq!(sent_receipts(&test), [(everything, true)]);
+    let receipt = &test.received.receipts[&("t1".into(), 1, "a".into())];
     assert_eq!(receipt.digest, receipt_digest(KEY, &value(1)));
     assert_eq!(targets(&test), ["a", "b"]);
-    assert_eq!((test.heard.tasks["t1"].pid, test.workloads.running()), (pid, 1));
+    assert_eq!((test.received.tasks["t1"].pid, test.workloads.running()), (pid, 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,9 +99,9 @@ async fn the_workload_is_notified_of_a_restored_file() {
     test.running(vec![with_signal()]).await;
     sleep(2 * LEASE).await;
     assert_eq!(test.workloads.signals(), 0, "there is nothing to read");
-    test.heard.receipts.clear();
-    test.come_back(assigned(Desired::Running, vec![with_signal()]));
-    test.until(|heard| heard.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
+    test.received.receipts.clear();
+    test.reconnect_with(assigned(Desired::Running, vec![with_signal()]));
+    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
     assert_eq!(test.workloads.signals(), 1);
 }
 
@@ -109,10 +109,10 @@ async fn the_workload_is_notified_of_a_restored_file() {
 async fn a_worker_gets_the_new_version_after_a_rotation_while_disconnected() {
     let mut test = leased().await;
     sleep(2 * LEASE).await;
-    test.come_back(assigned(Desired::Running, vec![file("a", 3), file("b", 2)]));
-    test.until(|heard| heard.holding("t1", 3, "a") == Some(HoldingState::Present)).await;
+    test.reconnect_with(assigned(Desired::Running, vec![file("a", 3), file("b", 2)]));
+    test.until(|received| received.holding("t1", 3, "a") == Some(HoldingState::Present)).await;
     let everything = vec![(2, HoldingState::Present), (3, HoldingState::Present)];
-    assert_eq!(said(&test), [(vec![(1, HoldingState::Erased)], false), (everything, true)]);
+    assert_eq!(sent_receipts(&test), [(vec![(1, HoldingState::Erased)], false), (everything, true)]);
     assert!(!test.files.contains(&value(1)));
 }
 
@@ -120,9 +120,12 @@ async fn a_worker_gets_the_new_version_after_a_rotation_while_disconnected() {
 async fn i6_a_secret_revoked_while_disconnected_is_erased_when_its_lease_expires() {
     let mut test = leased().await;
     sleep(2 * LEASE).await;
-    test.come_back(assigned(Desired::Running, vec![file("b", 2)]));
-    test.until(|heard| heard.reports.len() == 2).await;
-    assert_eq!(said(&test), [(vec![(1, HoldingState::Erased)], false), (vec![(2, HoldingState::Present)], true)]);
+    test.reconnect_with(assigned(Desired::Running, vec![file("b", 2)]));
+    test.until(|received| received.reports.len() == 2).await;
+    assert_eq!(
+        sent_receipts(&test),
+        [(vec![(1, HoldingState::Erased)], false), (vec![(2, HoldingState::Present)], true)]
+    );
     assert!(!test.files.contains(&value(1)));
     assert_eq!(test.workloads.running(), 1);
 }
@@ -136,8 +139,8 @@ async fn i5_a_task_does_not_start_without_its_expired_files() {
     advance(LEASE).await;
     sleep(LEASE).await;
     assert_eq!((test.workloads.running(), targets(&test)), (0, vec!["b".to_owned()]));
-    test.come_back(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
-    test.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
+    test.reconnect_with(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
+    test.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     assert_eq!(targets(&test), ["a", "b"]);
 }
 
@@ -146,11 +149,11 @@ async fn a_prepared_task_waits_for_its_expired_file_and_then_reports_ready() {
     let mut test = test_worker();
     test.leases.insert(version_id(1), LEASE);
     test.bring(Desired::Ready, vec![file("a", 1)]);
-    test.until(|heard| heard.state("t1") == Some(TaskState::Ready)).await;
+    test.until(|received| received.state("t1") == Some(TaskState::Ready)).await;
     sleep(2 * LEASE).await;
     assert!(!test.files.contains(&value(1)));
-    test.come_back(assigned(Desired::Running, vec![file("a", 1)]));
-    test.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
+    test.reconnect_with(assigned(Desired::Running, vec![file("a", 1)]));
+    test.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     assert!(test.files.contains(&value(1)));
 }
 
@@ -158,24 +161,24 @@ async fn a_prepared_task_waits_for_its_expired_file_and_then_reports_ready() {
 async fn expired_files_are_erased_even_on_a_full_host() {
     let mut test = leased().await;
     test.files.fail_publish(u32::MAX);
-    sleep(LEASE + MOMENT).await;
+    sleep(LEASE + TICK).await;
     assert_eq!(targets(&test), ["b"]);
     assert!(!test.files.contains(&value(1)));
     test.files.fail_publish(0);
-    test.come_back(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
-    test.until(|heard| heard.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
+    test.reconnect_with(assigned(Desired::Running, vec![file("a", 1), file("b", 2)]));
+    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Present)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_erasure_is_retried_until_it_succeeds() {
     let mut test = leased().await;
     test.files.fail_erase(3);
-    sleep(LEASE + MOMENT).await;
+    sleep(LEASE + TICK).await;
     assert!(test.files.contains(&value(1)), "it is there, in a set that nobody sees");
     assert_eq!(targets(&test), ["b"]);
     sleep(10 * TaskTimings::default().erase_retry).await;
     assert!(!test.files.contains(&value(1)));
-    test.until(|heard| heard.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
+    test.until(|received| received.holding("t1", 1, "a") == Some(HoldingState::Erased)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,14 +187,14 @@ async fn an_old_version_is_erased_when_the_lease_of_its_replacement_expires() {
     test.files.fail_publish(u32::MAX);
     test.leases.insert(version_id(3), LEASE);
     test.bring(Desired::Running, vec![file("a", 3), file("b", 2)]);
-    test.until(|heard| heard.holding("t1", 3, "a") == Some(HoldingState::Failed)).await;
+    test.until(|received| received.holding("t1", 3, "a") == Some(HoldingState::Failed)).await;
     assert_eq!(targets(&test), ["a", "b"]);
-    sleep(LEASE + MOMENT).await;
+    sleep(LEASE + TICK).await;
     assert_eq!(targets(&test), ["b"]);
     assert!(!test.files.contains(&value(1)));
-    test.until(|heard| {
-        heard.holding("t1", 1, "a") == Some(HoldingState::Erased)
-            && heard.holding("t1", 3, "a") == Some(HoldingState::Erased)
+    test.until(|received| {
+        received.holding("t1", 1, "a") == Some(HoldingState::Erased)
+            && received.holding("t1", 3, "a") == Some(HoldingState::Erased)
     })
     .await;
 }
@@ -203,9 +206,9 @@ async fn a_changed_lease_takes_effect_at_once() {
     test.leases.insert(version_id(1), LEASE / 10);
     test.send(vec![Change::Value(version_id(1))]);
     let shortened = Instant::now();
-    sleep(ALMOST / 10).await;
+    sleep(ALMOST_LEASE / 10).await;
     assert_eq!(targets(&test), ["a", "b"]);
-    sleep(2 * MOMENT).await;
+    sleep(2 * TICK).await;
     assert_eq!(targets(&test), ["b"], "after {:?}", shortened.elapsed());
 
     let mut test = leased().await;
@@ -219,11 +222,11 @@ async fn a_changed_lease_takes_effect_at_once() {
 async fn a_task_can_end_while_the_worker_is_disconnected() {
     let mut test = leased().await;
     sleep(2 * LEASE).await;
-    test.come_back(Vec::new());
-    test.until(|heard| heard.state("t1") == Some(TaskState::Shutdown)).await;
-    test.until(|heard| heard.reports.iter().any(|report| report.inventory)).await;
-    assert_eq!(test.heard.holding("t1", 1, "a"), Some(HoldingState::Erased));
-    assert_eq!(test.heard.holding("t1", 2, "b"), Some(HoldingState::Erased));
+    test.reconnect_with(Vec::new());
+    test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
+    test.until(|received| received.reports.iter().any(|report| report.inventory)).await;
+    assert_eq!(test.received.holding("t1", 1, "a"), Some(HoldingState::Erased));
+    assert_eq!(test.received.holding("t1", 2, "b"), Some(HoldingState::Erased));
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,15 +238,15 @@ async fn two_tasks_lose_and_get_back_the_same_version_together() {
         Change::Task(AssignedTask { id, ..task })
     };
     test.send(vec![other()]);
-    test.until(|heard| heard.state("t2") == Some(TaskState::Running)).await;
+    test.until(|received| received.state("t2") == Some(TaskState::Running)).await;
     sleep(2 * LEASE).await;
     assert!(!test.files.contains(&value(1)));
     let mut changes = assigned(Desired::Running, vec![file("a", 1), file("b", 2)]);
     changes.push(other());
-    test.heard.receipts.clear();
-    test.come_back(changes);
-    test.until(|heard| {
-        let is_there = |task| heard.holding(task, 1, "a") == Some(HoldingState::Present);
+    test.received.receipts.clear();
+    test.reconnect_with(changes);
+    test.until(|received| {
+        let is_there = |task| received.holding(task, 1, "a") == Some(HoldingState::Present);
         is_there("t1") && is_there("t2")
     })
     .await;

@@ -12,8 +12,8 @@
 //! started waits for the value.
 
 mod file_sets;
+mod lifecycle;
 mod receipts;
-mod runner;
 mod supervise;
 
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(crate) struct Shared {
     pub reads: Arc<Reads>,
     pub node: Arc<Node>,
     pub templates: Arc<Reserve>,
-    pub pace: TaskTimings,
+    pub timings: TaskTimings,
 }
 
 /// The latest order to a task: the assignment that it should reach now. `None` ends and forgets the task, because it is
@@ -88,21 +88,21 @@ impl Task {
         let grace = wanted.run.stop_grace_ms.map(Duration::from_millis);
         let withdrawn = Withdrawn::default();
         let (orders, received) = watch::channel(Some(wanted.clone()));
-        let taken_back = Arc::clone(&withdrawn);
+        let withdrawn_for_runner = Arc::clone(&withdrawn);
         tokio::spawn(async move {
             if let Some(before) = before {
                 before.over().await;
             }
-            runner::run(wanted, received, taken_back, has_ended, shared).await;
+            lifecycle::run(wanted, received, withdrawn_for_runner, has_ended, shared).await;
         });
         Self { orders, grace, withdrawn }
     }
 
     /// Replaces the previous order, even if the task has not begun to carry it out.
     pub(crate) fn order(&mut self, order: Order) {
-        let kept: Vec<FileKey> = order.iter().flat_map(|wanted| &wanted.files).map(AssignedFile::about).collect();
+        let kept: Vec<FileKey> = order.iter().flat_map(|wanted| &wanted.files).map(AssignedFile::key).collect();
         let before = self.orders.borrow().clone();
-        let gone = before.into_iter().flat_map(|wanted| wanted.files).filter(|file| !kept.contains(&file.about()));
+        let gone = before.into_iter().flat_map(|wanted| wanted.files).filter(|file| !kept.contains(&file.key()));
         self.withdrawn.lock().extend(gone);
         self.orders.send_replace(order);
     }
@@ -132,8 +132,8 @@ impl End {
         Self { state: TaskState::Shutdown, message: "shutdown", error: String::new(), exit_code }
     }
 
-    fn rejected(error: String) -> Self {
-        Self { state: TaskState::Rejected, message: "preparing failed", error, exit_code: 0 }
+    fn rejected(error: impl std::error::Error) -> Self {
+        Self { state: TaskState::Rejected, message: "preparing failed", error: error.to_string(), exit_code: 0 }
     }
 
     /// The task failed for another reason than its workload's exit code.
@@ -149,7 +149,7 @@ impl End {
     }
 
     /// The text for readers of the task's output.
-    fn words(&self) -> String {
+    fn summary(&self) -> String {
         match (self.state, self.error.as_str()) {
             (TaskState::Complete, _) => "exit code 0".to_owned(),
             (TaskState::Rejected, error) => format!("could not start: {error}"),

@@ -13,7 +13,7 @@ use super::fixture::{assigned, file, test_worker, test_worker_on, value, version
 use super::*;
 use crate::assignments::Desired;
 use crate::assignments::tests::Change;
-use crate::executor::{Executor, Exit, Job, Running, WorkloadEvent};
+use crate::executor::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent};
 use crate::files::Reach;
 use crate::simulated::{Behaviour, Simulated};
 
@@ -46,11 +46,11 @@ impl Executor for Interrupted {
         self.0.reach()
     }
 
-    async fn prepare(&self, job: &Job) -> Result<(), String> {
+    async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         self.0.prepare(job).await
     }
 
-    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, String> {
+    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let running = self.0.start(job, absolute).await?;
         Ok(Box::new(InterruptedRunning(running, self.1.clone())))
     }
@@ -78,13 +78,13 @@ impl Running for InterruptedRunning {
                 wakes -= 1;
                 wait.as_mut().poll(context).map(Some)
             });
-            if let Some(happening) = piece.await {
-                return happening;
+            if let Some(event) = piece.await {
+                return event;
             }
         }
     }
 
-    async fn signal(&mut self, signal: &str) -> Result<(), String> {
+    async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError> {
         self.0.signal(signal).await
     }
 
@@ -95,7 +95,8 @@ impl Running for InterruptedRunning {
 
 /// Makes tasks of this thread panic at random, on average at one in `once_in` steps.
 fn panics(seeded: &Seeded, once_in: u64) -> Armed {
-    let (seeded, here) = (seeded.clone(), std::thread::current().id());
+    let seeded = seeded.clone();
+    let here = std::thread::current().id();
     failpoint::arm("agent.task", move || {
         let may = std::thread::current().id() == here && !std::thread::panicking();
         assert!(!may || seeded.below(once_in) != 0, "by chance");
@@ -117,7 +118,8 @@ async fn i6_a_revocation_completes_despite_panics() {
         let armed = panics(&seeded, 4 + seeded.below(40));
         let mut versions = Vec::new();
         for _ in 0..=seeded.below(5) {
-            let (a, b) = (1 + 2 * versions.len(), 2 + 2 * versions.len());
+            let a = 1 + 2 * versions.len();
+            let b = 2 + 2 * versions.len();
             let both = [a, b].map(|version| u32::try_from(version).unwrap());
             test.bring(Desired::Running, vec![file("a", both[0]), file("b", both[1])]);
             versions.extend(both);
@@ -128,17 +130,17 @@ async fn i6_a_revocation_completes_despite_panics() {
         let without = Change::Task(wanted(Desired::Running, Vec::new()));
         test.send(std::iter::once(without).chain(gone).collect());
         let all = versions.clone();
-        test.until(|heard| {
+        test.until(|received| {
             let erased = |version: &u32| {
                 let target = if version % 2 == 1 { "a" } else { "b" };
-                heard.holding("t1", *version, target) == Some(HoldingState::Erased)
+                received.holding("t1", *version, target) == Some(HoldingState::Erased)
             };
             all.iter().all(erased)
         })
         .await;
-        let has_panicked = test.heard.tasks["t1"].error.contains("please report this: by chance");
+        let has_panicked = test.received.tasks["t1"].error.contains("please report this: by chance");
         panicked += u32::from(has_panicked);
-        assert!(!has_panicked || test.heard.state("t1") == Some(TaskState::Failed), "seed {seed}");
+        assert!(!has_panicked || test.received.state("t1") == Some(TaskState::Failed), "seed {seed}");
         for version in versions {
             assert!(!test.files.contains(&value(version)), "seed {seed}: a file is left");
             assert!(test.values.find(&version_id(version)).is_none(), "seed {seed}: a value is left");
@@ -159,7 +161,7 @@ async fn a_dropped_runner_erases_its_files() {
     test.values.keep(version_id(1), test.value(1));
     let task = wanted(Desired::Running, vec![file("a", 1)]);
     let (_orders, received) = watch::channel(Some(task.clone()));
-    let runner = tokio::spawn(runner::run(task, received, Withdrawn::default(), false, test.shared.clone()));
+    let runner = tokio::spawn(lifecycle::run(task, received, Withdrawn::default(), false, test.shared.clone()));
     while test.workloads.running() == 0 {
         tokio::task::yield_now().await;
     }
@@ -175,8 +177,8 @@ async fn tasks_of_an_earlier_run_of_the_worker_are_reported_as_ended() {
     let mut test = test_worker();
     test.started = [crate::ids::TaskId::new("t1")].into();
     test.bring(Desired::Running, vec![file("a", 1)]);
-    test.until(|heard| heard.state("t1") == Some(TaskState::Shutdown)).await;
-    assert_eq!(test.heard.tasks["t1"].error, "the worker was restarted");
+    test.until(|received| received.state("t1") == Some(TaskState::Shutdown)).await;
+    assert_eq!(test.received.tasks["t1"].error, "the worker was restarted");
     assert_eq!(test.workloads.running(), 0);
 }
 
@@ -184,10 +186,10 @@ async fn tasks_of_an_earlier_run_of_the_worker_are_reported_as_ended() {
 async fn a_new_session_ends_no_running_task() {
     let mut test = test_worker();
     test.bring(Desired::Running, vec![file("a", 1)]);
-    test.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
+    test.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     test.started = [crate::ids::TaskId::new("t1")].into();
-    test.come_back(assigned(Desired::Running, vec![file("a", 2)]));
-    test.until(|heard| heard.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
-    assert_eq!(test.heard.state("t1"), Some(TaskState::Running));
+    test.reconnect_with(assigned(Desired::Running, vec![file("a", 2)]));
+    test.until(|received| received.holding("t1", 2, "a") == Some(HoldingState::Present)).await;
+    assert_eq!(test.received.state("t1"), Some(TaskState::Running));
     assert_eq!(test.workloads.running(), 1);
 }

@@ -19,14 +19,14 @@ pub(super) struct Receipts {
     /// Assigned files that are missing because their leases have expired.
     pub(super) expired: Vec<AssignedFile>,
     /// The last receipt of each file.
-    said: BTreeMap<FileKey, Receipt>,
+    sent: BTreeMap<FileKey, Receipt>,
     /// Files that were withdrawn after their last receipt, but still exist.
     unproven: BTreeSet<FileKey>,
 }
 
 impl Receipts {
     pub(super) fn new(task: TaskId, outbox: Arc<Outbox>, withdrawn: Withdrawn) -> Self {
-        Self { task, outbox, withdrawn, expired: Vec::new(), said: BTreeMap::new(), unproven: BTreeSet::new() }
+        Self { task, outbox, withdrawn, expired: Vec::new(), sent: BTreeMap::new(), unproven: BTreeSet::new() }
     }
 
     /// Notes that files are being written or erased. No inventory is sent until [`Receipts::end_file_change`].
@@ -56,12 +56,12 @@ impl Receipts {
     }
 
     pub(super) fn present(&mut self, file: &AssignedFile, digest: [u8; 32]) {
-        self.say(Receipt { digest: digest.to_vec(), ..self.receipt(file, HoldingState::Present) });
+        self.send(Receipt { digest: digest.to_vec(), ..self.receipt(file, HoldingState::Present) });
     }
 
     pub(super) fn failed(&mut self, files: &[AssignedFile], error: &str) {
         for file in files {
-            self.say(Receipt { message: error.to_owned(), ..self.receipt(file, HoldingState::Failed) });
+            self.send(Receipt { message: error.to_owned(), ..self.receipt(file, HoldingState::Failed) });
         }
     }
 
@@ -72,30 +72,30 @@ impl Receipts {
             let is_same = |expired: &AssignedFile| expired.secret == file.secret && expired.target == file.target;
             if self.expired.iter().any(is_same) {
                 let receipt = Receipt { message: "lease ran out".to_owned(), ..receipt };
-                self.note(&receipt);
+                self.record(&receipt);
                 self.outbox.change(|ledger| ledger.lease_expired(receipt));
             } else {
-                self.say(receipt);
+                self.send(receipt);
             }
         }
     }
 
     /// Sends receipts for files that were assigned to an ended task and never written. Managers that had ended the task
     /// before they heard of its failure wait until its files are erased.
-    pub(super) fn answer_never_held(&mut self, wanted: &AssignedTask) {
-        let is_settled = |file: &&AssignedFile| match self.last_said(file) {
+    pub(super) fn send_never_held_receipts(&mut self, wanted: &AssignedTask) {
+        let is_settled = |file: &&AssignedFile| match self.last_sent(file) {
             Some(HoldingState::Failed) => wanted.desired != Desired::Stopped,
-            said => said == Some(HoldingState::Erased),
+            sent => sent == Some(HoldingState::Erased),
         };
-        let unsaid: Vec<AssignedFile> = wanted.files.iter().filter(|file| !is_settled(file)).cloned().collect();
-        self.erased(&unsaid);
+        let unsent: Vec<AssignedFile> = wanted.files.iter().filter(|file| !is_settled(file)).cloned().collect();
+        self.erased(&unsent);
     }
 
     /// After everything was erased, sends a receipt for every file that was last reported as present. A panic may have
     /// prevented these receipts before.
-    pub(super) fn answer_gone(&mut self) {
-        let said = self.said.values();
-        let present = said.filter(|receipt| receipt.state() == HoldingState::Present);
+    pub(super) fn send_erased_receipts(&mut self) {
+        let sent = self.sent.values();
+        let present = sent.filter(|receipt| receipt.state() == HoldingState::Present);
         let gone = |receipt: &Receipt| Receipt {
             state: HoldingState::Erased.into(),
             digest: Vec::new(),
@@ -103,21 +103,21 @@ impl Receipts {
             ..receipt.clone()
         };
         for receipt in present.map(gone).collect::<Vec<_>>() {
-            self.say(receipt);
+            self.send(receipt);
         }
     }
 
     /// Sends receipts for withdrawn files. Files that do not exist are reported as erased. Files that still exist may
     /// be assigned again, and then need a new receipt.
-    pub(super) fn answer_withdrawn(&mut self, held: &[AssignedFile]) {
+    pub(super) fn send_withdrawn_receipts(&mut self, held: &[AssignedFile]) {
         let withdrawn = self.withdrawn.lock().clone();
         let answered = withdrawn.len();
-        let held: BTreeSet<FileKey> = held.iter().map(AssignedFile::about).collect();
-        let (here, gone): (Vec<_>, Vec<_>) = withdrawn.into_iter().partition(|file| held.contains(&file.about()));
-        let unsaid = |file: &AssignedFile| self.last_said(file) != Some(HoldingState::Erased);
-        let gone: Vec<AssignedFile> = gone.into_iter().filter(unsaid).collect();
+        let held: BTreeSet<FileKey> = held.iter().map(AssignedFile::key).collect();
+        let (here, gone): (Vec<_>, Vec<_>) = withdrawn.into_iter().partition(|file| held.contains(&file.key()));
+        let unsent = |file: &AssignedFile| self.last_sent(file) != Some(HoldingState::Erased);
+        let gone: Vec<AssignedFile> = gone.into_iter().filter(unsent).collect();
         self.erased(&gone);
-        self.unproven.extend(here.iter().map(AssignedFile::about));
+        self.unproven.extend(here.iter().map(AssignedFile::key));
         // Remove these only now, so that the next call handles them if there was a panic. New orders append behind
         // them.
         self.withdrawn.lock().drain(..answered);
@@ -126,28 +126,28 @@ impl Receipts {
     /// Repeats the receipts of visible files that were withdrawn and assigned again, because the manager has dropped
     /// the earlier ones.
     pub(super) fn prove_again(&mut self, shown: &[AssignedFile]) {
-        let again = shown.iter().map(AssignedFile::about);
-        let again = again.filter(|about| self.unproven.contains(about));
-        let said = again.filter_map(|about| self.said.get(&about));
-        let proofs = said.filter(|receipt| receipt.state() == HoldingState::Present);
+        let again = shown.iter().map(AssignedFile::key);
+        let again = again.filter(|key| self.unproven.contains(key));
+        let sent = again.filter_map(|key| self.sent.get(&key));
+        let proofs = sent.filter(|receipt| receipt.state() == HoldingState::Present);
         for proof in proofs.cloned().collect::<Vec<_>>() {
-            self.say(proof);
+            self.send(proof);
         }
     }
 
-    fn say(&mut self, receipt: Receipt) {
-        self.note(&receipt);
+    fn send(&mut self, receipt: Receipt) {
+        self.record(&receipt);
         self.outbox.change(|ledger| ledger.receipt(receipt));
     }
 
-    fn note(&mut self, receipt: &Receipt) {
+    fn record(&mut self, receipt: &Receipt) {
         let secret = SecretId::new(receipt.secret_id.clone());
-        let about = (secret, receipt.version, receipt.target.clone());
-        self.unproven.remove(&about);
-        self.said.insert(about, receipt.clone());
+        let key = FileKey { secret, version: receipt.version, target: receipt.target.clone() };
+        self.unproven.remove(&key);
+        self.sent.insert(key, receipt.clone());
     }
 
-    fn last_said(&self, file: &AssignedFile) -> Option<HoldingState> {
-        self.said.get(&file.about()).map(Receipt::state)
+    fn last_sent(&self, file: &AssignedFile) -> Option<HoldingState> {
+        self.sent.get(&file.key()).map(Receipt::state)
     }
 }

@@ -4,103 +4,109 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use wardroom_api::Backoff;
 use wardroom_api::host_files::RELOADING;
 use wardroom_api::v1::{TaskReport, TaskState};
 
-use super::runner::{PublishOutcome, Runner, Try, at};
+use super::lifecycle::{Attempt, PublishOutcome, TaskRunner, at};
 use super::{End, report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, Job, Running, WorkloadEvent};
 
 /// The wait before publishing a set is retried for a running workload. After the minimum, the set before the last one
 /// has been erased and has freed its memory. The maximum is cheap even on a host that stays full.
-const RETRY_MIN: Duration = Duration::from_millis(500);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
 #[derive(Default)]
 struct TaskProblems {
     /// Why the assigned files could not be published.
     files: String,
     /// Why the workload could not be notified of changed files.
-    telling: String,
+    notification: String,
     /// The changed files, until the workload was notified.
-    untold: Option<Vec<AssignedFile>>,
+    unnotified: Option<Vec<AssignedFile>>,
     /// Why the state of the workload is unknown.
     watching: String,
 }
 
 impl TaskProblems {
-    fn words(&self) -> String {
-        let all = [&self.files, &self.telling, &self.watching];
-        let words: Vec<&str> = all.into_iter().map(String::as_str).filter(|words| !words.is_empty()).collect();
-        words.join("; ")
+    fn summary(&self) -> String {
+        let all = [&self.files, &self.notification, &self.watching];
+        let problems: Vec<&str> = all.into_iter().map(String::as_str).filter(|problem| !problem.is_empty()).collect();
+        problems.join("; ")
     }
 
     /// Whether the workload still has to be notified, although nothing has failed.
     fn is_interrupted(&self) -> bool {
-        self.untold.is_some() && self.words().is_empty()
+        self.unnotified.is_some() && self.summary().is_empty()
     }
 }
 
-impl Runner {
+impl TaskRunner {
     /// Keeps the files of a running workload up to date, until the workload ends or must be stopped.
     pub(super) async fn supervise(&mut self, executor: &dyn Executor, job: &Job, mut running: Box<dyn Running>) -> End {
-        let mut report = self.begun(job, &*running);
-        let mut told = None;
+        let mut report = self.first_report(job, &*running);
+        let mut last_report = None;
         // Programs of the host may run already.
-        let untold = job.run.reload.as_ref().map(|_| Vec::new());
-        let mut troubles = TaskProblems { untold, ..TaskProblems::default() };
-        let (mut tried, mut wait) = (Try::First, RETRY_MIN);
+        let unnotified = job.run.reload.as_ref().map(|_| Vec::new());
+        let mut problems = TaskProblems { unnotified, ..TaskProblems::default() };
+        let mut attempt = Attempt::First;
+        let mut backoff = RETRY_BACKOFF;
         loop {
             // An order may have arrived while the workload started.
             let Some(wanted) = self.wanted() else {
                 return End::shutdown(self.stop(&mut *running).await);
             };
             let has_hook = job.run.reload.is_some();
-            if has_hook && tried == Try::First && !self.file_sets.shows(&wanted.files) {
+            if has_hook && attempt == Attempt::First && !self.file_sets.shows(&wanted.files) {
                 // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
-                self.report_news(TaskReport { message: RELOADING.to_owned(), ..report.clone() }, &mut told);
+                self.report_if_changed(
+                    TaskReport { message: RELOADING.to_owned(), ..report.clone() },
+                    &mut last_report,
+                );
             }
-            self.change_files(executor, &mut *running, &wanted, tried, &mut troubles).await;
-            report.error = troubles.words();
-            if !troubles.is_interrupted() {
-                self.report_news(report.clone(), &mut told);
+            self.change_files(executor, &mut *running, &wanted, attempt, &mut problems).await;
+            report.error = problems.summary();
+            if !problems.is_interrupted() {
+                self.report_if_changed(report.clone(), &mut last_report);
             }
-            self.answer_withdrawn();
+            self.send_withdrawn_receipts();
             self.receipts.end_file_change();
-            let is_done = self.file_sets.shows(&wanted.files) && troubles.untold.is_none();
-            let retry = (!is_done).then(|| Instant::now() + wait);
-            let happening = tokio::select! {
+            let is_done = self.file_sets.shows(&wanted.files) && problems.unnotified.is_none();
+            let retry = (!is_done).then(|| Instant::now() + backoff.pause());
+            let event = tokio::select! {
                 biased;
-                happening = running.next() => happening,
+                event = running.next() => event,
                 () = self.next_order() => {
-                    (tried, wait) = (Try::First, RETRY_MIN);
+                    attempt = Attempt::First;
+                    backoff.reset();
                     continue;
                 }
                 () = at(retry) => {
-                    (tried, wait) = (Try::Again, (wait * 2).min(RETRY_MAX));
+                    attempt = Attempt::Again;
+                    backoff.fail();
                     continue;
                 }
             };
-            match happening {
+            match event {
                 WorkloadEvent::Ended(exit) => return End::exited(exit),
-                WorkloadEvent::Unhealthy(words) => {
+                WorkloadEvent::Unhealthy(message) => {
                     self.stop(&mut *running).await;
-                    return End::failed("unhealthy", format!("unhealthy: {words}"));
+                    return End::failed("unhealthy", format!("unhealthy: {message}"));
                 }
                 WorkloadEvent::Healthy => {
                     report.state = TaskState::Running as i32;
                     "started".clone_into(&mut report.message);
                     "healthy".clone_into(&mut report.health);
                 }
-                WorkloadEvent::Ailing(words) => report.health = words,
-                WorkloadEvent::Unknown(words) => troubles.watching = words,
+                WorkloadEvent::Failing(message) => report.health = message,
+                WorkloadEvent::Unknown(message) => problems.watching = message,
             }
         }
     }
 
     /// Sends the report unless it equals the `last` one.
-    fn report_news(&self, report: TaskReport, last: &mut Option<TaskReport>) {
+    fn report_if_changed(&self, report: TaskReport, last: &mut Option<TaskReport>) {
         if last.as_ref() != Some(&report) {
             *last = Some(report.clone());
             self.shared.outbox.change(|ledger| ledger.task(report));
@@ -108,22 +114,21 @@ impl Runner {
     }
 
     /// The first report about a workload that has just started.
-    fn begun(&self, job: &Job, running: &dyn Running) -> TaskReport {
-        let (state, message, health) = if running.is_checked() {
-            (TaskState::Starting, "waiting for its health check", "starting")
+    fn first_report(&self, job: &Job, running: &dyn Running) -> TaskReport {
+        let id = &self.task.id;
+        let first = if running.is_checked() {
+            TaskReport {
+                health: "starting".to_owned(),
+                ..report(id, TaskState::Starting, "waiting for its health check")
+            }
         } else {
-            (TaskState::Running, "started", "")
+            report(id, TaskState::Running, "started")
         };
-        TaskReport {
-            pid: running.pid(),
-            secrets_dir: job.secrets_dir.display().to_string(),
-            health: health.to_owned(),
-            ..report(&self.task.id, state, message)
-        }
+        TaskReport { pid: running.pid(), secrets_dir: job.secrets_dir.display().to_string(), ..first }
     }
 
     async fn stop(&mut self, running: &mut dyn Running) -> i32 {
-        let grace = self.task.run.stop_grace_ms.map_or(self.shared.pace.stop_grace, Duration::from_millis);
+        let grace = self.task.run.stop_grace_ms.map_or(self.shared.timings.stop_grace, Duration::from_millis);
         // Files must not be erased, nor their receipts be sent, before the workload's copies are gone.
         let exit =
             if running.keeps_copies() { running.stop(grace).await } else { self.complete(running.stop(grace)).await };
@@ -143,64 +148,65 @@ impl Runner {
         }
     }
 
-    /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the old
-    /// set that are still wanted stay.
+    /// Changes the files of a running workload, and notifies it. If the new set cannot be published, the files of the
+    /// old set that are still wanted stay.
     async fn change_files(
         &mut self,
         executor: &dyn Executor,
         running: &mut dyn Running,
         wanted: &AssignedTask,
-        tried: Try,
-        troubles: &mut TaskProblems,
+        attempt: Attempt,
+        problems: &mut TaskProblems,
     ) {
         if !self.file_sets.shows(&wanted.files) {
             if running.keeps_copies() {
                 // The workload has to start again, even if the files stay as they are after all.
-                troubles.untold.get_or_insert_default();
+                problems.unnotified.get_or_insert_default();
                 if let Err(error) = running.remove_copies().await {
-                    troubles.files = error;
+                    problems.files = error.to_string();
                     return;
                 }
             }
-            match self.place(executor, &wanted.files, tried) {
+            match self.place(executor, &wanted.files, attempt) {
                 PublishOutcome::Done { changed } => {
-                    troubles.telling.clear();
+                    problems.notification.clear();
                     // The workload may not know of earlier changes yet.
-                    let untold = troubles.untold.get_or_insert_default();
-                    untold.retain(|file| wanted.files.contains(file));
-                    untold.extend(changed);
+                    let unnotified = problems.unnotified.get_or_insert_default();
+                    unnotified.retain(|file| wanted.files.contains(file));
+                    unnotified.extend(changed);
                 }
                 PublishOutcome::Overtaken => {}
                 PublishOutcome::Failed(error) => {
-                    troubles.files = error;
+                    problems.files = error.to_string();
                     return;
                 }
             }
         }
-        troubles.files.clear();
-        let Some(untold) = troubles.untold.take() else { return };
-        let had_failed = !troubles.telling.is_empty();
-        let Some(failure) = self.tell(running, &untold).await else {
-            troubles.untold = Some(untold);
+        problems.files.clear();
+        let Some(unnotified) = problems.unnotified.take() else { return };
+        let had_failed = !problems.notification.is_empty();
+        let Some(failure) = self.notify(running, &unnotified).await else {
+            problems.unnotified = Some(unnotified);
             return;
         };
-        troubles.telling = failure;
-        if !troubles.telling.is_empty() {
+        problems.notification = failure;
+        if !problems.notification.is_empty() {
             if !had_failed {
                 // The files are present, but the program does not use them. Report a failure, so that the rotation does
                 // not continue.
-                self.failed(&untold, &troubles.telling, Try::First);
+                self.failed(&unnotified, &problems.notification, Attempt::First);
             }
-            troubles.untold = Some(untold);
-        } else if had_failed && let PublishOutcome::Failed(error) = self.place(executor, &wanted.files, Try::Again) {
+            problems.unnotified = Some(unnotified);
+        } else if had_failed && let PublishOutcome::Failed(error) = self.place(executor, &wanted.files, Attempt::Again)
+        {
             // The same files were published again, to replace the receipts of the failure.
-            troubles.files = error;
+            problems.files = error.to_string();
         }
     }
 
     /// Notifies the program by the signals of the grants, then as the service specifies. Returns why that failed, or
     /// `None` if a new order has interrupted it.
-    async fn tell(&mut self, running: &mut dyn Running, changed: &[AssignedFile]) -> Option<String> {
+    async fn notify(&mut self, running: &mut dyn Running, changed: &[AssignedFile]) -> Option<String> {
         let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
         let mut failures = Vec::new();
         for signal in signals {
@@ -208,13 +214,13 @@ impl Runner {
         }
         if failures.is_empty() {
             let absolute = self.file_sets.absolute();
-            let told = if running.keeps_copies() {
+            let notified = if running.keeps_copies() {
                 self.unless_files_change(running.changed(&absolute)).await?
             } else {
                 self.complete(running.changed(&absolute)).await
             };
-            failures.extend(told.err());
+            failures.extend(notified.err());
         }
-        Some(failures.join("; "))
+        Some(failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     }
 }

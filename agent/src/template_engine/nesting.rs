@@ -1,5 +1,5 @@
-//! Checks how deeply a template is nested, before it is parsed. gotmpl limits blocks and brackets to 100 levels, but its
-//! parser also calls itself for each `else if`, without a limit.
+//! Checks how deeply a template is nested, before it is parsed. gotmpl limits blocks and brackets to 100 levels, but
+//! its parser also calls itself for each `else if`, without a limit.
 
 use gotmpl::TemplateError;
 

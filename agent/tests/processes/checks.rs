@@ -4,7 +4,7 @@ use tokio::runtime::Runtime;
 use wardroom_agent::executor::{Executor, Running, WorkloadEvent};
 use wardroom_api::v1::HealthCheck;
 
-use super::support::{PATIENCE, TestHost, is_gone, until};
+use super::support::{TIMEOUT, TestHost, is_gone, until};
 
 fn health(line: &str, retries: u32) -> HealthCheck {
     HealthCheck {
@@ -27,7 +27,7 @@ fn start(runtime: &Runtime, test: &TestHost, mut health: HealthCheck) -> Box<dyn
 }
 
 fn next(runtime: &Runtime, running: &mut Box<dyn Running>) -> WorkloadEvent {
-    let next = async { tokio::time::timeout(PATIENCE, running.next()).await };
+    let next = async { tokio::time::timeout(TIMEOUT, running.next()).await };
     runtime.block_on(next).expect("something happens")
 }
 
@@ -36,25 +36,25 @@ pub(super) fn a_check_sees_what_the_task_sees(runtime: &Runtime, test: &TestHost
     let mut running = start(runtime, test, health(line, 1));
     assert_eq!(next(runtime, &mut running), WorkloadEvent::Healthy);
     test.publish("two");
-    let WorkloadEvent::Unhealthy(words) = next(runtime, &mut running) else {
+    let WorkloadEvent::Unhealthy(error) = next(runtime, &mut running) else {
         panic!("it does not see the new file");
     };
-    assert_eq!(words, "exit code 1");
-    runtime.block_on(running.stop(PATIENCE));
+    assert_eq!(error, "exit code 1");
+    runtime.block_on(running.stop(TIMEOUT));
 }
 
 pub(super) fn a_check_that_fails_too_often(runtime: &Runtime, test: &TestHost) {
     let mut running = start(runtime, test, health("echo starting up; echo not yet >&2; exit 4", 2));
     let ill = "not yet (exit code 4)";
-    assert_eq!(next(runtime, &mut running), WorkloadEvent::Ailing(ill.into()));
+    assert_eq!(next(runtime, &mut running), WorkloadEvent::Failing(ill.into()));
     assert_eq!(next(runtime, &mut running), WorkloadEvent::Unhealthy(ill.into()));
-    assert_eq!(runtime.block_on(running.stop(PATIENCE)).code, 143);
+    assert_eq!(runtime.block_on(running.stop(TIMEOUT)).code, 143);
     let mut gone =
         start(runtime, test, HealthCheck { test: vec!["CMD".into(), "/no/such/check".into()], ..health("", 1) });
-    let WorkloadEvent::Unhealthy(words) = next(runtime, &mut gone) else {
+    let WorkloadEvent::Unhealthy(error) = next(runtime, &mut gone) else {
         panic!("a check that is not there cannot succeed");
     };
-    assert!(words.contains("cannot start the check: No such file"), "{words}");
+    assert!(error.contains("cannot start the check: No such file"), "{error}");
 }
 
 pub(super) fn a_check_that_hangs_is_killed(runtime: &Runtime, test: &TestHost) {
@@ -67,5 +67,5 @@ pub(super) fn a_check_that_hangs_is_killed(runtime: &Runtime, test: &TestHost) {
     let check: u32 = test.written("check").trim().parse().unwrap();
     until("the check is gone", || is_gone(check));
     assert!(!is_gone(running.pid()), "the task itself goes on");
-    runtime.block_on(running.stop(PATIENCE));
+    runtime.block_on(running.stop(TIMEOUT));
 }

@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use wardroom_agent::executor::{Executor, Exit, Running, WorkloadEvent};
 
-use crate::support::{PATIENCE, TestHost};
+use crate::support::{TIMEOUT, TestHost};
 
 /// Waits for the end, and cancels the wait after one to four wake-ups, depending on `seed`.
 async fn end_in_pieces(running: &mut dyn Running, mut seed: u64) -> Exit {
@@ -35,7 +35,7 @@ pub(crate) fn an_end_is_waited_for_in_pieces(runtime: &Runtime, test: &TestHost)
     for seed in 0..30 {
         let job = test.job("echo out; echo err >&2; (sleep 0.01; echo late) & wait; exit 3");
         let mut running = runtime.block_on(test.processes.start(&job, &[])).unwrap();
-        let ended = runtime.block_on(async { timeout(PATIENCE, end_in_pieces(&mut *running, seed)).await });
+        let ended = runtime.block_on(async { timeout(TIMEOUT, end_in_pieces(&mut *running, seed)).await });
         assert_eq!(ended.unwrap().code, 3, "seed {seed}");
         assert_eq!(job.log.lines().len(), 3, "seed {seed}: all that it wrote is here");
     }
@@ -44,8 +44,8 @@ pub(crate) fn an_end_is_waited_for_in_pieces(runtime: &Runtime, test: &TestHost)
 /// One output stream closes with the process. The other is held open by a process that has left its group.
 pub(crate) fn a_stop_outlasts_who_holds_the_output(runtime: &Runtime, test: &TestHost) {
     let mut running = test.start(runtime, "setsid sleep 3 >/dev/null & exec sleep 1000");
-    let stopped = async { timeout(PATIENCE, running.stop(Duration::from_millis(100))).await };
+    let stopped = async { timeout(TIMEOUT, running.stop(Duration::from_millis(100))).await };
     assert_eq!(runtime.block_on(stopped).unwrap().code, 128 + 15);
-    let again = async { timeout(PATIENCE, running.next()).await };
+    let again = async { timeout(TIMEOUT, running.next()).await };
     assert!(matches!(runtime.block_on(again).unwrap(), WorkloadEvent::Ended(exit) if exit.code == 128 + 15));
 }

@@ -1,6 +1,7 @@
 //! Tests that a real process sees only its own files and ends with its worker. The test program is also the shim: if it
 //! is started with the hidden command, it becomes the task. So no second program has to be built.
-#![allow(clippy::unwrap_used, clippy::print_stdout)] // a failed unwrap is a failed test, and this test is its own harness
+// A failed unwrap is a failed test, and this test is its own harness.
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod checks;
 mod interrupted;
@@ -19,7 +20,8 @@ use wardroom_agent::executor::{Executor, Exit, Job, shim};
 use wardroom_agent::files::Files;
 use wardroom_api::v1::RunSpec;
 
-use support::{PATIENCE, TestHost, is_gone, is_root, processes, root_or_skip, task, until};
+use support::{TIMEOUT, TestHost, is_gone, is_root, processes, task, until};
+use wardroom_workbench::skip::root_or_skip;
 
 const CANARY: &str = "WARDROOM_CANARY";
 /// The argument that starts this program as a worker, which a test then kills.
@@ -34,9 +36,9 @@ const TESTS: &[Test] = &[
     ("inherits_nothing_it_does_not_need", inherits_nothing_it_does_not_need),
     ("root_mounts_read_only_and_hides_the_others", root_mounts_read_only_and_hides_the_others),
     ("other_users_read_through_the_mount", other_users_read_through_the_mount),
-    ("a_command_that_is_not_there_is_told_of", a_command_that_is_not_there_is_told_of),
-    ("ends_are_told_as_a_shell_tells_them", ends_are_told_as_a_shell_tells_them),
-    ("stop_asks_then_insists", stop_asks_then_insists),
+    ("a_missing_command_is_reported", a_missing_command_is_reported),
+    ("exit_codes_are_those_of_a_shell", exit_codes_are_those_of_a_shell),
+    ("stop_signals_then_kills", stop_signals_then_kills),
     ("stop_takes_the_whole_group", stop_takes_the_whole_group),
     ("an_end_takes_the_whole_group", an_end_takes_the_whole_group),
     ("signals_arrive", signals_arrive),
@@ -55,7 +57,7 @@ const TESTS: &[Test] = &[
 ];
 
 fn main() -> ExitCode {
-    if let Some(code) = shim::run_if_asked(std::env::args_os()) {
+    if let Some(code) = shim::run_if_requested(std::env::args_os()) {
         return code;
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -101,7 +103,9 @@ fn sees_its_files_and_later_swaps(runtime: &Runtime, test: &TestHost) {
 
 fn inherits_nothing_it_does_not_need(runtime: &Runtime, test: &TestHost) {
     assert_eq!(std::env::var(CANARY).unwrap(), "c4n4ry", "there is something to inherit");
-    test.run(runtime, "tr '\\0' '\\n' < /proc/self/environ > OUT/env; ls /proc/self/fd > OUT/fds; readlink /proc/self/fd/0 > OUT/stdin");
+    let script = "tr '\\0' '\\n' < /proc/self/environ > OUT/env; ls /proc/self/fd > OUT/fds; \
+                  readlink /proc/self/fd/0 > OUT/stdin";
+    test.run(runtime, script);
     test.run(runtime, "grep SigIgn /proc/self/status > OUT/signals");
     let signals = test.written("signals");
     let ignored = u64::from_str_radix(signals.trim().trim_start_matches("SigIgn:\t"), 16).unwrap();
@@ -159,40 +163,42 @@ fn other_users_read_through_the_mount(runtime: &Runtime, test: &TestHost) {
     assert!(!on_host.status.success(), "another user of the host reads a file of mode 0444 by its host path");
 }
 
-fn a_command_that_is_not_there_is_told_of(runtime: &Runtime, test: &TestHost) {
-    let start = |command: &[&str]| runtime.block_on(test.processes.start(&test.job_of(command), &[])).err();
-    let words = start(&["/no/such/command", "--flag"]).expect("a command that does not exist cannot be started");
-    assert!(words.starts_with("cannot start '/no/such/command': No such file"), "{words}");
+fn a_missing_command_is_reported(runtime: &Runtime, test: &TestHost) {
+    let start = |command: &[&str]| {
+        runtime.block_on(test.processes.start(&test.job_of(command), &[])).err().map(|error| error.to_string())
+    };
+    let error = start(&["/no/such/command", "--flag"]).expect("a command that does not exist cannot be started");
+    assert!(error.starts_with("cannot start '/no/such/command': No such file"), "{error}");
     for command in [&[][..], &[""]] {
         assert!(start(command).is_some(), "managers refuse this, too");
     }
     let mut gone = test.job("true");
     gone.secrets_dir = test.path("nowhere");
     if is_root() {
-        let error = runtime.block_on(test.processes.start(&gone, &[])).err().unwrap();
+        let error = runtime.block_on(test.processes.start(&gone, &[])).err().unwrap().to_string();
         assert!(error.contains("bind the secrets directory"), "{error}");
     }
 }
 
-fn ends_are_told_as_a_shell_tells_them(runtime: &Runtime, test: &TestHost) {
+fn exit_codes_are_those_of_a_shell(runtime: &Runtime, test: &TestHost) {
     assert_eq!(test.run(runtime, "exit 0"), Exit { code: 0, error: String::new() });
     assert_eq!(test.run(runtime, "exit 3"), Exit { code: 3, error: "exit code 3".into() });
     assert_eq!(test.run(runtime, "kill -KILL $$"), Exit { code: 137, error: "killed by signal 9".into() });
 }
 
-fn stop_asks_then_insists(runtime: &Runtime, test: &TestHost) {
+fn stop_signals_then_kills(runtime: &Runtime, test: &TestHost) {
     test.meeting("ready");
-    let mut willing =
+    let mut handling =
         test.start(runtime, "trap 'echo bye > OUT/bye; exit 0' TERM; echo > OUT/ready; while :; do sleep 0.01; done");
     std::fs::read(test.path("ready")).unwrap();
-    assert_eq!(runtime.block_on(willing.stop(PATIENCE)).code, 0);
+    assert_eq!(runtime.block_on(handling.stop(TIMEOUT)).code, 0);
     assert_eq!(test.written("bye"), "bye\n");
-    let mut deaf = test.start(runtime, "trap '' TERM; echo > OUT/ready; while :; do sleep 0.01; done");
+    let mut ignoring = test.start(runtime, "trap '' TERM; echo > OUT/ready; while :; do sleep 0.01; done");
     std::fs::read(test.path("ready")).unwrap();
     let begun = Instant::now();
-    assert_eq!(runtime.block_on(deaf.stop(Duration::from_millis(50))).code, 137);
+    assert_eq!(runtime.block_on(ignoring.stop(Duration::from_millis(50))).code, 137);
     assert!(begun.elapsed() >= Duration::from_millis(50));
-    assert!(is_gone(deaf.pid()));
+    assert!(is_gone(ignoring.pid()));
 }
 
 fn stop_takes_the_whole_group(runtime: &Runtime, test: &TestHost) {
@@ -217,7 +223,7 @@ fn signals_arrive(runtime: &Runtime, test: &TestHost) {
     std::fs::read(test.path("ready")).unwrap();
     runtime.block_on(running.signal("SIGHUP")).unwrap();
     assert_eq!(runtime.block_on(running.wait()).code, 42);
-    assert_eq!(runtime.block_on(running.signal("SIGHUP")), Ok(()), "nobody else is signalled after the end");
+    assert!(runtime.block_on(running.signal("SIGHUP")).is_ok(), "nobody else is signalled after the end");
 }
 
 fn a_killed_worker_leaves_no_process(_runtime: &Runtime, test: &TestHost) {

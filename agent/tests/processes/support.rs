@@ -12,7 +12,7 @@ use wardroom_agent::files::{Files, NewFile, Reach, Target, TmpfsFiles, root_at};
 use wardroom_api::v1::RunSpec;
 use wardroom_keys::SecretBytes;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A secrets root with one task in it, a directory for what processes write, and the executor.
 pub(crate) struct TestHost {
@@ -59,13 +59,13 @@ impl TestHost {
     /// Runs a job to its end.
     pub(crate) fn run_job(&self, runtime: &Runtime, job: &Job) -> Exit {
         let mut running = runtime.block_on(self.processes.start(job, &[])).unwrap();
-        runtime.block_on(async { tokio::time::timeout(PATIENCE, running.wait()).await }).unwrap()
+        runtime.block_on(async { tokio::time::timeout(TIMEOUT, running.wait()).await }).unwrap()
     }
 
     /// Returns the error with which a job is refused.
     pub(crate) fn refusal(&self, runtime: &Runtime, change: impl FnOnce(&mut RunSpec)) -> String {
         let job = self.job_with("true", change);
-        runtime.block_on(self.processes.prepare(&job)).unwrap_err()
+        runtime.block_on(self.processes.prepare(&job)).unwrap_err().to_string()
     }
 
     pub(crate) fn start(&self, runtime: &Runtime, script: &str) -> Box<dyn Running> {
@@ -74,7 +74,7 @@ impl TestHost {
 
     pub(crate) fn run(&self, runtime: &Runtime, script: &str) -> Exit {
         let mut running = self.start(runtime, script);
-        runtime.block_on(async { tokio::time::timeout(PATIENCE, running.wait()).await }).unwrap()
+        runtime.block_on(async { tokio::time::timeout(TIMEOUT, running.wait()).await }).unwrap()
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -110,15 +110,6 @@ pub(crate) fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-pub(crate) fn root_or_skip(test: &str) -> bool {
-    let required = std::env::var("WARDROOM_TEST_REQUIRE").is_ok_and(|required| required.contains("root"));
-    assert!(is_root() || !required, "{test} needs root");
-    if !is_root() {
-        println!("SKIPPED {test}: it needs root");
-    }
-    is_root()
-}
-
 /// Whether the process has ended, even if it is not reaped yet.
 pub(crate) fn is_gone(pid: u32) -> bool {
     match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
@@ -128,9 +119,9 @@ pub(crate) fn is_gone(pid: u32) -> bool {
 }
 
 pub(crate) fn until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
+        assert!(Instant::now() < deadline, "{what}: not within {TIMEOUT:?}");
         std::thread::yield_now();
     }
 }

@@ -5,7 +5,8 @@ use wardroom_agent::executor::{Executor, Job};
 use wardroom_agent::output::Stream;
 
 use super::kill_a_worker;
-use super::support::{PATIENCE, TestHost, root_or_skip};
+use super::support::{TIMEOUT, TestHost};
+use wardroom_workbench::skip::root_or_skip;
 
 fn lines(job: &Job, stream: Stream) -> Vec<String> {
     let lines = job.log.lines();
@@ -62,14 +63,14 @@ pub(super) fn a_user_dies_with_the_worker_too(_runtime: &Runtime, test: &TestHos
 
 pub(super) fn what_cannot_be_had_is_refused(runtime: &Runtime, test: &TestHost) {
     let refused = |change: fn(&mut wardroom_api::v1::RunSpec)| test.refusal(runtime, change);
-    let words = refused(|run| run.user = "no-such-user".into());
-    assert!(words.contains("user 'no-such-user' is unknown"), "{words}");
-    let words = refused(|run| run.user = "12x".into());
-    assert!(words.contains("user '12x' is unknown"), "{words}");
-    let words = refused(|run| run.dir = "/no/such/place".into());
-    assert!(words.contains("/no/such/place does not exist on this node"), "{words}");
-    let words = refused(|run| run.stop_signal = "SIGRTMIN+3".into());
-    assert!(words.contains("processes cannot receive signal 'SIGRTMIN+3'"), "{words}");
+    let error = refused(|run| run.user = "no-such-user".into());
+    assert!(error.contains("user 'no-such-user' is unknown"), "{error}");
+    let error = refused(|run| run.user = "12x".into());
+    assert!(error.contains("user '12x' is unknown"), "{error}");
+    let error = refused(|run| run.dir = "/no/such/place".into());
+    assert!(error.contains("/no/such/place does not exist on this node"), "{error}");
+    let error = refused(|run| run.stop_signal = "SIGRTMIN+3".into());
+    assert!(error.contains("processes cannot receive signal 'SIGRTMIN+3'"), "{error}");
     if root_or_skip("what_cannot_be_had_is_refused") {
         std::fs::create_dir(test.path("mine")).unwrap();
         let mine = test.path("mine");
@@ -78,7 +79,7 @@ pub(super) fn what_cannot_be_had_is_refused(runtime: &Runtime, test: &TestHost) 
             run.user = "65534:65534".into();
             run.dir = mine.display().to_string();
         });
-        let error = runtime.block_on(test.processes.start(&job, &[])).err().unwrap();
+        let error = runtime.block_on(test.processes.start(&job, &[])).err().unwrap().to_string();
         assert!(error.contains("cannot enter"), "{error}");
     }
 }
@@ -100,5 +101,5 @@ pub(super) fn a_stop_signal_of_its_own(runtime: &Runtime, test: &TestHost) {
     let job = test.job_with(script, |run| run.stop_signal = "SIGINT".into());
     let mut running = runtime.block_on(test.processes.start(&job, &[])).unwrap();
     std::fs::read(test.path("ready")).unwrap();
-    assert_eq!(runtime.block_on(running.stop(PATIENCE)).code, 7);
+    assert_eq!(runtime.block_on(running.stop(TIMEOUT)).code, 7);
 }

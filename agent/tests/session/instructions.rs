@@ -8,18 +8,18 @@ use wardroom_api::v1::{self, HoldingState, SessionMessage, TaskState};
 use wardroom_ca::Role;
 
 use crate::manager::REMOVED;
-use crate::{bench, secret, task};
+use crate::{fixture, secret, task};
 
 #[tokio::test(start_paused = true)]
 async fn the_managers_instructions_are_available_to_the_program() {
-    let bench = bench();
-    let leader = bench.manager("m1");
-    leader.introduce(&["m1:2377", "m2:2377"]);
-    let agent = bench.start(&["m1"]);
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
+    leader.announce_managers(&["m1:2377", "m2:2377"]);
+    let agent = fixture.start(&["m1"]);
     let mut instructions = agent.instructions();
     let first = Instructions { managers: vec!["m1:2377".into()], ..Default::default() };
     assert_eq!(*instructions.borrow_and_update(), first, "what it was started with");
-    leader.until(|heard| heard.sessions == 1).await;
+    leader.until(|received| received.sessions == 1).await;
     leader
         .instruct(SessionMessage {
             desired_role: v1::Role::Manager as i32,
@@ -28,7 +28,7 @@ async fn the_managers_instructions_are_available_to_the_program() {
             ..Default::default()
         })
         .await;
-    let told = instructions.wait_for(|told| told.renew).await.unwrap().clone();
+    let instructed = instructions.wait_for(|instructed| instructed.renew).await.unwrap().clone();
     let expected = Instructions {
         desired_role: Some(Role::Manager),
         roots_pem: "new root, old root".into(),
@@ -36,60 +36,60 @@ async fn the_managers_instructions_are_available_to_the_program() {
         managers: vec!["m1:2377".into(), "m2:2377".into()],
         removed: None,
     };
-    assert_eq!(told, expected);
-    assert_eq!(leader.read(|heard| heard.version.clone()), "1.2.3");
+    assert_eq!(instructed, expected);
+    assert_eq!(leader.read(|received| received.version.clone()), "1.2.3");
 }
 
 #[tokio::test(start_paused = true)]
 async fn neither_a_new_session_nor_another_role_affects_tasks() {
-    let bench = bench();
-    let leader = bench.manager("m1");
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
     leader.assign(vec![secret(1), task(&[1])]);
-    let tls = bench.authority.tls("worker1", Role::Worker);
-    let agent = bench.start_with(tls.clone(), &["m1"]).unwrap();
-    leader.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
-    let pid = leader.read(|heard| heard.tasks["t1"].pid);
-    let promoted = bench.authority.issue("worker1", Role::Manager);
+    let tls = fixture.authority.tls("worker1", Role::Worker);
+    let agent = fixture.start_with(tls.clone(), &["m1"]).unwrap();
+    leader.until(|received| received.state("t1") == Some(TaskState::Running)).await;
+    let pid = leader.read(|received| received.tasks["t1"].pid);
+    let promoted = fixture.authority.issue("worker1", Role::Manager);
     tls.reload(&promoted.certificate_pem, &promoted.key).unwrap();
-    leader.until(|heard| heard.heartbeats >= 2).await;
-    assert_eq!(leader.read(|heard| heard.sessions), 1, "the session goes on");
+    leader.until(|received| received.heartbeats >= 2).await;
+    assert_eq!(leader.read(|received| received.sessions), 1, "the session goes on");
     leader.instruct(SessionMessage { desired_role: v1::Role::Manager as i32, ..Default::default() }).await;
     leader.cut();
-    leader.until(|heard| heard.first_reports.len() == 2).await;
-    let (inventory, present) = leader.read(|heard| heard.first_reports[1].clone());
+    leader.until(|received| received.first_reports.len() == 2).await;
+    let (inventory, present) = leader.read(|received| received.first_reports[1].clone());
     assert!(inventory && present.contains("file1"), "what it holds goes with the first report");
     assert_eq!(agent.instructions().borrow().desired_role, None, "it has this role");
-    assert_eq!(leader.read(|heard| heard.tasks["t1"].pid), pid);
-    assert_eq!(bench.workloads.running(), 1);
-    assert_eq!(leader.read(|heard| heard.holding("file1")), Some(HoldingState::Present));
+    assert_eq!(leader.read(|received| received.tasks["t1"].pid), pid);
+    assert_eq!(fixture.workloads.running(), 1);
+    assert_eq!(leader.read(|received| received.holding("file1")), Some(HoldingState::Present));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_removed_node_erases_everything_and_does_not_reconnect() {
-    let bench = bench();
-    let leader = bench.manager("m1");
-    let agent = bench.run(&leader, vec![secret(1), task(&[1])]).await;
-    bench.files.fail_erase(2);
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
+    let agent = fixture.run(&leader, vec![secret(1), task(&[1])]).await;
+    fixture.files.fail_erase(2);
     leader.remove();
     let mut instructions = agent.instructions();
-    let told = instructions.wait_for(|told| told.removed.is_some()).await.unwrap().removed.clone();
-    assert_eq!(told.as_deref(), Some(REMOVED));
+    let instructed = instructions.wait_for(|instructed| instructed.removed.is_some()).await.unwrap().removed.clone();
+    assert_eq!(instructed.as_deref(), Some(REMOVED));
     // Long enough for another attempt to connect.
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert!(!bench.files.contains(b"c4n4ry"));
-    assert_eq!(bench.workloads.running(), 0);
+    assert!(!fixture.files.contains(b"c4n4ry"));
+    assert_eq!(fixture.workloads.running(), 0);
     assert_eq!(*agent.served_by().borrow(), None);
-    assert_eq!(leader.read(|heard| heard.refused), 1, "it does not come back");
+    assert_eq!(leader.read(|received| received.refused), 1, "it does not come back");
     agent.shutdown().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_removed_while_disconnected_learns_it_when_it_reconnects() {
-    let bench = bench();
-    let leader = bench.manager("m1");
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
     leader.remove();
-    let agent = bench.start(&["m1"]);
+    let agent = fixture.start(&["m1"]);
     let mut instructions = agent.instructions();
-    instructions.wait_for(|told| told.removed.is_some()).await.unwrap();
+    instructions.wait_for(|instructed| instructed.removed.is_some()).await.unwrap();
     agent.shutdown().await.unwrap();
 }

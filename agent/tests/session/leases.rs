@@ -6,57 +6,59 @@ use std::time::Duration;
 use tokio::time::sleep;
 use wardroom_api::v1::HoldingState;
 
-use crate::{bench, leased, secret, task};
+use crate::{fixture, leased, secret, task};
 
 const LEASE: Duration = Duration::from_secs(12);
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_renew_a_lease_that_is_shorter_than_their_period() {
-    let bench = bench();
-    let leader = bench.manager("m1");
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
     leader.pace(Duration::from_secs(60));
-    let _agent = bench.run(&leader, vec![leased(1, LEASE), task(&[1])]).await;
+    let _agent = fixture.run(&leader, vec![leased(1, LEASE), task(&[1])]).await;
     sleep(10 * LEASE).await;
-    assert!(bench.files.contains(b"c4n4ry-1"));
-    let heartbeats = leader.read(|heard| heard.heartbeats);
+    assert!(fixture.files.contains(b"c4n4ry-1"));
+    let heartbeats = leader.read(|received| received.heartbeats);
     assert!((29..=31).contains(&heartbeats), "{heartbeats} heartbeats, three a lease");
-    assert_eq!(leader.read(|heard| heard.sessions), 1);
+    assert_eq!(leader.read(|received| received.sessions), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_disconnected_worker_erases_its_secrets_and_gets_them_back() {
-    let bench = bench();
-    let leader = bench.manager("m1");
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
     leader.pace(Duration::from_secs(60));
-    let _agent = bench.run(&leader, vec![secret(1), secret(2), task(&[1, 2])]).await;
-    let pid = leader.read(|heard| heard.tasks["t1"].pid);
+    let _agent = fixture.run(&leader, vec![secret(1), secret(2), task(&[1, 2])]).await;
+    let pid = leader.read(|received| received.tasks["t1"].pid);
     // A lease that is set while the worker is connected applies at once.
     leader.change(1, vec![leased(1, LEASE)]).await;
-    leader.until(|heard| heard.heartbeats >= 3).await;
-    let host = bench.net.take_down("m1:2377");
+    leader.until(|received| received.heartbeats >= 3).await;
+    let host = fixture.net.take_down("m1:2377");
     leader.cut();
     sleep(Duration::from_secs(7)).await;
-    assert!(bench.files.contains(b"c4n4ry-1"));
+    assert!(fixture.files.contains(b"c4n4ry-1"));
     sleep(Duration::from_secs(6)).await;
-    assert!(!bench.files.contains(b"c4n4ry-1"));
-    assert!(bench.files.contains(b"c4n4ry-2"));
-    bench.net.bring_up("m1:2377", host);
-    leader.until(|heard| heard.lapses == ["file1"]).await;
-    leader.until(|heard| heard.holding("file1") == Some(HoldingState::Present)).await;
-    assert!(bench.files.contains(b"c4n4ry-1"));
-    assert_eq!(leader.read(|heard| heard.tasks["t1"].pid), pid, "the task went on");
+    assert!(!fixture.files.contains(b"c4n4ry-1"));
+    assert!(fixture.files.contains(b"c4n4ry-2"));
+    fixture.net.bring_up("m1:2377", host);
+    leader.until(|received| received.expiries == ["file1"]).await;
+    leader.until(|received| received.holding("file1") == Some(HoldingState::Present)).await;
+    assert!(fixture.files.contains(b"c4n4ry-1"));
+    assert_eq!(leader.read(|received| received.tasks["t1"].pid), pid, "the task went on");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_session_is_reopened_if_its_manager_did_not_answer_during_a_lease() {
-    let bench = bench();
-    let leader = bench.manager("m1");
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
     leader.pace(Duration::from_secs(60));
-    let _agent = bench.run(&leader, vec![leased(1, LEASE), task(&[1])]).await;
+    let _agent = fixture.run(&leader, vec![leased(1, LEASE), task(&[1])]).await;
     // Without a lease, the worker would wait a minute for the answer.
     leader.mute_heartbeats(1);
-    leader.until(|heard| heard.sessions == 2).await;
-    leader.until(|heard| heard.lapses == ["file1"] && heard.holding("file1") == Some(HoldingState::Present)).await;
+    leader.until(|received| received.sessions == 2).await;
+    leader
+        .until(|received| received.expiries == ["file1"] && received.holding("file1") == Some(HoldingState::Present))
+        .await;
     sleep(10 * LEASE).await;
-    assert_eq!(leader.read(|heard| heard.sessions), 2, "nothing is lacking any more");
+    assert_eq!(leader.read(|received| received.sessions), 2, "nothing is lacking any more");
 }

@@ -25,15 +25,15 @@ use wardroom_api::v1::{Executor, HoldingState, RunSpec, SecretAssignment, Secret
 use wardroom_ca::{NodeTls, Role};
 use wardroom_keys::{SeededRandom, receipt_digest};
 
-struct Bench {
+struct Fixture {
     authority: Authority,
     net: Arc<MemoryNet>,
     files: Arc<SimulatedFiles>,
     workloads: Arc<Simulated>,
 }
 
-fn bench() -> Bench {
-    Bench { authority: Authority::new(), net: Arc::default(), files: Arc::default(), workloads: Arc::default() }
+fn fixture() -> Fixture {
+    Fixture { authority: Authority::new(), net: Arc::default(), files: Arc::default(), workloads: Arc::default() }
 }
 
 fn config(node_id: &str, managers: &[&str]) -> AgentConfig {
@@ -49,7 +49,7 @@ fn config(node_id: &str, managers: &[&str]) -> AgentConfig {
     }
 }
 
-impl Bench {
+impl Fixture {
     fn manager(&self, name: &str) -> FakeManager {
         FakeManager::start(&self.net, &format!("{name}:2377"), self.authority.tls(name, Role::Manager))
     }
@@ -74,7 +74,7 @@ impl Bench {
     async fn run(&self, leader: &FakeManager, assigned: Vec<Change>) -> Agent {
         leader.assign(assigned);
         let agent = self.start(&["m1"]);
-        leader.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
+        leader.until(|received| received.state("t1") == Some(TaskState::Running)).await;
         agent
     }
 }
@@ -117,100 +117,103 @@ fn task(versions: &[u32]) -> Change {
 
 #[tokio::test(start_paused = true)]
 async fn a_worker_finds_the_leader_by_a_hint_and_sends_receipts() {
-    let bench = bench();
-    let (follower, leader) = (bench.manager("m1"), bench.manager("m2"));
+    let fixture = fixture();
+    let follower = fixture.manager("m1");
+    let leader = fixture.manager("m2");
     follower.follow(Some("m2:2377"));
     leader.assign(vec![secret(1), task(&[1])]);
     let begun = tokio::time::Instant::now();
-    let agent = bench.start(&["m1"]);
-    leader.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
+    let agent = fixture.start(&["m1"]);
+    leader.until(|received| received.state("t1") == Some(TaskState::Running)).await;
     assert!(begun.elapsed() < Duration::from_millis(100), "a hint is followed without waiting");
-    let receipt = leader.read(|heard| heard.receipts["file1"].clone());
+    let receipt = leader.read(|received| received.receipts["file1"].clone());
     assert_eq!(receipt.state(), HoldingState::Present);
     assert_eq!(receipt.digest, receipt_digest(&RECEIPT_KEY, b"c4n4ry-1"));
-    assert!(leader.read(|heard| heard.first_reports[0].0), "a session begins with an inventory");
+    assert!(leader.read(|received| received.first_reports[0].0), "a session begins with an inventory");
     assert_eq!(agent.served_by().borrow().as_deref(), Some("m2:2377"));
-    assert_eq!(follower.read(|heard| (heard.sessions, heard.refused)), (0, 1));
+    assert_eq!(follower.read(|received| (received.sessions, received.refused)), (0, 1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn without_a_leader_a_worker_keeps_trying_every_manager() {
-    let bench = bench();
-    let (one, two) = (bench.manager("m1"), bench.manager("m2"));
+    let fixture = fixture();
+    let one = fixture.manager("m1");
+    let two = fixture.manager("m2");
     one.follow(None);
     two.follow(None);
-    let agent = bench.start(&["m1", "nobody", "m2"]);
-    one.until(|heard| heard.refused >= 4).await;
-    two.until(|heard| heard.refused >= 4).await;
+    let agent = fixture.start(&["m1", "nobody", "m2"]);
+    one.until(|received| received.refused >= 4).await;
+    two.until(|received| received.refused >= 4).await;
     assert_eq!(*agent.served_by().borrow(), None);
-    bench.net.take_down("m1:2377");
-    one.until(|heard| heard.refused >= 8).await; // over the first connection
+    fixture.net.take_down("m1:2377");
+    one.until(|received| received.refused >= 8).await; // over the first connection
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_gap_in_the_assignments_opens_the_session_again() {
-    let bench = bench();
-    let leader = bench.manager("m1");
-    let _agent = bench.run(&leader, vec![secret(1), task(&[1])]).await;
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
+    let _agent = fixture.run(&leader, vec![secret(1), task(&[1])]).await;
     leader.change(1, vec![secret(2), task(&[1, 2])]).await;
-    leader.until(|heard| heard.holding("file2") == Some(HoldingState::Present)).await;
+    leader.until(|received| received.holding("file2") == Some(HoldingState::Present)).await;
     leader.assign(vec![secret(1), secret(2), secret(3), task(&[1, 2, 3])]);
     leader.change(7, vec![secret(3), task(&[1, 2, 3])]).await;
-    leader.until(|heard| heard.sessions == 2 && heard.holding("file3") == Some(HoldingState::Present)).await;
+    leader.until(|received| received.sessions == 2 && received.holding("file3") == Some(HoldingState::Present)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_report_is_sent_again() {
-    let bench = bench();
-    let leader = bench.manager("m1");
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
     leader.assign(vec![secret(1), task(&[1])]);
     leader.refuse_reports(3);
-    let _agent = bench.start(&["m1"]);
-    leader.until(|heard| heard.holding("file1") == Some(HoldingState::Present)).await;
-    leader.until(|heard| heard.state("t1") == Some(TaskState::Running)).await;
-    assert!(leader.read(|heard| heard.sessions) >= 4);
+    let _agent = fixture.start(&["m1"]);
+    leader.until(|received| received.holding("file1") == Some(HoldingState::Present)).await;
+    leader.until(|received| received.state("t1") == Some(TaskState::Running)).await;
+    assert!(leader.read(|received| received.sessions) >= 4);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_accepts_no_reports_is_replaced_by_the_real_one() {
-    let bench = bench();
-    let (stale, leader) = (bench.manager("m1"), bench.manager("m2"));
-    stale.introduce(&["m1:2377", "m2:2377"]);
+    let fixture = fixture();
+    let stale = fixture.manager("m1");
+    let leader = fixture.manager("m2");
+    stale.announce_managers(&["m1:2377", "m2:2377"]);
     stale.refuse_reports(u32::MAX);
-    let _agent = bench.run(&leader, vec![secret(1), task(&[1])]).await;
-    assert_eq!(stale.read(|heard| heard.sessions), 1);
+    let _agent = fixture.run(&leader, vec![secret(1), task(&[1])]).await;
+    assert_eq!(stale.read(|received| received.sessions), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_session_ends_if_a_heartbeat_is_not_answered() {
-    let bench = bench();
-    let leader = bench.manager("m1");
-    let _agent = bench.start(&["m1"]);
-    leader.until(|heard| heard.heartbeats >= 2).await;
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
+    let _agent = fixture.start(&["m1"]);
+    leader.until(|received| received.heartbeats >= 2).await;
     leader.mute_heartbeats(1);
-    leader.until(|heard| heard.sessions == 2).await;
+    leader.until(|received| received.sessions == 2).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_erases_everything_and_reports_it() {
-    let bench = bench();
-    let leader = bench.manager("m1");
-    let agent = bench.run(&leader, vec![secret(1), task(&[1])]).await;
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
+    let agent = fixture.run(&leader, vec![secret(1), task(&[1])]).await;
     agent.shutdown().await.unwrap();
-    assert!(!bench.files.contains(b"c4n4ry"));
-    assert_eq!(bench.workloads.running(), 0);
-    assert_eq!(leader.read(|heard| heard.state("t1")), Some(TaskState::Shutdown));
-    assert_eq!(leader.read(|heard| heard.holding("file1")), Some(HoldingState::Erased));
+    assert!(!fixture.files.contains(b"c4n4ry"));
+    assert_eq!(fixture.workloads.running(), 0);
+    assert_eq!(leader.read(|received| received.state("t1")), Some(TaskState::Shutdown));
+    assert_eq!(leader.read(|received| received.holding("file1")), Some(HoldingState::Erased));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_worker_erases_everything_too() {
-    let bench = bench();
-    let leader = bench.manager("m1");
-    let agent = bench.run(&leader, vec![secret(1), task(&[1])]).await;
+    let fixture = fixture();
+    let leader = fixture.manager("m1");
+    let agent = fixture.run(&leader, vec![secret(1), task(&[1])]).await;
     drop(agent);
     let gone = async {
-        while bench.files.contains(b"c4n4ry") || bench.workloads.running() > 0 {
+        while fixture.files.contains(b"c4n4ry") || fixture.workloads.running() > 0 {
             tokio::task::yield_now().await;
         }
     };
@@ -219,13 +222,13 @@ async fn a_dropped_worker_erases_everything_too() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_starts_only_with_its_own_certificate() {
-    let bench = bench();
-    for tls in [bench.authority.tls("worker1", Role::Operator), bench.authority.tls("worker2", Role::Worker)] {
-        let refused = bench.start_with(tls, &["m1"]).err().unwrap();
+    let fixture = fixture();
+    for tls in [fixture.authority.tls("worker1", Role::Operator), fixture.authority.tls("worker2", Role::Worker)] {
+        let refused = fixture.start_with(tls, &["m1"]).err().unwrap();
         assert!(matches!(refused, StartError::Identity { .. }), "{refused}");
     }
     assert!(matches!(
-        bench.start_with(bench.authority.tls("worker1", Role::Worker), &[]).err(),
+        fixture.start_with(fixture.authority.tls("worker1", Role::Worker), &[]).err(),
         Some(StartError::NoManagers)
     ));
 }

@@ -34,7 +34,8 @@ pub(crate) struct Authority {
 
 impl Authority {
     pub(crate) fn new() -> Self {
-        let (clock, random) = (Arc::new(ManualClock::new(NOW_MS)), SeededRandom::new(1));
+        let clock = Arc::new(ManualClock::new(NOW_MS));
+        let random = SeededRandom::new(1);
         Self { root: Root::create(CLUSTER, &*clock, &random).unwrap(), clock, random }
     }
 
@@ -63,7 +64,7 @@ enum Lead {
 }
 
 struct Inner {
-    heard: watch::Sender<Heard>,
+    received: watch::Sender<Received>,
     lead: Mutex<Lead>,
     managers: Mutex<Vec<String>>,
     complete: Mutex<Vec<assignment_change::Change>>,
@@ -73,7 +74,7 @@ struct Inner {
     mute_heartbeats: AtomicU32,
     period_ms: AtomicU64,
     removed: AtomicBool,
-    told: Mutex<SessionMessage>,
+    instructed: Mutex<SessionMessage>,
 }
 
 /// One open stream of assignments.
@@ -101,7 +102,7 @@ impl Assigned {
 
 /// What this manager has received so far.
 #[derive(Default, Debug)]
-pub(crate) struct Heard {
+pub(crate) struct Received {
     pub(crate) sessions: u32,
     pub(crate) refused: u32,
     pub(crate) heartbeats: u32,
@@ -112,11 +113,11 @@ pub(crate) struct Heard {
     pub(crate) tasks: BTreeMap<String, TaskReport>,
     pub(crate) receipts: BTreeMap<String, Receipt>,
     /// Targets whose files were erased because of a lease.
-    pub(crate) lapses: Vec<String>,
+    pub(crate) expiries: Vec<String>,
     reported: u32,
 }
 
-impl Heard {
+impl Received {
     pub(crate) fn state(&self, task: &str) -> Option<TaskState> {
         self.tasks.get(task).map(TaskReport::state)
     }
@@ -130,7 +131,7 @@ impl FakeManager {
     /// Starts a manager that answers at `address`.
     pub(crate) fn start(net: &MemoryNet, address: &str, tls: NodeTls) -> Self {
         let manager = Self(Arc::new(Inner {
-            heard: watch::Sender::default(),
+            received: watch::Sender::default(),
             lead: Mutex::default(),
             managers: Mutex::default(),
             complete: Mutex::default(),
@@ -140,7 +141,7 @@ impl FakeManager {
             mute_heartbeats: AtomicU32::new(0),
             period_ms: AtomicU64::new(1000),
             removed: AtomicBool::new(false),
-            told: Mutex::default(),
+            instructed: Mutex::default(),
         }));
         let mut arriving = net.listen(address);
         let (incoming, served) = mpsc::channel::<io::Result<DuplexStream>>(8);
@@ -168,14 +169,14 @@ impl FakeManager {
     }
 
     /// Sets the managers that sessions list.
-    pub(crate) fn introduce(&self, addresses: &[&str]) {
+    pub(crate) fn announce_managers(&self, addresses: &[&str]) {
         *self.0.managers.lock().unwrap() = addresses.iter().map(|&address| address.to_owned()).collect();
     }
 
     /// Sends a message to every open session. Later sessions begin with the same content, except for the session's id
     /// and managers.
     pub(crate) async fn instruct(&self, message: SessionMessage) {
-        *self.0.told.lock().unwrap() = message.clone();
+        *self.0.instructed.lock().unwrap() = message.clone();
         let open = self.0.sessions.lock().unwrap().clone();
         for stream in open {
             let _ = stream.send(Ok(message.clone())).await;
@@ -189,7 +190,7 @@ impl FakeManager {
 
     fn admit(&self) -> Result<(), Status> {
         if self.0.removed.load(Ordering::SeqCst) {
-            self.0.heard.send_modify(|heard| heard.refused += 1);
+            self.0.received.send_modify(|received| received.refused += 1);
             return Err(Status::permission_denied(REMOVED));
         }
         Ok(())
@@ -231,14 +232,14 @@ impl FakeManager {
         self.0.mute_heartbeats.store(times, Ordering::SeqCst);
     }
 
-    pub(crate) async fn until(&self, enough: impl FnMut(&Heard) -> bool) {
-        let mut heard = self.0.heard.subscribe();
-        let waiting = tokio::time::timeout(Duration::from_secs(60), heard.wait_for(enough)).await;
-        assert!(waiting.is_ok(), "not heard in time: {:?}", self.0.heard.borrow());
+    pub(crate) async fn until(&self, enough: impl FnMut(&Received) -> bool) {
+        let mut received = self.0.received.subscribe();
+        let waiting = tokio::time::timeout(Duration::from_secs(60), received.wait_for(enough)).await;
+        assert!(waiting.is_ok(), "not heard in time: {:?}", self.0.received.borrow());
     }
 
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&Heard) -> T) -> T {
-        read(&self.0.heard.borrow())
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Received) -> T) -> T {
+        read(&self.0.received.borrow())
     }
 }
 
@@ -264,25 +265,25 @@ impl Dispatcher for FakeManager {
         self.admit()?;
         let lead = self.0.lead.lock().unwrap().clone();
         if !matches!(lead, Lead::Own) {
-            self.0.heard.send_modify(|heard| heard.refused += 1);
+            self.0.received.send_modify(|received| received.refused += 1);
             let mut status = Status::failed_precondition("not the leader");
             if let Lead::Of(leader) = lead {
                 status.metadata_mut().insert("wardroom-leader", leader.parse().unwrap());
             }
             return Err(status);
         }
-        self.0.heard.send_modify(|heard| {
-            heard.sessions += 1;
-            heard.version = request.into_inner().version;
-            heard.reported = 0;
+        self.0.received.send_modify(|received| {
+            received.sessions += 1;
+            received.version = request.into_inner().version;
+            received.reported = 0;
         });
         let (messages, stream) = mpsc::channel(4);
-        let session_id = format!("session-{}", self.read(|heard| heard.sessions));
+        let session_id = format!("session-{}", self.read(|received| received.sessions));
         let first = SessionMessage {
             session_id,
             heartbeat_ms: self.0.period_ms.load(Ordering::SeqCst),
             managers: self.0.managers.lock().unwrap().clone(),
-            ..self.0.told.lock().unwrap().clone()
+            ..self.0.instructed.lock().unwrap().clone()
         };
         messages.send(Ok(first)).await.unwrap();
         self.0.sessions.lock().unwrap().push(messages);
@@ -294,7 +295,7 @@ impl Dispatcher for FakeManager {
         if take_one(&self.0.mute_heartbeats) {
             std::future::pending::<()>().await;
         }
-        self.0.heard.send_modify(|heard| heard.heartbeats += 1);
+        self.0.received.send_modify(|received| received.heartbeats += 1);
         let period_ms = self.0.period_ms.load(Ordering::SeqCst);
         Ok(Response::new(HeartbeatResponse { period_ms }))
     }
@@ -325,17 +326,17 @@ impl Dispatcher for FakeManager {
             return Err(Status::unavailable("no quorum"));
         }
         let report = request.into_inner();
-        self.0.heard.send_modify(|heard| {
-            if heard.reported == 0 {
+        self.0.received.send_modify(|received| {
+            if received.reported == 0 {
                 let present = report.receipts.iter().filter(|receipt| receipt.state() == HoldingState::Present);
                 let targets = present.map(|receipt| receipt.target.clone()).collect();
-                heard.first_reports.push((report.inventory, targets));
+                received.first_reports.push((report.inventory, targets));
             }
-            heard.reported += 1;
-            heard.tasks.extend(report.tasks.into_iter().map(|task| (task.task_id.clone(), task)));
-            let lapses = report.receipts.iter().filter(|receipt| receipt.message == "lease ran out");
-            heard.lapses.extend(lapses.map(|receipt| receipt.target.clone()));
-            heard.receipts.extend(report.receipts.into_iter().map(|receipt| (receipt.target.clone(), receipt)));
+            received.reported += 1;
+            received.tasks.extend(report.tasks.into_iter().map(|task| (task.task_id.clone(), task)));
+            let expiries = report.receipts.iter().filter(|receipt| receipt.message == "lease ran out");
+            received.expiries.extend(expiries.map(|receipt| receipt.target.clone()));
+            received.receipts.extend(report.receipts.into_iter().map(|receipt| (receipt.target.clone(), receipt)));
         });
         Ok(Response::new(ReportResponse { index: 1 }))
     }

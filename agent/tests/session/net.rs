@@ -40,7 +40,7 @@ impl MemoryNet {
         self.set(address, host.expect("it was there"));
     }
 
-    pub(crate) fn swallow(&self, address: &str) {
+    pub(crate) fn drop_connections(&self, address: &str) {
         self.set(address, Host::Dead);
     }
 

@@ -24,6 +24,7 @@ struct Kept {
     /// The last number given to a file or set.
     sequence: u64,
     refuse_publish: u32,
+    abandon_set: u32,
     refuse_erase: u32,
     refuse_read: u32,
     are_open: bool,
@@ -63,6 +64,11 @@ impl SimulatedFiles {
         self.kept().refuse_publish = times;
     }
 
+    /// Makes the next `times` sets fail after their files were written, and leaves those files.
+    pub fn abandon_set(&self, times: u32) {
+        self.kept().abandon_set = times;
+    }
+
     /// Makes the next `times` erasures fail.
     pub fn fail_erase(&self, times: u32) {
         self.kept().refuse_erase = times;
@@ -81,10 +87,10 @@ impl SimulatedFiles {
     /// Whether `bytes` occur in any set, visible or not.
     pub fn contains(&self, bytes: &[u8]) -> bool {
         let kept = self.kept();
-        kept.sets
-            .values()
-            .flat_map(BTreeMap::values)
-            .any(|content| matches!(content, Content::Bytes(value, _) if value.expose().windows(bytes.len()).any(|at| at == bytes)))
+        kept.sets.values().flat_map(BTreeMap::values).any(|content| match content {
+            Content::Bytes(value, _) => value.expose().windows(bytes.len()).any(|at| at == bytes),
+            Content::In(_) => false,
+        })
     }
 
     /// The visible targets of a task.
@@ -151,6 +157,10 @@ impl Files for SimulatedFiles {
         }
         let name = SetName(format!("..set-{}", kept.next()));
         kept.sets.insert((task.clone(), name.clone()), set);
+        if kept.abandon_set > 0 {
+            kept.abandon_set -= 1;
+            return Err(FilesError::Abandoned { set: name, cause: Box::new(FilesError::Full) });
+        }
         kept.current.insert(task.clone(), name.clone());
         Ok(name)
     }

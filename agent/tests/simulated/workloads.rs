@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use wardroom_agent::executor::{Executor, Exit, Job, Running, WorkloadEvent, cannot_start};
+use wardroom_agent::executor::{Executor, ExecutorError, Exit, Job, Running, SignalError, SpawnError, WorkloadEvent};
 use wardroom_agent::files::Reach;
+use wardroom_agent::sandbox::HiddenFolderHint;
 
 /// The behaviour of simulated workloads after their start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,23 +78,24 @@ impl Executor for Simulated {
         Reach::Task
     }
 
-    async fn prepare(&self, _job: &Job) -> Result<(), String> {
+    async fn prepare(&self, _job: &Job) -> Result<(), ExecutorError> {
         Ok(())
     }
 
-    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, String> {
+    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let behaviour = self.behaviour.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let checked = matches!(behaviour, Behaviour::Checked(..));
         let next = match behaviour {
             Behaviour::FailToStart => {
                 let command = job.run.command.first().cloned().unwrap_or_default();
-                return Err(cannot_start(&command, "told to fail"));
+                let source = SpawnError::Io(std::io::Error::other("told to fail"));
+                return Err(ExecutorError::Start { command, source, hint: HiddenFolderHint::default() });
             }
             Behaviour::RunUntilStopped => None,
             Behaviour::ExitAfter(after, code) => {
                 Some((tokio::time::Instant::now() + after, WorkloadEvent::Ended(Exit::with_code(code))))
             }
-            Behaviour::Checked(after, ref happening) => Some((tokio::time::Instant::now() + after, happening.clone())),
+            Behaviour::Checked(after, ref event) => Some((tokio::time::Instant::now() + after, event.clone())),
         };
         self.running.fetch_add(1, Ordering::SeqCst);
         Ok(Box::new(Timer {
@@ -129,21 +131,21 @@ impl Running for Timer {
     }
 
     async fn next(&mut self) -> WorkloadEvent {
-        let Some((at, happening)) = self.next.clone() else {
+        let Some((at, event)) = self.next.clone() else {
             return std::future::pending().await;
         };
         tokio::time::sleep_until(at).await;
-        if !matches!(happening, WorkloadEvent::Ended(_)) {
+        if !matches!(event, WorkloadEvent::Ended(_)) {
             self.next = None;
         }
-        happening
+        event
     }
 
-    async fn signal(&mut self, _signal: &str) -> Result<(), String> {
+    async fn signal(&mut self, _signal: &str) -> Result<(), ExecutorError> {
         tokio::time::sleep(Duration::from_millis(self.signal_ms.load(Ordering::SeqCst))).await;
         let one_less = |count: u32| count.checked_sub(1);
         if self.refused_signals.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less).is_ok() {
-            return Err("told to fail".to_owned());
+            return Err(SignalError::Send(std::io::Error::other("told to fail")).into());
         }
         self.signals.fetch_add(1, Ordering::SeqCst);
         Ok(())

@@ -2,22 +2,23 @@
 //! the other objects.
 
 use serde_json::{Value, json};
+use wardroom_commands::arguments::Format;
+use wardroom_commands::inspect;
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report};
 
-use crate::arguments::Format;
-use crate::{Session, inspect};
+use crate::session::Session;
 
 /// Prints the objects that were found as a JSON array, or as text that is easier to read.
 pub async fn inspect(
     references: &[String],
     is_pretty: bool,
     session: &mut Session,
-    look: impl AsyncFn(&Session, &str) -> Result<Value, Report>,
+    describe: impl AsyncFn(&Session, &str) -> Result<Value, Report>,
 ) -> Result<(), Report> {
     let mut found = Vec::new();
     let outcome = each(references, session, async |session, reference| {
-        found.push(look(session, reference).await?);
+        found.push(describe(session, reference).await?);
         Ok(())
     })
     .await;
@@ -37,7 +38,7 @@ pub async fn inspect(
 pub async fn change(
     references: &[String],
     session: &mut Session,
-    change: impl AsyncFn(&mut Session, &str) -> Result<String, Report>,
+    mut change: impl AsyncFnMut(&mut Session, &str) -> Result<String, Report>,
 ) -> Result<(), Report> {
     let mut changed = Vec::new();
     let outcome = each(references, session, async |session, reference| {

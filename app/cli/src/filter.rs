@@ -4,30 +4,36 @@
 use std::collections::BTreeMap;
 
 use wardroom_report::Report;
-
-use crate::did_you_mean;
+use wardroom_spec::did_you_mean;
 
 /// The keys for configs and operators.
 pub const NAMED: &[&str] = &["id", "name", "label"];
 
 #[derive(Debug, Default)]
-pub struct Filters(Vec<(String, String)>);
+pub struct Filters(Vec<Filter>);
+
+#[derive(Debug)]
+struct Filter {
+    /// In lower case.
+    key: String,
+    value: String,
+}
 
 impl Filters {
     /// Parses the options. Other keys than `keys` are refused.
     pub fn parse(texts: &[String], keys: &[&'static str]) -> Result<Self, Report> {
         let filter = |text: &String| {
-            let wrong = |message: String| {
+            let invalid = |message: String| {
                 Report::usage(message).hint(format!("write -f KEY=VALUE with one of: {}", keys.join(", ")))
             };
             let (key, value) = text
                 .split_once('=')
-                .ok_or_else(|| wrong(format!("invalid filter '{text}': the value after = is missing")))?;
+                .ok_or_else(|| invalid(format!("invalid filter '{text}': the value after = is missing")))?;
             let key = key.trim().to_lowercase();
             if keys.contains(&key.as_str()) {
-                return Ok((key, value.trim().to_owned()));
+                return Ok(Filter { key, value: value.trim().to_owned() });
             }
-            let report = wrong(format!("invalid filter '{key}'"));
+            let report = invalid(format!("invalid filter '{key}'"));
             Err(match did_you_mean::suggest(&key, keys.iter().copied()) {
                 Some(near) => report.hint(format!("did you mean {near}?")),
                 None => report,
@@ -37,8 +43,8 @@ impl Filters {
     }
 
     pub fn values<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
-        let of_key = self.0.iter().filter(move |(known, _)| known == key);
-        of_key.map(|(_, value)| value.as_str())
+        let of_key = self.0.iter().filter(move |filter| filter.key == key);
+        of_key.map(|filter| filter.value.as_str())
     }
 
     pub fn has(&self, key: &str) -> bool {

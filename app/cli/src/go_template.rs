@@ -2,11 +2,20 @@
 //! after its headings, for example `.DesiredState` for DESIRED STATE.
 
 use std::borrow::Borrow;
+use std::io;
 
 use gotmpl::{Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
 use wardroom_agent::template_engine::{Budget, LimitedTemplate, VALUE_BYTES, binary};
+use wardroom_commands::arguments::Format;
+use wardroom_commands::output::Output;
 use wardroom_report::Report;
+
+/// Writes answers to standard output, and notes to standard error.
+pub fn standard_output(format: Format) -> Output {
+    // Not locked, because the output of an attached container is written by another thread.
+    Output::to(format, |source, documents| render(source, documents), io::stdout(), io::stderr())
+}
 
 /// Renders a template for each row or document. They share the limits, which grow with each row.
 pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item = D>) -> Result<Vec<String>, Report> {
@@ -103,15 +112,6 @@ pub fn json(value: &Value) -> Json {
     }
 }
 
-/// The field name of a heading: `DesiredState` for `DESIRED STATE`.
-pub fn field(heading: &str) -> String {
-    let word = |word: &str| match word {
-        "ID" | "TLS" => word.to_owned(),
-        word => word[..1].to_owned() + &word[1..].to_lowercase(),
-    };
-    heading.split([' ', '-']).filter(|part| !part.is_empty()).map(word).collect()
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
@@ -122,7 +122,11 @@ mod tests {
 
     #[test]
     fn templates_for_docker_work() {
-        let service = json!({"ID": "abc", "Spec": {"Name": "web", "Labels": {"a.b": "c"}, "Replicas": 3}, "Ports": ["80", "443"]});
+        let service = json!({
+            "ID": "abc",
+            "Spec": {"Name": "web", "Labels": {"a.b": "c"}, "Replicas": 3},
+            "Ports": ["80", "443"],
+        });
         for (source, text) in [
             ("{{.ID}}\\t{{.Spec.Name}}", "abc\tweb"),
             ("{{json .Spec.Labels}}", r#"{"a.b":"c"}"#),
@@ -154,11 +158,5 @@ mod tests {
         ] {
             assert!(render(&source, rows(count)).unwrap_err().message.contains("64 MiB"), "{source}");
         }
-    }
-
-    #[test]
-    fn each_heading_has_a_field_name() {
-        let fields = ["ID", "NAME", "DESIRED STATE", "TLS STATUS"].map(field);
-        assert_eq!(fields, ["ID", "Name", "DesiredState", "TLSStatus"]);
     }
 }

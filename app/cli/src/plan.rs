@@ -6,16 +6,16 @@ use std::io::{self, BufRead, IsTerminal, Write as _};
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, Method, Word, Written};
+use wardroom_commands::arguments::Confirmation;
+use wardroom_commands::output::Table;
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::plan_text::{PlanLine, PlanText};
 
-use crate::Session;
-use crate::arguments::Confirmation;
-use crate::output::Table;
+use crate::session::Session;
 
 /// Checks that the change can be confirmed, by `--yes` or by a person who sees the plan.
-pub fn check_confirmable(asking: Confirmation) -> Result<(), Report> {
-    if asking.plan || asking.yes || may_ask(false) {
+pub fn check_confirmable(confirmation: Confirmation) -> Result<(), Report> {
+    if confirmation.plan || confirmation.yes || may_ask(false) {
         return Ok(());
     }
     Err(Report::usage("cannot ask for confirmation: standard input is not a terminal")
@@ -27,22 +27,22 @@ pub fn may_ask(yes: bool) -> bool {
     !yes && io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Shows the plan of a change for `--plan`. Otherwise, if the command may ask, has the plan confirmed and binds the change
-/// to it. Returns whether to make the change.
+/// Shows the plan of a change for `--plan`. Otherwise, if the command may ask, has the plan confirmed and binds the
+/// change to it. Returns whether to make the change.
 ///
 /// `about` is the object, whose name has to be typed. For `Kind::Cluster` that is the cluster's name.
 pub async fn approve<M: Method<Answer: Written>>(
     request: &mut M,
-    asking: Confirmation,
+    confirmation: Confirmation,
     verb: &str,
     about: (Kind, &str),
     session: &mut Session,
 ) -> Result<bool, Report> {
-    if !asking.plan && !may_ask(asking.yes) {
+    if !confirmation.plan && !may_ask(confirmation.yes) {
         return Ok(true);
     }
     let plan = request_plan(request, about, session).await?;
-    if asking.plan {
+    if confirmation.plan {
         show(&plan, &plain_text(&plan), session)?;
         return Ok(false);
     }
@@ -70,21 +70,21 @@ pub async fn request_plan<M: Method<Answer: Written>>(
 
 /// Shows a list of the planned objects, and asks for confirmation. Returns false for `--plan`.
 pub fn confirm_list(
-    asking: Confirmation,
+    confirmation: Confirmation,
     list: &Table,
     name: &str,
     verb: &str,
     session: &mut Session,
 ) -> Result<bool, Report> {
-    if asking.plan {
+    if confirmation.plan {
         session.output.rows(list)?;
-    } else if !asking.yes {
+    } else if !confirmation.yes {
         session.output.table(list)?;
     }
-    if !asking.plan && !asking.yes {
+    if !confirmation.plan && !confirmation.yes {
         confirm(name, verb)?;
     }
-    Ok(!asking.plan)
+    Ok(!confirmation.plan)
 }
 
 pub fn show(plan: &v1::Plan, text: &PlanText, session: &mut Session) -> Result<(), Report> {
@@ -99,7 +99,8 @@ pub fn plain_text(plan: &v1::Plan) -> PlanText {
     PlanText::new(plan, None, &ClusterView::default(), 0)
 }
 
-/// Shows the plan on the terminal and asks for confirmation. Then the managers refuse the change if the plan is outdated.
+/// Shows the plan on the terminal and asks for confirmation. Then the managers refuse the change if the plan is
+/// outdated.
 pub fn ask(
     request: &mut impl Method,
     plan: &v1::Plan,

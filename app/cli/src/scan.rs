@@ -8,58 +8,71 @@ use std::io;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use wardroom_api::{Word, v1};
+use wardroom_commands::object;
+use wardroom_commands::output::Table;
 use wardroom_report::Report;
-use wardroom_scan::{Found, Marks};
+use wardroom_scan::{Marks, PassagePlaces};
 
-use crate::Session;
-use crate::output::Table;
+use crate::session::Session;
+
+/// A place with a value. Sorts as the table does.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Leak {
+    secret: String,
+    version: u32,
+    state: &'static str,
+    place: String,
+}
 
 pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report> {
-    let begun = ask(Vec::new(), session).await?;
+    let begun = check_passages(Vec::new(), session).await?;
     if begun.marks.is_empty() {
         return Err(Report::failure("the cluster has no value that can be searched for"));
     }
     let (sender, mut passages) = mpsc::channel(2);
-    let (marks, places) = (Marks::new(&begun.marks, begun.key, begun.bits), places.to_vec());
+    let marks = Marks::new(&begun.marks, begun.key, begun.bits);
+    let places = places.to_vec();
     let searching = tokio::task::spawn_blocking(move || {
         // Nobody receives the passages after an error of the cluster, so the search ends.
         let mut send = |some| sender.blocking_send(some).map_err(|_| io::ErrorKind::Interrupted.into());
         wardroom_scan::find_passages(marks, &places, &mut send)
     });
-    let (mut leaks, mut asked) = (Vec::new(), 0);
+    let mut leaks = Vec::new();
+    let mut sent = 0;
     while let Some(some) = passages.recv().await {
         let count = some.len();
-        let answer = ask(some, session).await?;
-        leaks.extend(answer.leaks.into_iter().map(|leak| (asked + leak.passage as usize, leak)));
-        asked += count;
+        let answer = check_passages(some, session).await?;
+        leaks.extend(answer.leaks.into_iter().map(|leak| (sent + leak.passage as usize, leak)));
+        sent += count;
     }
     let seen = searching.await.map_err(|error| Report::failure(error.to_string()))?;
     let seen = seen.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
-    let (mut rows, mut known) = (BTreeSet::new(), HashMap::new());
+    let mut rows = BTreeSet::new();
+    let mut known = HashMap::new();
     for (number, leak) in &leaks {
         for place in seen.places.get(*number).into_iter().flatten() {
             // Cached, because searching a long history takes time.
-            let told = known.entry(place).or_insert_with(|| wardroom_scan::in_history(place));
-            let place = told.as_ref().unwrap_or(place).clone();
+            let in_history = known.entry(place).or_insert_with(|| wardroom_scan::in_history(place));
+            let place = in_history.as_ref().unwrap_or(place).clone();
             let state = leak.state().word();
-            rows.insert((leak.secret.clone(), leak.version, state, place));
+            rows.insert(Leak { secret: leak.secret.clone(), version: leak.version, state, place });
         }
     }
     show(&rows, &seen, &begun.too_plain, session)
 }
 
-async fn ask(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1::ScanResponse, Report> {
+async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1::ScanResponse, Report> {
     Ok(session.call(v1::ScanRequest { passages }).await?)
 }
 
 fn show(
-    rows: &BTreeSet<(String, u32, &str, String)>,
-    seen: &Found,
+    rows: &BTreeSet<Leak>,
+    seen: &PassagePlaces,
     too_plain: &[String],
     session: &mut Session,
 ) -> Result<(), Report> {
     if session.output.is_json() {
-        let leak = |(secret, version, state, place): &(String, u32, &str, String)| json!({ "secret": secret, "version": version, "state": state, "place": place });
+        let leak = |leak: &Leak| object!(leak => secret, version, state, place);
         session.output.json(&json!({
             "leaks": rows.iter().map(leak).collect::<Value>(),
             "bytes": seen.bytes,
@@ -70,7 +83,7 @@ fn show(
     } else {
         if !rows.is_empty() {
             let mut table = Table::new(&["SECRET", "VERSION", "STATE", "PLACE"]);
-            for (secret, version, state, place) in rows {
+            for Leak { secret, version, state, place } in rows {
                 table.row([secret, &format!("v{version}"), *state, place]);
             }
             session.output.table(&table)?;
@@ -87,8 +100,8 @@ fn show(
 }
 
 /// The result in words: an error if a value was found, or if a place was not searched completely.
-fn verdict(rows: &BTreeSet<(String, u32, &str, String)>, seen: &Found) -> Result<String, Report> {
-    let secrets: BTreeSet<&str> = rows.iter().map(|(secret, ..)| secret.as_str()).collect();
+fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report> {
+    let secrets: BTreeSet<&str> = rows.iter().map(|leak| leak.secret.as_str()).collect();
     if !secrets.is_empty() {
         let names: Vec<&str> = secrets.into_iter().collect();
         return Err(Report::failure(format!("found values of {}", names.join(", ")))
@@ -118,7 +131,7 @@ mod tests {
     fn the_result_is_clean_only_if_every_place_was_searched() {
         let verdict = |missed: &[&str]| {
             let missed = missed.iter().map(|&missed| missed.to_owned()).collect();
-            let seen = Found {
+            let seen = PassagePlaces {
                 places: Vec::new(),
                 bytes: 1,
                 missed,

@@ -1,16 +1,19 @@
 //! Prints the tasks of a service or node as `docker service ps` does: sorted by name, and in each slot with the newest
 //! first.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind, TaskState};
+use wardroom_commands::arguments::TaskListing;
+use wardroom_commands::output::{Table, natural_order};
+use wardroom_commands::{object, time};
 use wardroom_report::Report;
+use wardroom_spec::enum_names;
 use wardroom_view::format::image_name;
 
-use crate::arguments::TaskListing;
+use crate::batch;
 use crate::filter::Filters;
-use crate::output::{Table, natural_order, object};
-use crate::{Session, batch, enum_names, time};
+use crate::session::Session;
 
 /// The length of an id in Docker's tables.
 const SHORT_ID: usize = 12;
@@ -37,8 +40,8 @@ pub async fn of_each(
 }
 
 /// The tasks that match the request, sorted for output.
-pub async fn listed(session: &Session, ask: v1::ListRequest) -> Result<Vec<v1::Task>, Report> {
-    let (_, mut tasks): (_, Vec<v1::Task>) = session.list(ask).await?;
+pub async fn listed(session: &Session, request: v1::ListRequest) -> Result<Vec<v1::Task>, Report> {
+    let (_, mut tasks): (_, Vec<v1::Task>) = session.list(request).await?;
     tasks.sort_by(|a, b| {
         natural_order(&a.name, &b.name).then(b.created_at_ms.cmp(&a.created_at_ms)).then_with(|| a.id.cmp(&b.id))
     });
@@ -50,14 +53,14 @@ const FILTERS: [&str; 4] = ["id", "name", "node", "desired-state"];
 const SHORT_ERROR: usize = 30;
 
 /// The facts that a row needs in addition to its task.
-struct Around {
+struct TaskContext {
     /// The nodes and services.
     view: ClusterView,
     /// The id of the connected node.
     myself: String,
 }
 
-impl Around {
+impl TaskContext {
     async fn of(session: &Session) -> Result<Self, Report> {
         let view = session.view(&[Kind::Node, Kind::Service]).await?;
         Ok(Self { view, myself: session.status().await?.answered_by })
@@ -82,34 +85,34 @@ pub async fn print(
     session: &mut Session,
 ) -> Result<(), Report> {
     let filters = Filters::parse(&listing.filters, &FILTERS)?;
-    let around = Around::of(session).await?;
-    tasks.retain(|task| is_meant(task, &filters, &around));
+    let context = TaskContext::of(session).await?;
+    tasks.retain(|task| is_selected(task, &filters, &context));
     if tasks.is_empty() && !complete && !session.output.is_json() {
         return Ok(());
     }
-    let table = || table(&tasks, &around, listing, time::now_ms());
-    session.output.list(&tasks, listing.quiet, |task| &task.id, |task| document(task, &around), table)
+    let table = || table(&tasks, &context, listing, time::now_ms());
+    session.output.list(&tasks, listing.quiet, |task| &task.id, |task| document(task, &context), table)
 }
 
-fn is_meant(task: &v1::Task, filters: &Filters, around: &Around) -> bool {
+fn is_selected(task: &v1::Task, filters: &Filters, context: &TaskContext) -> bool {
     let desired = enum_names::task_state(task.desired).to_lowercase();
     filters.any("id", |id| task.id.starts_with(id))
         && filters.any("name", |name| task.name.to_lowercase().starts_with(&name.to_lowercase()))
         && filters.any("node", |node| {
-            let named = if node == "self" { &around.myself } else { node };
-            task.node_id == named || around.view.hostname(&task.node_id) == named
+            let named = if node == "self" { &context.myself } else { node };
+            task.node_id == named || context.view.hostname(&task.node_id) == named
         })
         && filters.any("desired-state", |state| desired == state.to_lowercase())
 }
 
-fn table(tasks: &[v1::Task], around: &Around, listing: &TaskListing, now_ms: i64) -> Table {
+fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_ms: i64) -> Table {
     let mut table = Table::new(&["ID", "NAME", "IMAGE", "NODE", "DESIRED STATE", "CURRENT STATE", "ERROR", "PORTS"]);
     let mut previous = "";
     for task in tasks {
         let shown = if task.name == previous { format!(" \\_ {}", task.name) } else { task.name.clone() };
         previous = &task.name;
-        let run = around.run(task);
-        let node = if listing.no_resolve { &task.node_id } else { around.view.hostname(&task.node_id) };
+        let run = context.run(task);
+        let node = if listing.no_resolve { &task.node_id } else { context.view.hostname(&task.node_id) };
         table.row([
             if listing.no_trunc { &task.id } else { short(&task.id) },
             &shown,
@@ -121,7 +124,7 @@ fn table(tasks: &[v1::Task], around: &Around, listing: &TaskListing, now_ms: i64
                 enum_names::task_state(task.state),
                 time::ago(task.state_since_ms, now_ms).to_lowercase()
             ),
-            &quoted(wardroom_view::format::task_trouble(task).unwrap_or_default(), listing.no_trunc),
+            &quoted(wardroom_view::format::task_problem(task).unwrap_or_default(), listing.no_trunc),
             &ports(task, run),
         ]);
     }
@@ -154,12 +157,12 @@ fn ports(task: &v1::Task, run: Option<&v1::RunSpec>) -> String {
     shown.join(",")
 }
 
-fn document(task: &v1::Task, around: &Around) -> Value {
-    let file = |file: &v1::SecretFile| json!({ "secret": file.secret_name, "version": file.version, "target": file.target, "mode": file.mode });
+fn document(task: &v1::Task, context: &TaskContext) -> Value {
+    let file = |file: &v1::SecretFile| object!(file => secret: file.secret_name, version, target, mode);
     object!(task =>
         id, name, slot, generation,
-        image: image(task, around.run(task)),
-        node: around.view.hostname(&task.node_id),
+        image: image(task, context.run(task)),
+        node: context.view.hostname(&task.node_id),
         node_id,
         desired_state: enum_names::task_state(task.desired).to_lowercase(),
         state: enum_names::task_state(task.state).to_lowercase(),
@@ -172,7 +175,7 @@ fn document(task: &v1::Task, around: &Around) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::holders::tests::nodes;
+    use crate::fixture::nodes;
 
     #[test]
     fn earlier_tasks_are_listed_below_their_slot() {
@@ -205,15 +208,18 @@ mod tests {
         };
         let mut view = nodes(&[("n1", "worker-1")]);
         view.services.insert("s".to_owned(), service);
-        let around = Around { view, myself: String::new() };
+        let context = TaskContext { view, myself: String::new() };
         assert_eq!(
-            table(&tasks, &around, &TaskListing::default(), 361_000).render(),
-            "ID             NAME        IMAGE     NODE       DESIRED STATE   CURRENT STATE           ERROR                              PORTS\n\
-             n8kdc5qz2w0x   web.1       redis:7   worker-1   Running         Running 6 minutes ago                                      *:80->6379/tcp\n\
-             a8kdc5qz2w0x    \\_ web.1   redis:7   worker-1   Running         Failed 6 minutes ago    \"exit 1: the password was not …\"\n"
+            table(&tasks, &context, &TaskListing::default(), 361_000).render(),
+            "ID             NAME        IMAGE     NODE       DESIRED STATE   CURRENT STATE           \
+             ERROR                              PORTS\n\
+             n8kdc5qz2w0x   web.1       redis:7   worker-1   Running         Running 6 minutes \
+             ago                                      *:80->6379/tcp\n\
+             a8kdc5qz2w0x    \\_ web.1   redis:7   worker-1   Running         Failed 6 minutes ago    \"exit 1: the \
+             password was not …\"\n"
         );
         let whole = TaskListing { no_trunc: true, no_resolve: true, ..TaskListing::default() };
-        let text = table(&tasks, &around, &whole, 361_000).render();
+        let text = table(&tasks, &context, &whole, 361_000).render();
         assert!(text.contains("n8kdc5qz2w0x4v6 ") && text.contains(" n1 ") && text.contains("accepted\""), "{text}");
     }
 
@@ -226,10 +232,10 @@ mod tests {
             desired: TaskState::Shutdown.into(),
             ..v1::Task::default()
         };
-        let around = Around { view: nodes(&[("n1", "worker-1")]), myself: "n1".to_owned() };
+        let context = TaskContext { view: nodes(&[("n1", "worker-1")]), myself: "n1".to_owned() };
         let meant = |text: &str| {
             let filters = Filters::parse(&[text.to_owned()], &FILTERS).unwrap_or_default();
-            is_meant(&task, &filters, &around)
+            is_selected(&task, &filters, &context)
         };
         assert!(meant("desired-state=shutdown") && meant("node=worker-1") && meant("id=ab") && meant("node=self"));
         assert!(!meant("desired-state=running") && !meant("node=worker-2") && !meant("name=db"));

@@ -1,16 +1,14 @@
 //! `wardroom why`: prints why a service can or cannot read a secret, and fails if it cannot.
 
-use std::fmt::Write as _;
-
-use serde_json::{Value, json};
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Kind;
-use wardroom_report::{Exit, Report, sanitize};
-use wardroom_view::why::{Link, Step, StepResult, Why, why};
+use wardroom_commands::inspect::why::{document, page};
+use wardroom_commands::time;
+use wardroom_report::{Exit, Report};
+use wardroom_view::why::why;
 
-use crate::output::object;
+use crate::follow::wait;
 use crate::session::{ServiceOrTask, Session};
-use crate::{selected_cluster, time, wait};
 
 const READ: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::Holding];
 
@@ -33,89 +31,5 @@ fn answer(view: &ClusterView, subject: &ServiceOrTask, secret_id: &str, session:
         None => Ok(()),
         // The page contains the reason already.
         Some(_) => Err(Report { quiet: true, ..Report::failure("the service cannot read the secret") }),
-    }
-}
-
-/// Prints all steps from the grant to the file, and below them the first one that failed.
-pub fn page(why: &Why, now_ms: i64) -> String {
-    let mut text = String::new();
-    let mut print = |indent: &str, link: &Link| {
-        let (mark, step) = (link.holds.name(), link.step.name());
-        let since = match time::ago(link.since_ms, now_ms) {
-            ago if ago.is_empty() => String::new(),
-            ago => format!(" ({})", ago.to_lowercase()),
-        };
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{indent}{mark:<8} {step:<11} {}{since}", sanitize(&link.text));
-    };
-    why.links.iter().for_each(|link| print("", link));
-    for chain in &why.tasks {
-        chain.links.iter().for_each(|link| print("  ", link));
-    }
-    match why.first_problem() {
-        None => {
-            let tasks = crate::enum_names::count(why.tasks.len(), "file");
-            let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
-            let is_open = links.any(|link| link.step == Step::Digest && link.holds == StepResult::Open);
-            let proven = if is_open { "" } else { " and proven" };
-            let _ = writeln!(text, "complete: {tasks} in place{proven}, at index {}", why.index);
-        }
-        Some((chain, link)) => {
-            let at = chain.map_or_else(String::new, |chain| format!(" in {}", sanitize(&chain.task)));
-            let word = if link.holds == StepResult::No { "broken" } else { "not complete yet" };
-            let _ = writeln!(text, "{word} at the {}{at}: {}", link.step.name(), sanitize(&link.text));
-            let _ = writeln!(text, "Next: {}", selected_cluster::complete(&sanitize(&link.next)));
-        }
-    }
-    text
-}
-
-fn document(why: &Why) -> Value {
-    let link = |link: &Link| {
-        json!({
-            "step": link.step.name(),
-            "holds": link.holds.name(),
-            "text": link.text,
-            "next": link.next,
-            "command": selected_cluster::complete(&link.command),
-            "since": time::rfc3339(link.since_ms),
-        })
-    };
-    let breaks_at = why.first_problem().map(|(chain, broken)| {
-        let mut at = link(broken);
-        at["task"] = chain.map_or(Value::Null, |chain| json!(chain.task));
-        at
-    });
-    json!({
-        "index": why.index,
-        "service": why.service,
-        "secret": why.secret,
-        "whole": why.is_whole(),
-        "breaks_at": breaks_at,
-        "links": why.links.iter().map(link).collect::<Value>(),
-        "tasks": why.tasks.iter().map(|chain| object!(chain =>
-            task, task_id, node, target,
-            links: chain.links.iter().map(link).collect::<Value>(),
-        )).collect::<Value>(),
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn page_and_json_show_the_step_that_failed() {
-        let why = why(&ClusterView::default(), "w", "s", None);
-        assert_eq!(
-            page(&why, 0),
-            "broken   grant       service w no longer exists\n\
-             broken at the grant: service w no longer exists\n\
-             Next: `wardroom service ls` lists all services\n"
-        );
-        let document = document(&why);
-        assert_eq!(document["whole"], false);
-        assert_eq!(document["breaks_at"]["step"], "grant");
-        assert_eq!(document["breaks_at"]["task"], Value::Null);
     }
 }

@@ -1,31 +1,45 @@
 //! Shows the cluster live in a full-screen terminal console, and lets operators change it.
 //!
 //! ```text
-//! keys, mouse, paste (events) --\                          /-> effects -> Control API --\
-//! watch stream       (feed)   ---+-> Msg -> update -> Effect                             +-> Msg
-//! signals                     --/             |            \-> files, clipboard ---------/
-//!                                           Model -> screens -> frame
+//! keys, mouse, signals --+-> Msg -> update -> Effect -> runtime -> calls, files, editor --+
+//! watch stream ----------+           |   ^                                                |
+//!                        |           v   +-- Geometry --+                                 |
+//!                        |         Model -> rows -> screens -> frame                      |
+//!                        +----------------------------------------------------------------+
 //! ```
 //!
-//! `keymap`, `model`, `update`, `widgets` and `screens` are pure: they use no clock, tasks or files. `feed`, `effects`,
-//! `events`, `editor`, `terminal` and `event_loop` do all I/O.
+//! Each part imports only parts below it in this list. Only `runtime`, `settings`, `toml_file` and `lesson::prepare` do
+//! I/O.
+//!
+//! | part | what it does |
+//! |---|---|
+//! | `runtime/` | the event loop, the terminal, the watch stream, and the execution of effects |
+//! | `settings` | reads `config.toml` |
+//! | `update/` | applies a message to the model, and builds its rows again |
+//! | `screens/` | draws the model |
+//! | `keymap/` | the table of keys, and their actions |
+//! | `rows/` | what each list contains, in which order, and what is selected |
+//! | `msg`, `model/`, `effect` | what `update` receives, changes and returns |
+//! | `options` | what the console is started with |
+//! | `lesson/` | lesson files, and their conditions |
+//! | `operations/` | every change of the cluster: its form, command line, plan and progress |
+//! | `widgets/`, `input/`, `theme`, `toml_file` | text, tables and the canvas; keys and fields; colours; users' files |
 #![allow(unreachable_pub)] // `pub` means "for the other modules"; the list below tells what other crates use
 
-mod editor;
-mod effects;
-mod event_loop;
-mod events;
-mod feed;
+mod effect;
 mod input;
 pub mod keymap;
 pub mod lesson;
 mod model;
 mod msg;
 mod operations;
+mod options;
+mod rows;
+mod runtime;
 mod screens;
 pub mod settings;
-mod terminal;
 pub mod theme;
+mod toml_file;
 mod update;
 mod widgets;
 
@@ -40,62 +54,21 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::mpsc;
 use wardroom_api::Client;
-use wardroom_cli::arguments::Background;
+use wardroom_commands::arguments::Background;
 
-use effects::Runner;
-use event_loop::{EventLoop, now_ms};
-use events::Signals;
-use keymap::OwnKeys;
 use model::Model;
 use msg::Msg;
-use terminal::{EarlyInput, Screen, TerminalScreen};
-use theme::{Theme, Tone};
+pub use options::{OperatorIdentity, TuiOptions};
+pub use runtime::Exit;
+use runtime::effects::EffectExecutor;
+use runtime::event_loop::{EventLoop, now_ms};
+use runtime::events::{self, Signals};
+use runtime::feed;
+use runtime::terminal::{self, EarlyInput, Screen, TerminalScreen};
+use theme::Theme;
 
 /// Limit for waiting messages from the feed and the effects.
 const INBOX: usize = 256;
-
-#[derive(Clone, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
-pub struct TuiOptions {
-    /// Turns off the keys that change the cluster, and refuses `:rw`.
-    pub read_only: bool,
-    /// Uses ASCII characters, whatever the terminal supports.
-    pub ascii: bool,
-    pub background: Background,
-    pub mouse: bool,
-    pub keys: OwnKeys,
-    /// The selected context, and all existing ones.
-    pub context: Option<String>,
-    pub contexts: Vec<String>,
-    /// The colour that the settings give that context.
-    pub colour: Option<Tone>,
-    /// Whether the cluster's managers run in this process and stop with it.
-    pub is_own: bool,
-    /// The operator that the session's certificate names; `None` on a socket.
-    pub myself: Option<OperatorIdentity>,
-    pub lesson: Option<lesson::Opened>,
-    /// Shown first, as a page.
-    pub notice: Vec<String>,
-}
-
-/// The operator of this session. The console of a viewer is read-only.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OperatorIdentity {
-    /// The operator's id; the cluster view has the name.
-    pub id: String,
-    /// `viewer`, `operator` or `admin`.
-    pub role: &'static str,
-}
-
-/// Why the console ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Exit {
-    Quit,
-    /// Open the console again on the cluster of that context.
-    Switch(String),
-    /// Ended by a signal: the program exits with 128 plus this number.
-    Signal(i32),
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum TuiError {
@@ -119,22 +92,22 @@ pub fn run(client: Client, options: TuiOptions) -> LocalBoxFuture<'static, Resul
         let theme = || theme(options.background, &mut early).in_ascii(is_ascii);
         let mut screen = TerminalScreen::take(theme, options.mouse).map_err(TuiError::Terminal)?;
         let mut model = Model::new(client.address(), screen.size(), now_ms()).with(options);
-        lesson::open(&mut model, lesson::finished());
-        let (out, inbox) = mpsc::channel(INBOX);
-        let runner = Runner::new(client.clone(), out.clone());
-        let feed = feed::start(client, out, runner.reconnect_signal());
+        update::lesson::open(&mut model, lesson::finished());
+        let (sender, inbox) = mpsc::channel(INBOX);
+        let executor = EffectExecutor::new(client.clone(), sender.clone(), &model.options);
+        let feed = feed::start(client, sender, executor.reconnect_signal());
         let early = Cell::new(early);
         let input = || {
-            // A poll of an `EventStream` without an event gives up the processor several times. `select_all` polls it only
-            // after it has woken the task.
+            // A poll of an `EventStream` without an event gives up the processor several times. `select_all` polls it
+            // only after it has woken the task.
             let woken = stream::select_all([EventStream::new()]);
             // Ignore single read errors. If the terminal is gone, the stream ends.
-            let EarlyInput { keys, mut answer } = early.take();
+            let EarlyInput { keys, mut reply } = early.take();
             let later =
-                woken.map(move |event| event.ok().filter(|event| !answer.takes(event)).and_then(events::message));
+                woken.map(move |event| event.ok().filter(|event| !reply.takes(event)).and_then(events::message));
             stream::iter(keys).map(|key| Some(Msg::Key(key))).chain(later)
         };
-        let event_loop = EventLoop::new(&mut screen, model, inbox, runner, signals);
+        let event_loop = EventLoop::new(&mut screen, model, inbox, executor, signals);
         let ended = event_loop.run(input).await;
         feed.abort();
         drop(screen);

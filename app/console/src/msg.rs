@@ -1,16 +1,15 @@
-//! Defines the console's incoming messages (`Msg`) and outgoing effects (`Effect`). Both are plain data. Their `Debug`
-//! output contains no secret value and no typed key.
+//! Defines the messages that `update` applies. They are plain data, and their `Debug` output contains no secret value
+//! and no typed key.
 
-use ratatui::layout::Position;
-use wardroom_api::v1::{Confidential, LogLine, LogsRequest};
+use ratatui::layout::{Position, Size};
+use wardroom_api::v1::{Confidential, LogLine};
 use wardroom_api::{CallError, FeedEvent};
 
+use crate::effect::{EditorError, PathFacts, ReadFileError, Ticket};
 use crate::input::Key;
+use crate::input::burst::Keys;
 use crate::lesson;
-use crate::operations::{Answer, Call};
-
-/// Matches an answer with its request. An answer that no page waits for is dropped.
-pub type Ticket = u64;
+use crate::operations::Response;
 
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "few wait at a time")]
@@ -20,23 +19,33 @@ pub enum Msg {
     Burst(Vec<Key>),
     Paste(Confidential),
     Mouse(Mouse),
-    Resize(u16, u16),
+    Resize(Size),
     /// A shown age or countdown has changed.
     Tick,
     Feed(Box<FeedEvent>),
-    Answered(Ticket, Result<Answer, CallError>),
-    FileRead(Ticket, Result<Confidential, String>),
+    Response(Ticket, Result<Response, CallError>),
+    FileRead(Ticket, Result<Confidential, ReadFileError>),
+    PathSeen(Ticket, PathFacts),
     /// How far a long change is.
     Progress(Ticket, String),
     /// New lines of tasks' output.
     Logged(Ticket, Vec<LogLine>),
     LogsEnded(Ticket, Result<(), CallError>),
     /// The text as it was saved in the editor, or the reason why there is none.
-    Edited(Result<Vec<u8>, String>),
+    Edited(Result<Vec<u8>, EditorError>),
     /// The program continues after it was suspended.
     Resumed,
-    /// The order of a lesson was carried out. The cluster then has this index.
-    Lesson(Ticket, Result<u64, String>),
+    /// The request of a lesson is done. The cluster then has this index.
+    Lesson(Ticket, Result<u64, lesson::RequestError>),
+}
+
+impl From<Keys> for Msg {
+    fn from(keys: Keys) -> Self {
+        match keys {
+            Keys::Single(key) => Self::Key(key),
+            Keys::Burst(keys) => Self::Burst(keys),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,30 +54,4 @@ pub enum Mouse {
     /// The wheel.
     Up,
     Down,
-}
-
-#[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "there are few at a time, and each is executed at once")]
-pub enum Effect {
-    Call(Ticket, Call),
-    /// Reads a value from a file on this machine.
-    ReadFile(Ticket, String),
-    /// Reads the output of tasks until `StopLogs`. Only one stream runs at a time.
-    ReadLogs(Ticket, LogsRequest),
-    StopLogs,
-    /// Copies a name to the terminal's clipboard.
-    Copy(String),
-    /// Copies a token or key to the clipboard, when the user asks for it.
-    CopyHidden(Confidential),
-    /// Opens the console on the cluster of another context.
-    Switch(String),
-    /// Reconnects the watch stream at once, without the pause between two attempts.
-    Reconnect,
-    /// Opens a text in the user's editor, on the terminal of the console.
-    /// The first field is the name of its file, by which the editor recognizes the format.
-    Edit(&'static str, Vec<u8>),
-    Lesson(Ticket, lesson::Order),
-    Redraw,
-    Suspend,
-    Quit,
 }

@@ -3,22 +3,22 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs;
-use std::io::{self, Read};
-use std::path::Path;
+use std::fmt::Display;
+use std::{fs, io};
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
 use toml_edit::{Document, Item};
-use wardroom_cli::arguments::Background;
-use wardroom_cli::output::{Output, Table};
-use wardroom_cli::{context_store, did_you_mean};
-use wardroom_keys::saved_text;
+use wardroom_commands::arguments::Background;
+use wardroom_commands::connection::context_store;
+use wardroom_commands::output::{Output, Table};
 use wardroom_report::Report;
+use wardroom_spec::did_you_mean;
 
-use crate::input::Key;
-use crate::keymap::{self, OwnKeys};
+use crate::input::{Key, KeyOverrides};
+use crate::keymap;
 use crate::theme::Tone;
+use crate::toml_file::{syntax_error, text};
 
 const FILE: &str = "config.toml";
 /// Far above the size of a file written by hand.
@@ -34,36 +34,29 @@ pub struct Settings {
     pub mouse: bool,
     pub ascii: bool,
     pub contexts: BTreeMap<String, Tone>,
-    pub keys: OwnKeys,
-    /// Name, value and origin, as displayed.
-    shown: Vec<[String; 3]>,
+    pub keys: KeyOverrides,
+    shown: Vec<ShownSetting>,
+}
+
+/// A setting as `wardroom settings` prints it.
+#[derive(Debug)]
+struct ShownSetting {
+    name: String,
+    value: String,
+    origin: String,
 }
 
 /// Loads the settings. Without a file, the defaults apply.
 pub fn load(variable: &dyn Fn(&str) -> Option<OsString>) -> Result<Settings, Report> {
     let Some(path) = context_store::folder(variable).map(|folder| folder.join(FILE)) else { return read("", "") };
     let shown = path.display().to_string();
-    let unreadable = |why: String| Report::failure(format!("cannot read {shown}: {why}"));
+    let unreadable = |why: &dyn Display| Report::failure(format!("cannot read {shown}: {why}"));
     let text = match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        Ok(about) if about.len() > LENGTH_MAX => return Err(unreadable("the file is too large".to_owned())),
-        _ => text(&path).map_err(unreadable)?,
+        Ok(about) if about.len() > LENGTH_MAX => return Err(unreadable(&"the file is too large")),
+        _ => text(&path).map_err(|error| unreadable(&error))?,
     };
     read(&text, &shown)
-}
-
-/// Reads the file in the encodings that editors write: UTF-8 or UTF-16, with or without a byte order mark.
-pub fn text(path: &Path) -> Result<String, String> {
-    const BYTES_MAX: usize = 1024 * 1024;
-    let mut bytes = Vec::new();
-    let read = fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map_err(|error| error.to_string())?;
-    if bytes.len() > BYTES_MAX {
-        return Err("it is larger than 1 MiB".to_owned());
-    }
-    let text = saved_text(&bytes).ok_or("it is not a text file")?;
-    let text = std::str::from_utf8(text.expose()).map_err(|_| "save it as UTF-8")?;
-    Ok(text.to_owned())
 }
 
 fn read(text: &str, path: &str) -> Result<Settings, Report> {
@@ -75,8 +68,7 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
         Report::usage(format!("{path}, line {}: {what}", line(at)))
             .hint("`wardroom help console` shows what can be set")
     };
-    let document =
-        Document::parse(text).map_err(|error| wrong(error.span(), error.message().trim().replace('\n', ", ")))?;
+    let document = Document::parse(text).map_err(|error| wrong(error.span(), syntax_error(text, &error)))?;
     for (name, item) in document.iter() {
         if !NAMES.contains(&name) {
             let near = did_you_mean::suggest(name, NAMES.into_iter())
@@ -87,7 +79,7 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
     let mut shown = Vec::new();
     let mut note = |name: &str, value: String, item: Option<&Item>| {
         let origin = item.map_or_else(|| "default".to_owned(), |item| format!("{path}, line {}", line(item.span())));
-        shown.push([name.to_owned(), value, origin]);
+        shown.push(ShownSetting { name: name.to_owned(), value, origin });
     };
     let theme = match document.get("theme") {
         None => Background::Auto,
@@ -97,14 +89,15 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
         }
     };
     note("theme", format!("{theme:?}").to_lowercase(), document.get("theme"));
-    let mut switch = |name: &str, usual: bool| {
+    let mut switch = |name: &str, default: bool| {
         let item = document.get(name);
-        let value = item.map_or(Some(usual), Item::as_bool);
+        let value = item.map_or(Some(default), Item::as_bool);
         let value = value.ok_or_else(|| wrong(item.and_then(Item::span), format!("{name} must be true or false")))?;
         note(name, value.to_string(), item);
         Ok::<bool, Report>(value)
     };
-    let (mouse, ascii) = (switch("mouse", true)?, switch("ascii", false)?);
+    let mouse = switch("mouse", true)?;
+    let ascii = switch("ascii", false)?;
     let mut contexts = BTreeMap::new();
     if let Some(item) = document.get("contexts") {
         let table = item
@@ -120,12 +113,13 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
             note(&format!("contexts.{name}"), (*colour).to_owned(), Some(item));
         }
     }
-    let (usual, mut keys) = (keymap::default_keys(), OwnKeys::new());
+    let default = keymap::default_keys();
+    let mut keys = KeyOverrides::new();
     if let Some(item) = document.get("keys") {
         let table =
             item.as_table_like().ok_or_else(|| wrong(item.span(), "keys must be a table: [keys]".to_owned()))?;
         for (name, item) in table.iter() {
-            if !usual.contains_key(name) {
+            if !default.contains_key(name) {
                 return Err(wrong(item.span(), format!("unknown action {name}")));
             }
             let own = names_of_keys(item).ok_or_else(|| {
@@ -134,8 +128,8 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
             keys.insert(name.to_owned(), own);
         }
     }
-    for (name, usual) in &usual {
-        let names: Vec<String> = keys.get(*name).unwrap_or(usual).iter().map(|key| key.name()).collect();
+    for (name, default) in &default {
+        let names: Vec<String> = keys.get(*name).unwrap_or(default).iter().map(|key| key.name()).collect();
         let item = document.get("keys").and_then(|table| table.get(name));
         note(&format!("keys.{name}"), names.join(" "), item);
     }
@@ -152,11 +146,11 @@ fn names_of_keys(item: &Item) -> Option<Vec<Key>> {
 /// Runs `wardroom settings`.
 pub fn show(settings: &Settings, output: &mut Output) -> Result<(), Report> {
     if output.is_json() {
-        let setting = |[name, value, from]: &[String; 3]| json!({ "name": name, "value": value, "from": from });
+        let setting = |it: &ShownSetting| json!({ "name": it.name, "value": it.value, "from": it.origin });
         output.json(&settings.shown.iter().map(setting).collect::<Value>())?;
     } else {
         let mut table = Table::new(&["SETTING", "VALUE", "FROM"]);
-        settings.shown.iter().for_each(|row| table.row(row));
+        settings.shown.iter().for_each(|it| table.row([&it.name, &it.value, &it.origin]));
         output.table(&table)?;
     }
     output.flush()
@@ -176,13 +170,14 @@ mod tests {
             read("theme = \"Light\"\r\nmouse = false\r\n[keys]\r\nrotate = [\"R\", \"ctrl-t\"]\r\n", "f").unwrap();
         assert_eq!((found.theme, found.mouse), (Background::Light, false));
         assert_eq!(found.keys["rotate"].len(), 2);
-        assert_eq!(found.shown[0], ["theme", "light", "f, line 1"].map(str::to_owned));
-        assert_eq!(found.shown[2][2], "default");
+        let theme = &found.shown[0];
+        assert_eq!([&theme.name, &theme.value, &theme.origin], ["theme", "light", "f, line 1"]);
+        assert_eq!(found.shown[2].origin, "default");
     }
 
     #[test]
     fn errors_are_reported_with_their_line() {
-        for (text, said) in [
+        for (text, message) in [
             ("\nthem = 1", "f, line 2: unknown setting them; did you mean theme?"),
             ("mouse = \"yes\"", "f, line 1: mouse must be true or false"),
             ("theme = \"blue\"", "f, line 1: theme must be \"auto\", \"dark\" or \"light\""),
@@ -193,7 +188,7 @@ mod tests {
                 "f, line 2: rotate must be a key such as \"r\" or \"ctrl-r\", or a list of them",
             ),
         ] {
-            assert_eq!(read(text, "f").unwrap_err().message, said);
+            assert_eq!(read(text, "f").unwrap_err().message, message);
         }
         assert!(read("mouse = ", "f").unwrap_err().message.starts_with("f, line 1: "));
     }
@@ -208,6 +203,6 @@ mod tests {
             assert_eq!(text(&path).unwrap(), "mouse = false");
         }
         fs::write(&path, b"\xe4=1").unwrap();
-        assert_eq!(text(&path).unwrap_err(), "save it as UTF-8");
+        assert_eq!(text(&path).unwrap_err().to_string(), "save it as UTF-8");
     }
 }

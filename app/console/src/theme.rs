@@ -151,14 +151,15 @@ pub mod sign {
     pub const MORE: char = '…';
     /// Between a setting before and after a change.
     pub const TO: &str = "─▶";
+    pub const RENEWED: &str = "↻";
     pub const TIMES: &str = "×";
     /// The bars of a small chart, from none to the highest.
     pub const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 }
 
 /// All signs, and the ASCII characters that stand for them, in the same order.
-const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×▁▂▃▄▅▆▇█";
-const ASCII: &str = "**o~x!-.=-|>||`|>^v++++++~x_.:-=+*#";
+const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█";
+const ASCII: &str = "**o~x!-.=-|>||`|>^v++++++~x@_.:-=+*#";
 
 /// Replaces the signs of a frame, for a terminal that can only show ASCII.
 pub fn to_ascii(frame: &mut Buffer) {
@@ -190,8 +191,8 @@ pub fn is_light(colorfgbg: &str) -> Option<bool> {
 
 /// Parses the terminal's answer about its background colour: `rgb:ffff/ffff/ffff`. Only the first two digits of each
 /// part count.
-pub fn is_light_answer(answer: &str) -> Option<bool> {
-    let parts = answer.split_once("rgb:")?.1.split('/');
+pub fn is_light_reply(reply: &str) -> Option<bool> {
+    let parts = reply.split_once("rgb:")?.1.split('/');
     let parts: Vec<u32> = parts.filter_map(|part| u32::from_str_radix(part.get(..2)?, 16).ok()).collect();
     match parts.as_slice() {
         [red, green, blue] => Some(red * 299 + green * 587 + blue * 114 > 128_000),
@@ -248,7 +249,8 @@ mod tests {
             for tone in TONES.into_iter().filter(|tone| theme.style(*tone).fg.is_some()) {
                 let text = luminance(theme.style(tone).fg);
                 for background in [terminal, selected] {
-                    let (light, dark) = (f64::max(text, background), f64::min(text, background));
+                    let light = f64::max(text, background);
+                    let dark = f64::min(text, background);
                     let contrast = (light + 0.05) / (dark + 0.05);
                     // Rules and branches are not text, so they need less contrast.
                     let least = if tone == Tone::Line { 1.3 } else { 4.5 };
@@ -268,9 +270,9 @@ mod tests {
     #[test]
     fn the_background_is_parsed_from_the_terminals_answers() {
         assert_eq!((is_light("0;15"), is_light("15;0"), is_light("")), (Some(true), Some(false), None));
-        assert_eq!(is_light_answer("\x1b]11;rgb:ffff/ffff/f0f0\x07"), Some(true));
-        assert_eq!(is_light_answer("]11;rgb:1e/1e/2e"), Some(false));
-        assert_eq!(is_light_answer("\x1b[?62;c"), None);
+        assert_eq!(is_light_reply("\x1b]11;rgb:ffff/ffff/f0f0\x07"), Some(true));
+        assert_eq!(is_light_reply("]11;rgb:1e/1e/2e"), Some(false));
+        assert_eq!(is_light_reply("\x1b[?62;c"), None);
         assert_eq!(Theme::new(false, "xterm", "").colours, Colours::DarkFew);
         assert_eq!(Theme::new(true, "tmux-256color", "").colours, Colours::Light);
     }

@@ -1,6 +1,7 @@
 //! Runs hook programs and asks outside stores for the next value of a secret. A hook writes the value to its file
 //! descriptor 3. Its standard output is discarded, and no value is ever in an argument. If a hook fails, the error
 //! contains the end of its standard error, in which everything that may be a value is masked.
+//! A hook for alerts gets one as JSON on its standard input.
 //!
 //! A hook runs with the rights of this process. Therefore the hooks folder and the program must belong to root or to
 //! this user, and no other user may write to them.
@@ -15,20 +16,22 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Child;
 use tokio::task::JoinHandle;
 use wardroom_agent::executor::{ProcessGroup, host_command};
 use wardroom_agent::output::{excerpt, read_end};
 use wardroom_keys::SecretBytes;
-use wardroom_manager::{Answer, Hooks, Question};
-use wardroom_sources::job_identity::Issuers;
-use wardroom_sources::{Definition, Key, Kind, NewValueRequest, SourceError, Sources, TRIMMED, trimmed};
+use wardroom_manager::{AlertRequest, Hooks, JobIssuer, SourceOperation, SourceReply};
+use wardroom_sources::job_identity::{Issuer, Issuers};
+use wardroom_sources::{Definition, Key, Kind, NewValueRequest, SourceError, Sources, TRIMMED, Webhook, trimmed};
 use zeroize::Zeroizing;
+
+use crate::files::backup_file;
 
 /// Name of the folder in the directory of a daemon or demo.
 pub const FOLDER: &str = "hooks";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// One byte more than the largest value, so that a longer value is detected.
 const MOST: usize = wardroom_manager::state::validate::SECRET_SIZE_LIMIT;
 /// Words of this length with a digit may be a password or a token.
@@ -39,14 +42,14 @@ const GROUP_AND_OTHERS_WRITE: u32 = 0o022;
 
 pub struct FolderHooks {
     folder: PathBuf,
-    patience: Duration,
+    timeout: Duration,
     sources: Sources,
     issuers: Issuers,
 }
 
 impl FolderHooks {
     pub fn new(folder: PathBuf) -> Self {
-        Self { folder, patience: PATIENCE, sources: Sources::default(), issuers: Issuers::default() }
+        Self { folder, timeout: TIMEOUT, sources: Sources::default(), issuers: Issuers::default() }
     }
 
     async fn made(&self, hook: &str, secret: &str) -> io::Result<SecretBytes> {
@@ -58,61 +61,67 @@ impl FolderHooks {
             .env("WARDROOM_VALUE_FD", "3")
             .stdout(Stdio::piped())
             .spawn()
-            .map_err(|error| io::Error::other(format!("it could not be started: {error}")))?;
+            .map_err(|error| not_started(&error))?;
         let mut running = Running::of(child);
-        let outcome = tokio::time::timeout(self.patience, running.value())
-            .await
-            .unwrap_or_else(|_elapsed| Err(self.late(" and was killed")));
-        match outcome {
-            Ok(value) => Ok(value),
-            Err(error) => Err(io::Error::new(error.kind(), format!("{error}{}", running.reason().await))),
-        }
+        let outcome = tokio::time::timeout(self.timeout, running.value()).await;
+        running.explained(outcome.unwrap_or_else(|_elapsed| Err(self.late(" and was killed")))).await
     }
 
-    async fn asked(&self, source: &Definition, place: &str, question: Question<'_>) -> io::Result<Answer> {
-        let mut answer = Answer::default();
+    async fn told(&self, hook: &str, alert: &str) -> io::Result<()> {
+        let child =
+            host_command(self.program(hook)?).stdin(Stdio::piped()).spawn().map_err(|error| not_started(&error))?;
+        let mut running = Running::of(child);
+        let outcome = tokio::time::timeout(self.timeout, running.take(alert)).await;
+        running.explained(outcome.unwrap_or_else(|_elapsed| Err(self.late(" and was killed")))).await
+    }
+
+    async fn asked(&self, source: &Definition, place: &str, question: SourceOperation<'_>) -> io::Result<SourceReply> {
+        let mut answer = SourceReply::default();
         let path = place.trim_end_matches(TRIMMED);
         match question {
-            Question::Read => {
+            SourceOperation::Read => {
                 answer = self.read(source, path).await?;
                 if path != place {
                     answer.value = trimmed(&answer.value);
                 }
             }
-            Question::Renew => answer.renew_after = self.sources.renew(source).await?,
-            Question::List => answer.paths = self.sources.list(source, path).await?,
-            Question::Make { current, fresh, max_age_ms } => {
+            SourceOperation::Renew => {
+                answer.renew_after = self.sources.renew(source).await?;
+                answer.login_ends_at_ms = self.sources.login_ends_at_ms(source).unwrap_or(0);
+            }
+            SourceOperation::List => answer.paths = self.sources.list(source, path).await?,
+            SourceOperation::Make { current, fresh, max_age_ms } => {
                 let order =
                     NewValueRequest { current: current.as_ref(), fresh, max_age: Duration::from_millis(max_age_ms) };
                 answer.value = self.in_time(Box::pin(self.sources.make(source, path, &order))).await?;
             }
-            Question::Close(current) => {
+            SourceOperation::Close(current) => {
                 self.in_time(Box::pin(self.sources.close(source, path, current.as_ref()))).await?;
             }
         }
         Ok(answer)
     }
 
-    async fn read(&self, source: &Definition, path: &str) -> io::Result<Answer> {
+    async fn read(&self, source: &Definition, path: &str) -> io::Result<SourceReply> {
         if source.kind != Kind::Exec {
             let found = self.sources.read(source, path).await?;
-            return Ok(Answer { value: found.value, remark: found.remark, ..Answer::default() });
+            return Ok(SourceReply { value: found.value, remark: found.remark, ..SourceReply::default() });
         }
         let program = source.need(Key::Program).map_err(io::Error::other)?;
         if path.is_empty() {
-            return self.program(program).map(|_| Answer::default());
+            return self.program(program).map(|_| SourceReply::default());
         }
-        Ok(Answer { value: self.made(program, path).await?, ..Answer::default() })
+        Ok(SourceReply { value: self.made(program, path).await?, ..SourceReply::default() })
     }
 
     /// Limits the time, because a database can accept a connection and then stop responding.
     async fn in_time<T>(&self, asked: impl Future<Output = Result<T, SourceError>>) -> io::Result<T> {
-        let answer = tokio::time::timeout(self.patience, asked).await;
+        let answer = tokio::time::timeout(self.timeout, asked).await;
         Ok(answer.map_err(|_elapsed| self.late(""))??)
     }
 
     fn late(&self, and: &str) -> io::Error {
-        let text = format!("it did not finish within {} seconds{and}", self.patience.as_secs());
+        let text = format!("it did not finish within {} seconds{and}", self.timeout.as_secs());
         io::Error::new(io::ErrorKind::TimedOut, text)
     }
 
@@ -148,29 +157,60 @@ impl Hooks for FolderHooks {
         Definition::from_bytes(source).is_ok_and(|source| source.kind.makes())
     }
 
-    fn check_issuer<'a>(&'a self, issuer: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        async move { Ok(wardroom_sources::job_identity::check_issuer(issuer).await?) }.boxed()
+    fn check_issuer<'a>(&'a self, issuer: JobIssuer<'a>) -> BoxFuture<'a, io::Result<()>> {
+        async move { Ok(wardroom_sources::job_identity::check_issuer(of_sources(issuer)).await?) }.boxed()
     }
 
     fn job_claims<'a>(
         &'a self,
-        issuer: &'a str,
+        issuer: JobIssuer<'a>,
         audience: &'a str,
         token: &'a SecretBytes,
         now_ms: i64,
     ) -> BoxFuture<'a, io::Result<BTreeMap<String, Vec<String>>>> {
-        async move { Ok(self.issuers.claims(issuer, audience, token, now_ms).await?) }.boxed()
+        async move { Ok(self.issuers.claims(of_sources(issuer), audience, token, now_ms).await?) }.boxed()
+    }
+
+    fn post<'a>(&'a self, alert: AlertRequest<'a>) -> BoxFuture<'a, io::Result<()>> {
+        post(alert).boxed()
+    }
+
+    fn tell<'a>(&'a self, hook: &'a str, body: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        self.told(hook, body).boxed()
+    }
+
+    fn write_backup(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        backup_file::write(path, bytes)
+    }
+
+    fn remove_backup(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn is_backup_gone(&self, path: &Path) -> bool {
+        path.try_exists().is_ok_and(|exists| !exists)
     }
 
     fn ask<'a>(
         &'a self,
         source: SecretBytes,
         path: &'a str,
-        question: Question<'a>,
-    ) -> BoxFuture<'a, io::Result<Answer>> {
+        question: SourceOperation<'a>,
+    ) -> BoxFuture<'a, io::Result<SourceReply>> {
         async move { self.asked(&Definition::from_bytes(&source).map_err(io::Error::other)?, path, question).await }
             .boxed()
     }
+}
+
+fn not_started(error: &io::Error) -> io::Error {
+    io::Error::other(format!("it could not be started: {error}"))
+}
+
+async fn post(alert: AlertRequest<'_>) -> io::Result<()> {
+    let text = |bytes| std::str::from_utf8(bytes).map_err(|_| io::Error::other("its address or key is not text"));
+    let key = alert.key.map(|key| text(key.expose())).transpose()?;
+    let roots = Some(alert.ca_pem).filter(|pem| !pem.is_empty());
+    Ok(Webhook::new(text(alert.address.expose())?, key, roots)?.send(alert.id, alert.body).await?)
 }
 
 fn missing(path: &Path, error: &io::Error) -> io::Error {
@@ -214,6 +254,24 @@ impl Running {
     fn of(mut child: Child) -> Self {
         let errors = tokio::spawn(read_end(child.stderr.take()));
         Self { group: ProcessGroup::of(&child), child, written: Zeroizing::default(), errors }
+    }
+
+    /// Adds the hook's own words to an error.
+    async fn explained<T>(&mut self, outcome: io::Result<T>) -> io::Result<T> {
+        match outcome {
+            Ok(value) => Ok(value),
+            Err(error) => Err(io::Error::new(error.kind(), format!("{error}{}", self.reason().await))),
+        }
+    }
+
+    /// Gives the hook a line of input, and waits for its success.
+    async fn take(&mut self, line: &str) -> io::Result<()> {
+        if let Some(mut input) = self.child.stdin.take() {
+            // A hook need not read its input.
+            let _ = input.write_all(format!("{line}\n").as_bytes()).await;
+        }
+        let status = self.child.wait().await?;
+        if status.success() { Ok(()) } else { Err(io::Error::other(format!("it ended with {status}"))) }
     }
 
     /// Ends the hook, and returns the end of its standard error: `: permission denied`.
@@ -262,6 +320,10 @@ impl Running {
         value.extend_from_slice(&written[..length]);
         Ok(SecretBytes::new(value))
     }
+}
+
+fn of_sources(issuer: JobIssuer<'_>) -> Issuer {
+    Issuer { url: issuer.url.to_owned(), extra_roots: issuer.ca_pem.to_owned() }
 }
 
 #[cfg(test)]

@@ -94,10 +94,14 @@ async fn the_error_of_a_hook_contains_the_end_of_its_standard_error_without_valu
 #[tokio::test]
 async fn a_hook_that_hangs_is_killed_with_its_child_processes() {
     let folder = Folder::with("echo $$ > \"$(dirname \"$0\")/pid\"; sleep 600 & wait");
-    let hooks = FolderHooks { patience: Duration::from_secs(1), ..folder.hooks() };
-    let text = hooks.run("make", "db").await.map(|_| ()).unwrap_err().to_string();
-    assert_eq!(text, "it did not finish within 1 seconds and was killed");
-    let pid = fs::read_to_string(folder.0.path().join("pid")).unwrap();
+    let hooks = FolderHooks { timeout: Duration::from_secs(1), ..folder.hooks() };
+    // On a busy machine the hook may be killed before its first line.
+    let mut pid = String::new();
+    while pid.is_empty() {
+        let text = hooks.run("make", "db").await.map(|_| ()).unwrap_err().to_string();
+        assert_eq!(text, "it did not finish within 1 seconds and was killed");
+        pid = fs::read_to_string(folder.0.path().join("pid")).unwrap_or_default();
+    }
     let group = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
     // The kernel needs a moment to remove the processes.
     tokio::time::timeout(Duration::from_secs(30), async {
@@ -125,8 +129,8 @@ async fn a_request_to_a_database_that_stops_responding_times_out() {
         // Waits until the client has disconnected.
         let _ = stream.read_to_end(&mut Vec::new()).await;
     });
-    let hooks = FolderHooks { patience: Duration::from_secs(1), ..Folder::new().hooks() };
-    let answer = hooks.ask(source.to_bytes(), "app", Question::Close(None)).await;
+    let hooks = FolderHooks { timeout: Duration::from_secs(1), ..Folder::new().hooks() };
+    let answer = hooks.ask(source.to_bytes(), "app", SourceOperation::Close(None)).await;
     assert_eq!(answer.err().unwrap().to_string(), "it did not finish within 1 seconds");
     server.await.unwrap();
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use wardroom_ca::{JoinToken, Root};
 use wardroom_keys::{Random, SealingRoot};
-use wardroom_manager::state::cluster::{self, Cluster};
 use wardroom_manager::state::command::Actor;
-use wardroom_manager::state::ids::{ClusterId, NodeId, id_from_entropy};
-use wardroom_manager::state::node::{Availability, Certificate, Node, NodeState, Role};
+use wardroom_manager::state::model::cluster::{self, Cluster};
+use wardroom_manager::state::model::ids::{ClusterId, NodeId, id_from_entropy};
+use wardroom_manager::state::model::node::{Availability, Certificate, Node, NodeState, Role};
 
-use crate::daemon::manifest::{Manifest, NodeRole};
+use crate::files::manifest::{Manifest, NodeRole};
 
 /// Interval of the workers' heartbeats, as in Docker.
 const HEARTBEAT_MS: u64 = 5_000;
@@ -34,7 +34,8 @@ pub fn new_cluster(
         let digest = token.digest();
         (cluster::JoinToken { sealed_secret, digest, created_at_ms: now_ms, ..cluster::JoinToken::default() }, token)
     };
-    let ((worker_token, shown), (manager_token, _)) = (seal(Role::Worker), seal(Role::Manager));
+    let (worker_token, shown) = seal(Role::Worker);
+    let (manager_token, _) = seal(Role::Manager);
     let cluster = Cluster {
         id: ClusterId::new(root.cluster_id()),
         name: name.to_owned(),

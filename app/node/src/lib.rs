@@ -5,47 +5,26 @@
 //! wardroom daemon ─────────> daemon: one node, its state directory, and its way into and out of a cluster
 //! wardroom, wardroom demo ─> embedded: several of these nodes, created together in one directory
 //!
-//! programs on this machine ─> local_server (sockets) ─> control_router ─> a manager of this process, or an error
-//! keyring (on disk) ─> unlocking (while locked) ─> key_store (of a running manager)
+//! programs on this machine ─> server (sockets, router) ─> a manager of this process, or an error
+//! keyring (on disk) ─> unlocking (while locked) ─> files::key_store (of a running manager)
 //! ```
+//!
+//! The single files are what these folders share: the requests to a node, its status, and the texts of its errors.
 #![allow(unreachable_pub)] // `pub` means "for the other modules"; the list below tells what other crates use
 
-mod control_router;
 pub mod daemon;
-mod dir_lock;
 pub mod embedded;
+mod faults;
+mod files;
 mod hooks;
 mod initial_state;
-mod issuer;
-mod json_file;
-mod key_store;
-mod local_server;
 pub mod logging;
+mod messages;
+mod node_status;
+mod publish;
 mod refusal;
 mod renewal_time;
-mod socket;
+mod reports;
+mod requests;
+mod server;
 mod unlocking;
-
-use std::error::Error;
-
-use tokio::sync::watch;
-use wardroom_agent::manager_client::chain;
-use wardroom_report::Report;
-
-/// Updates a published value. Its receivers are woken only by a change.
-fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
-    sender.send_if_modified(|known| {
-        let is_news = *known != value;
-        *known = value;
-        is_news
-    });
-}
-
-/// Converts an error to a report. The error's text already says what to do next; its causes are appended.
-fn explain(error: &dyn Error) -> Report {
-    Report::failure(chain(error))
-}
-
-fn explain_with(what: &str, error: &dyn Error) -> Report {
-    Report::failure(format!("{what}: {}", chain(error)))
-}

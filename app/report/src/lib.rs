@@ -2,6 +2,7 @@
 //! Its modules print text safely, and read and replace private files.
 
 mod call_error;
+pub mod lookalike;
 pub mod private_file;
 pub mod sanitize;
 
@@ -27,7 +28,7 @@ pub enum Exit {
     Conflict = 7,
     /// The source of a value does not answer. The same command may succeed later.
     SourceUnavailable = 8,
-    /// Like timeout(1).
+    /// Like timeout(1). Also for a change whose outcome is unknown.
     Timeout = 124,
     /// Like a shell: the program of `run` exists but cannot be executed.
     CannotRun = 126,
@@ -39,8 +40,8 @@ pub enum Exit {
 
 /// The text about [`Exit`] in `--help`.
 pub const EXIT_CODES: &str = "Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 permission, 5 locked, 6 no quorum, \
-                              7 conflict or precondition, 8 source unavailable, 124 timeout; `run` ends with the status of its program, 126 or 127 when it \
-                              cannot be run";
+                              7 conflict or precondition, 8 source unavailable, 124 timeout or unknown outcome; `run` \
+                              ends with the status of its program, 126 or 127 when it cannot be run";
 
 /// Why a command failed, and what to do next.
 #[derive(Debug)]
@@ -79,7 +80,7 @@ impl Report {
         self
     }
 
-    /// Combines the errors of several arguments. The exit code is theirs if they agree.
+    /// Combines the errors of several arguments. The exit code is theirs if they agree, or if an outcome is unknown.
     ///
     /// # Panics
     /// Never: an empty list becomes a plain failure.
@@ -89,6 +90,7 @@ impl Report {
         }
         let exit = match reports.split_first() {
             Some((first, rest)) if rest.iter().all(|report| report.exit == first.exit) => first.exit,
+            _ if reports.iter().any(|report| report.exit == Exit::Timeout) => Exit::Timeout,
             _ => Exit::Failure,
         };
         let hint = reports.iter().find_map(|report| report.hint.clone());
@@ -134,6 +136,8 @@ mod tests {
         assert_eq!(joined.to_string(), "Error: secret a not found\nsecret b not found\nNext: wardroom secret ls");
         let mixed = Report::joined(vec![Report::new(Exit::NotFound, "a"), Report::new(Exit::Conflict, "b")]);
         assert_eq!(mixed.exit, Exit::Failure);
+        let unknown = Report::joined(vec![Report::new(Exit::NoQuorum, "a"), Report::new(Exit::Timeout, "b")]);
+        assert_eq!(unknown.exit, Exit::Timeout);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! move the cursor, change colours or reverse the reading direction.
 
 use std::borrow::Cow;
+use std::fmt::Write;
 
 /// Replaces control characters and bidirectional overrides by the replacement character, and keeps all others.
 pub fn sanitize(text: &str) -> Cow<'_, str> {
@@ -16,8 +17,29 @@ pub fn clean_lines(text: &str) -> String {
     text.lines().map(sanitize).collect::<Vec<_>>().join("\n")
 }
 
+/// Writes the same characters in a JSON text as escapes, which keeps its meaning. Encoders escape only those of ASCII.
+pub fn escape_json(json: &str) -> Cow<'_, str> {
+    let is_kept = |c: char| c == '\n' || harmless(c);
+    if json.chars().all(is_kept) {
+        return Cow::Borrowed(json);
+    }
+    let mut escaped = String::with_capacity(json.len());
+    for c in json.chars() {
+        if is_kept(c) {
+            escaped.push(c);
+        } else {
+            // Writing to a string cannot fail.
+            let _ = write!(escaped, "\\u{:04x}", u32::from(c));
+        }
+    }
+    Cow::Owned(escaped)
+}
+
 fn harmless(c: char) -> bool {
-    let turns = matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    let turns = matches!(
+        c,
+        '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
+    );
     !c.is_control() && !turns
 }
 

@@ -4,7 +4,7 @@
 const SHORTEST: usize = 11;
 
 /// Passes the text on unchanged, and then each decoded form of it.
-pub(crate) fn each(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
+pub fn each(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
     look("", text);
     for run in runs(text, |byte| sextet(byte).is_some() || byte == b'\n' || byte == b'\r') {
         // A value can begin in the middle of a group of four digits.
@@ -84,7 +84,9 @@ fn sextet(byte: u8) -> Option<u32> {
 
 /// Combines digits of `width` bits to bytes.
 fn decoded(digits: impl Iterator<Item = u32>, width: u32) -> Vec<u8> {
-    let (mut held, mut bits, mut bytes) = (0_u32, 0, Vec::new());
+    let mut held = 0_u32;
+    let mut bits = 0;
+    let mut bytes = Vec::new();
     for digit in digits {
         held = (held << width | digit) & 0xffff;
         bits += width;
@@ -99,7 +101,8 @@ fn decoded(digits: impl Iterator<Item = u32>, width: u32) -> Vec<u8> {
 /// Decodes `%2F` in URLs, and `\"`, `\n` and `\u0026` in JSON and shells.
 fn unescaped(text: &[u8], mark: u8) -> Vec<u8> {
     let number = |digits: Option<&[u8]>| u32::from_str_radix(std::str::from_utf8(digits?).ok()?, 16).ok();
-    let (mut bytes, mut at) = (Vec::with_capacity(text.len()), 0);
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut at = 0;
     while let Some(&byte) = text.get(at) {
         at += 1;
         if byte != mark {

@@ -1,6 +1,6 @@
 //! Limits how much an archive may expand, and how much of it is read into memory.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io::{self, Read};
 
 /// What every input may expand to.
@@ -9,7 +9,7 @@ const BYTES_FREE: u64 = 64 * 1024 * 1024;
 /// entries of its tar file. Only nested layers and sparse files reach this.
 const GROWTH_MAX: u64 = 2_100;
 /// The tar library reads long names and extended headers into memory as a whole.
-pub(crate) const HEADER_BYTES_MAX: u64 = 1024 * 1024;
+const HEADER_BYTES_MAX: usize = 1024 * 1024;
 
 /// The bytes that one input may still expand to.
 pub(crate) struct Expansion(Cell<Option<u64>>);
@@ -21,16 +21,16 @@ impl Expansion {
 
     /// Reads the input itself, whose bytes allow more expansion.
     pub(crate) fn input(&self, reader: impl Read) -> impl Read {
-        Counted(reader, |bytes: u64| {
-            self.0.set(self.0.get().map(|left| left.saturating_add(bytes * GROWTH_MAX)));
+        Inspected(reader, |bytes: &[u8]| {
+            self.0.set(self.0.get().map(|left| left.saturating_add(bytes.len() as u64 * GROWTH_MAX)));
             Ok(())
         })
     }
 
     /// Reads something that was unpacked from the input.
     pub(crate) fn unpacked(&self, reader: impl Read) -> impl Read {
-        Counted(reader, |bytes| {
-            self.0.set(self.0.get().and_then(|left| left.checked_sub(bytes)));
+        Inspected(reader, |bytes: &[u8]| {
+            self.0.set(self.0.get().and_then(|left| left.checked_sub(bytes.len() as u64)));
             self.check()
         })
     }
@@ -40,22 +40,36 @@ impl Expansion {
     }
 }
 
-/// Reads a tar file. While `header_bytes` is set, it fails after so many bytes.
-pub(crate) fn with_header_limit(reader: impl Read, header_bytes: &Cell<Option<u64>>) -> impl Read {
-    Counted(reader, |bytes| {
-        let Some(left) = header_bytes.get() else { return Ok(()) };
-        let left = left.checked_sub(bytes).ok_or_else(|| io::Error::other("a name or header is larger than 1 MiB"))?;
-        header_bytes.set(Some(left));
-        Ok(())
-    })
+/// Collects what a tar file has between the contents of its entries: names, link targets and attributes.
+#[derive(Default)]
+pub(crate) struct Headers(RefCell<Option<Vec<u8>>>);
+
+impl Headers {
+    /// Reads the tar file. Fails if a header is too large.
+    pub(crate) fn reader(&self, tar: impl Read) -> impl Read {
+        Inspected(tar, |bytes: &[u8]| {
+            let Some(header) = &mut *self.0.borrow_mut() else { return Ok(()) };
+            header.extend_from_slice(bytes);
+            if header.len() > HEADER_BYTES_MAX {
+                return Err(io::Error::other("a name or header is larger than 1 MiB"));
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the result of `next_entry`, and the bytes that it has read.
+    pub(crate) fn collect<T>(&self, next_entry: impl FnOnce() -> T) -> (T, Vec<u8>) {
+        self.0.replace(Some(Vec::new()));
+        (next_entry(), self.0.take().unwrap_or_default())
+    }
 }
 
-/// Passes the size of each read to a function, which can refuse it.
-struct Counted<R, F>(R, F);
+/// Passes the bytes of each read to a function, which can refuse them.
+struct Inspected<R, F>(R, F);
 
-impl<R: Read, F: FnMut(u64) -> io::Result<()>> Read for Counted<R, F> {
+impl<R: Read, F: FnMut(&[u8]) -> io::Result<()>> Read for Inspected<R, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let bytes = self.0.read(buffer)?;
-        (self.1)(bytes as u64).map(|()| bytes)
+        (self.1)(&buffer[..bytes]).map(|()| bytes)
     }
 }

@@ -11,8 +11,10 @@ use std::io;
 
 use aho_corasick::AhoCorasick;
 
+pub use encodings::each as each_encoding;
 pub use git::in_history;
-pub use passages::{Found, Marks, find_passages};
+pub use passages::{Marks, PassagePlaces, find_passages};
+pub use walk::Search;
 
 pub struct ImageSearch {
     /// The number of the first text that was found. The search ends there.
@@ -37,7 +39,8 @@ pub fn find_in_image(engine: &[String], image: &str, texts: &[&[u8]]) -> io::Res
     };
     let mut search = walk::Search::new(&mut look);
     let searched = search.image(engine, image);
-    let (bytes, missed) = (search.bytes, search.missed);
+    let bytes = search.bytes;
+    let missed = search.missed;
     if leaked.is_none() {
         searched?;
     }

@@ -102,7 +102,7 @@ impl Passages<'_> {
     }
 }
 
-pub struct Found {
+pub struct PassagePlaces {
     /// The places of each passage, in the order in which the passages were sent.
     pub places: Vec<Vec<String>>,
     pub bytes: u64,
@@ -116,7 +116,7 @@ pub struct Found {
 
 /// Searches paths, images and standard input (`-`), and sends the passages that match a mark, at most `PASSAGES_MAX` at
 /// a time.
-pub fn find_passages<'a>(marks: Marks, places: &[String], send: &'a mut Send<'a>) -> io::Result<Found> {
+pub fn find_passages<'a>(marks: Marks, places: &[String], send: &'a mut Send<'a>) -> io::Result<PassagePlaces> {
     let mut passages = Passages { marks, known: HashMap::new(), places: Vec::new(), waiting: Vec::new(), send };
     let mut look = |place: &str, text: &[u8]| passages.look(place, text);
     let mut search = Search::new(&mut look);
@@ -144,9 +144,10 @@ pub fn find_passages<'a>(marks: Marks, places: &[String], send: &'a mut Send<'a>
         search.skip_on_error(place, found)?;
     }
     let left_out = search.left_out(places);
-    let (bytes, missed) = (search.bytes, search.missed);
+    let bytes = search.bytes;
+    let missed = search.missed;
     passages.send_waiting()?;
-    Ok(Found { places: passages.places, bytes, missed, left_out, named })
+    Ok(PassagePlaces { places: passages.places, bytes, missed, left_out, named })
 }
 
 /// Whether a name cannot be that of an image.

@@ -1,7 +1,6 @@
 //! Reads files, folders, archives, git history and image layers in overlapping pieces. Because of the overlap, a value
 //! across two pieces is found, too.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -11,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use flate2::read::MultiGzDecoder;
 use tar::Archive;
 
-use crate::expansion::{Expansion, HEADER_BYTES_MAX, with_header_limit};
+use crate::expansion::{Expansion, Headers};
 use crate::git;
 
 const PIECE: usize = 1024 * 1024;
@@ -44,11 +43,11 @@ const KERNEL: [u64; 2] = [0x9fa0, 0x6265_6572];
 /// Receives a place and a piece of its text. An error ends the search.
 pub(crate) type Look<'a> = dyn FnMut(&str, &[u8]) -> io::Result<()> + 'a;
 
-pub(crate) struct Search<'a> {
+pub struct Search<'a> {
     look: &'a mut Look<'a>,
     pub(crate) bytes: u64,
     /// The places that were not searched completely, each with the reason.
-    pub(crate) missed: Vec<String>,
+    pub missed: Vec<String>,
     /// The repositories that were searched. Submodules and worktrees lead to the same one in several ways.
     repositories: BTreeSet<PathBuf>,
     /// The links in folders, which are not followed: one to a program's secrets is no leak.
@@ -56,7 +55,7 @@ pub(crate) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub(crate) fn new(look: &'a mut Look<'a>) -> Self {
+    pub fn new(look: &'a mut Look<'a>) -> Self {
         Self { look, bytes: 0, missed: Vec::new(), repositories: BTreeSet::new(), links: Vec::new() }
     }
 
@@ -94,7 +93,8 @@ impl<'a> Search<'a> {
             return Ok(());
         }
         for entry in entries {
-            let (kind, inner) = (entry.file_type()?, entry.path());
+            let kind = entry.file_type()?;
+            let inner = entry.path();
             if is_repository && entry.file_name() == "objects" {
                 let found = self.history(path);
                 self.skip_on_error(&inner.display().to_string(), found)?;
@@ -147,7 +147,7 @@ impl<'a> Search<'a> {
     }
 
     /// Searches a stream. Fails if the text has a format that cannot be opened.
-    pub(crate) fn input(&mut self, place: &str, reader: &mut dyn Read) -> io::Result<()> {
+    pub fn input(&mut self, place: &str, reader: &mut dyn Read) -> io::Result<()> {
         let expansion = Expansion::new();
         self.stream(place, &mut expansion.input(reader), 0, &expansion)
     }
@@ -179,10 +179,15 @@ impl<'a> Search<'a> {
     }
 
     fn entries(&mut self, place: &str, tar: &mut dyn Read, depth: usize, expansion: &Expansion) -> io::Result<()> {
-        let header_bytes = Cell::new(Some(HEADER_BYTES_MAX));
-        for entry in Archive::new(with_header_limit(tar, &header_bytes)).entries()? {
-            let entry = entry?;
-            header_bytes.set(None);
+        let headers = Headers::default();
+        let mut archive = Archive::new(headers.reader(tar));
+        let mut entries = archive.entries()?;
+        // This place does not name the entry, because the name may be the value.
+        let header_place = format!("{place}: the name or header of an entry");
+        loop {
+            let (entry, header) = headers.collect(|| entries.next());
+            self.pieces(&header_place, &mut header.as_slice())?;
+            let Some(entry) = entry.transpose()? else { return Ok(()) };
             let name = entry.path_bytes();
             let inner = format!("{place}: {}", String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_MAX)]));
             let mut content = expansion.unpacked(entry);
@@ -191,9 +196,7 @@ impl<'a> Search<'a> {
             self.skip_on_error(&inner, found)?;
             // What an error has left unread must not count as the next header.
             io::copy(&mut content, &mut io::sink())?;
-            header_bytes.set(Some(HEADER_BYTES_MAX));
         }
-        Ok(())
     }
 
     fn pieces(&mut self, place: &str, reader: &mut dyn Read) -> io::Result<()> {
@@ -349,6 +352,14 @@ mod tests {
             [clean.clone(), tar_of("b", &gzipped(VALUE))].concat(),
         ] {
             assert_eq!(searched_file(&archive), (true, Vec::new()));
+        }
+    }
+
+    #[test]
+    fn the_names_of_entries_are_searched() {
+        let value = String::from_utf8_lossy(VALUE);
+        for name in [format!("token={value}"), format!("{}/{value}", "long".repeat(50))] {
+            assert_eq!(searched_file(&tar_of(&name, b"nothing")), (true, Vec::new()), "{name}");
         }
     }
 

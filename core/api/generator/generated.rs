@@ -42,7 +42,7 @@ const OUTCOME: [&str; 8] = ["id", "rotation_id", "order", "epoch", "destroyed", 
 /// Generates the messages and services, and what `method.rs` needs to know about each method.
 fn generate() -> [(&'static str, String); 2] {
     let root = Path::new(API).join("proto");
-    let names = ["objects", "ca", "control", "daemon", "dispatcher", "lock", "peer", "demo"];
+    let names = ["monitoring", "teams", "objects", "ca", "control", "daemon", "dispatcher", "lock", "peer", "demo"];
     let descriptors = protox::compile(names.map(|name| root.join(format!("{name}.proto"))), [&root]).unwrap();
     // The name and type of each field, by message.
     let messages: BTreeMap<String, Vec<(&str, &str)>> = descriptors
@@ -56,13 +56,16 @@ fn generate() -> [(&'static str, String); 2] {
         .collect();
     let has = |message: &str, wanted: &str| messages[message].iter().any(|(name, _)| *name == wanted);
     let short = |message: &str| message.trim_start_matches(".wardroom.v1.").to_owned();
-    let (mut paths, mut methods) = (BTreeSet::new(), BTreeSet::new());
-    let (mut plaintext, mut written) = (BTreeSet::new(), BTreeSet::new());
+    let mut paths = BTreeSet::new();
+    let mut methods = BTreeSet::new();
+    let mut plaintext = BTreeSet::new();
+    let mut written = BTreeSet::new();
     for service in descriptors.file.iter().flat_map(|file| &file.service) {
         for method in &service.method {
             let path = format!("\"/wardroom.v1.{}/{}\"", service.name(), method.name());
             paths.insert(format!("    {path},\n"));
-            let (request, answer) = (method.input_type(), method.output_type());
+            let request = method.input_type();
+            let answer = method.output_type();
             for message in [request, answer] {
                 let fields = messages[message].iter().filter(|(_, kind)| PLAINTEXT.contains(kind));
                 let fields: Vec<&str> = fields.map(|(name, _)| *name).collect();
@@ -85,9 +88,11 @@ fn generate() -> [(&'static str, String); 2] {
         .skip_debug(PLAINTEXT)
         // Boxed, because few services have options and every request with a service contains this field.
         .boxed(".wardroom.v1.RunSpec.options")
-        // Each object of a list needs as much memory as the largest kind. These are several times larger than the others.
+        // Each object of a list needs as much memory as the largest kind. These are several times larger than the
+        // others.
         .boxed(".wardroom.v1.Object.kind.cluster")
         .boxed(".wardroom.v1.Object.kind.service")
+        .boxed(".wardroom.v1.Object.kind.monitoring")
         .emit_rerun_if_changed(false)
         .out_dir(out.path())
         .compile_fds(descriptors)
@@ -100,10 +105,11 @@ fn generate() -> [(&'static str, String); 2] {
     [("wardroom.v1.rs", code), ("methods.rs", list)]
 }
 
-/// Lets the servers handle requests without a stream through `encoded.rs`, which describes why.
+/// Lets the servers handle requests without a stream through `encoded/`, which describes why.
 fn with_encoded_calls(code: &str) -> String {
     let arm_indent = " ".repeat(16);
-    let (arm_start, arm_end) = (format!("{arm_indent}\"/wardroom.v1."), format!("{arm_indent}}}"));
+    let arm_start = format!("{arm_indent}\"/wardroom.v1.");
+    let arm_end = format!("{arm_indent}}}");
     let mut lines = code.lines();
     let mut found = String::with_capacity(code.len());
     while let Some(line) = lines.next() {

@@ -6,14 +6,20 @@ use std::error::Error;
 use tonic::{Code, Status};
 
 /// Docker's text for a cluster without a leader. Managers send it with UNAVAILABLE.
-pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure \
-                             more than half of the managers are online.";
+pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make \
+    sure more than half of the managers are online.";
 /// The first sentence of a locked manager's refusal, sent with UNAVAILABLE or `FAILED_PRECONDITION`.
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used.";
 
 /// The beginning of the refusal of a call that the manager does not offer, because its version is older or because it
 /// is not a daemon.
 pub const UNKNOWN_CALL: &str = "this manager does not know the call";
+
+/// Part of every text with which a manager says that it does not know whether a change is made.
+const UNCONFIRMED: &str = "before you repeat it";
+/// The beginning of the text of a manager that has stopped during a call.
+const STOPPED: &str = "this manager has stopped";
+const LOST: &str = "the connection to the manager was lost";
 
 /// Why a call failed. The text is the manager's own, or describes the failure on this side of the connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +38,8 @@ pub enum CallError {
     Timeout(String),
     /// A call that changes nothing was not answered in time.
     UnansweredRead(String),
+    /// A change was sent, and may have been made, or still be made.
+    OutcomeUnknown(String),
     /// The connection could not be made.
     #[error(transparent)]
     Socket(#[from] ConnectFailure),
@@ -75,6 +83,12 @@ fn is_of_source(text: &str) -> bool {
     named.is_some_and(|(name, _)| !name.contains(' '))
 }
 
+/// Whether a manager or a Docker Engine may have got the call, and has not answered it.
+fn has_broken_off(text: &str) -> bool {
+    let of_engine = text.strip_prefix("Docker: ");
+    text.starts_with(LOST) || text.starts_with(STOPPED) || of_engine.is_some_and(|why| !why.starts_with("cannot "))
+}
+
 impl CallError {
     pub fn kind(&self) -> CallKind {
         match self {
@@ -86,7 +100,7 @@ impl CallError {
             Self::PermissionDenied(_) => CallKind::PermissionDenied,
             Self::Locked(_) => CallKind::Locked,
             Self::NoQuorum(_) => CallKind::NoQuorum,
-            Self::Timeout(_) | Self::UnansweredRead(_) => CallKind::Timeout,
+            Self::Timeout(_) | Self::UnansweredRead(_) | Self::OutcomeUnknown(_) => CallKind::Timeout,
             Self::Socket(_) => CallKind::Socket,
             Self::Unavailable(_) => CallKind::Unavailable,
             Self::SourceUnavailable(_) => CallKind::SourceUnavailable,
@@ -103,11 +117,41 @@ impl CallError {
         }
     }
 
+    /// The error of a call that changes something. Only a refusal says that it has not.
+    #[must_use]
+    pub fn of_change(self) -> Self {
+        let unknown = |text| Self::OutcomeUnknown(format!("{text}; it is unknown whether the change was made"));
+        match self {
+            Self::Timeout(text) | Self::NoQuorum(text) | Self::Unavailable(text) if text.contains(UNCONFIRMED) => {
+                Self::OutcomeUnknown(text)
+            }
+            Self::NoQuorum(text) | Self::Unavailable(text) if has_broken_off(&text) => unknown(text),
+            Self::Timeout(text) => unknown(text),
+            other => other,
+        }
+    }
+
+    /// The error of a call after another one of the same command has made a change. Without the cluster's answer, the
+    /// command cannot say what has become of that.
+    #[must_use]
+    pub fn after_change(self) -> Self {
+        match self.kind() {
+            CallKind::NoQuorum | CallKind::Unavailable | CallKind::Socket | CallKind::Timeout
+                if !matches!(self, Self::OutcomeUnknown(_)) =>
+            {
+                Self::OutcomeUnknown(format!("a change was made, but the command could not finish: {self}"))
+            }
+            _ => self,
+        }
+    }
+
     /// A sentence that says what to do next. `None` if the error's text already says it.
     pub fn hint(&self) -> Option<&str> {
         match self {
             Self::Socket(failure) => Some(&failure.hint),
             Self::UnansweredRead(_) => Some("nothing was changed: try again"),
+            Self::OutcomeUnknown(text) if text.contains(UNCONFIRMED) => None,
+            Self::OutcomeUnknown(_) => Some("check what has changed before you repeat it"),
             // The object or the permission is missing at the source, not in the cluster.
             Self::NotFound(text) if is_of_source(text) => Some("check the path, or create the value at the source"),
             Self::PermissionDenied(text) if is_of_source(text) => {
@@ -124,7 +168,7 @@ impl CallKind {
             Self::NotFound => Some("list the objects with `ls` to see their names"),
             Self::AlreadyExists => Some("choose another name, or change the existing object"),
             Self::Conflict => Some("check the object's current state, then repeat the command"),
-            Self::PermissionDenied => Some("use an account or a certificate with the required role"),
+            Self::PermissionDenied => Some("ask an admin, or use an account that may do this"),
             Self::NoQuorum => Some("see which managers answer with `wardroom node ls`, and start the others"),
             Self::Timeout => Some("the change may still be made: check before you repeat the command"),
             Self::Unavailable => Some("check that the manager is running, then repeat the command"),
@@ -146,7 +190,11 @@ impl From<Status> for CallError {
         match status.code() {
             Code::DeadlineExceeded => Self::Timeout(text),
             Code::Cancelled if text == "Timeout expired" => Self::Timeout("the manager did not answer in time".into()),
-            _ if local => Self::Unavailable(format!("the connection to the manager was lost: {}", innermost(&status))),
+            // The call was never sent.
+            _ if causes(&status).any(<dyn Error>::is::<tonic::ConnectError>) => {
+                Self::Unavailable(format!("cannot connect to the manager: {}", innermost(&status)))
+            }
+            _ if local => Self::Unavailable(format!("{LOST}: {}", innermost(&status))),
             Code::NotFound => Self::NotFound(text),
             Code::AlreadyExists => Self::AlreadyExists(text),
             Code::InvalidArgument | Code::OutOfRange => Self::Invalid(text),
@@ -217,6 +265,27 @@ mod tests {
         assert!(late().hint().is_some_and(|hint| hint.contains("may still be made")));
         assert_eq!(late().of_read().hint(), Some("nothing was changed: try again"));
         assert_eq!(late().of_read().kind(), CallKind::Timeout);
+    }
+
+    #[test]
+    fn only_a_refusal_says_that_a_change_was_not_made() {
+        let broken = || Box::new(std::io::Error::from(std::io::ErrorKind::BrokenPipe));
+        for (status, is_unknown) in [
+            (Status::from_error(broken()), true),
+            (Status::deadline_exceeded("late"), true),
+            (Status::unavailable("no quorum confirmed it; check before you repeat it."), true),
+            (Status::from_error(Box::new(tonic::ConnectError(broken()))), false),
+            (Status::unavailable("Docker: the engine does not respond"), true),
+            (Status::unavailable("Docker: cannot connect to the engine at x"), false),
+            (Status::unavailable(NO_LEADER), false),
+            (Status::unavailable("source vault: no answer"), false),
+            (Status::already_exists("taken"), false),
+        ] {
+            let error = CallError::from(status).of_change();
+            assert_eq!(matches!(error, CallError::OutcomeUnknown(_)), is_unknown, "{error}");
+        }
+        assert_eq!(CallError::NoQuorum(NO_LEADER.into()).after_change().kind(), CallKind::Timeout);
+        assert_eq!(CallError::NotFound(String::new()).after_change().kind(), CallKind::NotFound);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Builds gRPC channels and clients with the message limits and deadlines that both ends agree on.
 
 use std::future::Future;
+use std::pin::Pin;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -78,7 +79,13 @@ fn lazy_boxed(connector: Connector) -> Channel {
 }
 
 fn connected_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
-    Box::pin(async move { endpoint().connect_with_connector(service_fn(move |_: Uri| connector())).await })
+    Box::pin(async move {
+        let endpoint = endpoint();
+        // Without this box, Rust 1.90 cannot prove that the future is `Send`.
+        let connecting: Pin<Box<dyn Future<Output = _> + Send + '_>> =
+            Box::pin(endpoint.connect_with_connector(service_fn(move |_: Uri| connector())));
+        connecting.await
+    })
 }
 
 /// Sets no keepalive, because wardroom's own heartbeats detect a silent peer sooner. The host name is never resolved.

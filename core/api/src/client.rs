@@ -79,7 +79,8 @@ impl Client {
         let (sender, incoming) = mpsc::channel(16);
         let name = address.clone();
         let connector = move || {
-            let (sender, name) = (sender.clone(), name.clone());
+            let sender = sender.clone();
+            let name = name.clone();
             async move {
                 let (near, far) = tokio::io::duplex(PIPE_BYTES);
                 sender.send(far).await.map_err(|_closed| ConnectFailure {
@@ -102,9 +103,11 @@ impl Client {
         self.call_within(self.deadline, message)
     }
 
-    pub fn call_within<M: Method>(&self, deadline: Duration, message: M) -> CallFuture<M::Answer> {
+    /// Makes a call. If it asks for a change whose outcome stays unknown, the error is [`CallError::OutcomeUnknown`].
+    pub fn call_within<M: Method>(&self, deadline: Duration, mut message: M) -> CallFuture<M::Answer> {
+        let explain = if message.is_change() { CallError::of_change } else { CallError::of_read };
         let calling = channel::call(self.channel.clone(), channel::request(message, deadline));
-        Box::pin(channel::within(deadline, calling))
+        Box::pin(async move { channel::within(deadline, calling).await.map_err(explain) })
     }
 
     /// A client of the calls for operators, for those that return a stream.
@@ -192,6 +195,19 @@ mod tests {
         // The connection closes as soon as no call uses it. The shared one stays open.
         tokio::io::copy(&mut own, &mut tokio::io::sink()).await.unwrap();
         assert!(!shared.is_finished());
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_is_lost_leaves_only_a_change_unknown() {
+        for (plan_only, expected) in [(false, CallKind::Timeout), (true, CallKind::Unavailable)] {
+            let (client, mut incoming) = Client::in_memory("embedded");
+            let call = tokio::spawn(client.call(crate::v1::RotateDekRequest { plan_only, ..Default::default() }));
+            let mut connection = incoming.recv().await.unwrap();
+            // More than HTTP/2's preface and settings, so the request has begun.
+            tokio::io::AsyncReadExt::read_exact(&mut connection, &mut [0; 100]).await.unwrap();
+            drop(connection);
+            assert_eq!(call.await.unwrap().unwrap_err().kind(), expected);
+        }
     }
 
     #[tokio::test]

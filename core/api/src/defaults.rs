@@ -66,7 +66,8 @@ impl HealthCheck {
     /// The longest time until a task's check reports healthy or unhealthy. Failures in the start period do not count,
     /// so the check that runs at its end is added.
     pub fn longest_start_ms(&self) -> u64 {
-        let (interval, timeout) = (self.interval_or_default_ms(), self.timeout_or_default_ms());
+        let interval = self.interval_or_default_ms();
+        let timeout = self.timeout_or_default_ms();
         let retries = u64::from(self.retries_or_default());
         let uncounted = if self.start_period_ms == 0 { 0 } else { timeout };
         let counted = retries.saturating_mul(interval.saturating_add(timeout));

@@ -6,8 +6,8 @@ use crate::v1::{Ability, Node, Reload, ReloadCommand, Trial, reload};
 
 /// The fact with the folder in which each service of the files executor has a path that stays.
 pub const SERVICE_PATHS_FACT: &str = "files.folder";
-/// The message of a running task from before its files change until its reload hook has ended. It does not count as well
-/// meanwhile, because the hook may still fail.
+/// The message of a running task from before its files change until its reload hook has ended. It does not count as
+/// well meanwhile, because the hook may still fail.
 pub const RELOADING: &str = "reloading";
 /// Managers drop a longer fact. Its name counts, too.
 const FACT_BYTES_MAX: usize = 256;

@@ -73,7 +73,8 @@ fn pins_owner(name: &str, pattern: &str) -> Option<bool> {
     if name == "sub" {
         // `repo:org/app:ref:refs/heads/main`. Only its first part is sure not to be the name of a branch.
         let mut parts = pattern.split(':');
-        let (first, value) = (parts.next()?, parts.next());
+        let first = parts.next()?;
+        let value = parts.next();
         return if first.starts_with('*') { Some(false) } else { pins_owner_by_name(first, value.unwrap_or("*")) };
     }
     pins_owner_by_name(name, pattern)

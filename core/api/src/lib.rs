@@ -2,25 +2,26 @@
 //!
 //! This crate has no domain types, keys, files or TLS, so that a console can link it alone.
 
+mod audit_filter;
+mod backoff;
 mod call_error;
 pub mod channel;
 mod client;
 mod defaults;
 mod encoded;
-mod encoded_list;
-mod grouped;
+pub mod feeds;
 mod host;
 pub mod host_files;
 pub mod job_claims;
-mod log_feed;
 mod method;
 pub mod net;
 mod objects;
+pub mod patterns;
 mod redact;
 pub mod reference;
 pub mod scan;
+pub mod teams;
 mod view;
-pub mod watch_feed;
 mod words;
 
 #[path = "generated/wardroom.v1.rs"]
@@ -31,19 +32,28 @@ pub mod v1;
 #[rustfmt::skip]
 mod methods;
 
+pub use backoff::Backoff;
 pub use call_error::{CallError, CallKind, LOCKED, NO_LEADER, UNKNOWN_CALL};
 pub use client::{CallFuture, Client};
-pub use encoded_list::EncodedList;
-pub use grouped::Grouped;
+pub use encoded::list::EncodedList;
+pub use feeds::log::LogFeed;
+pub use feeds::watch::{FeedEvent, WatchFeed};
 pub use host::{EngineHost, Host, HostError, PORT, SOCKET, manager_address};
-pub use log_feed::LogFeed;
 pub use method::{Method, Outcome, Plaintext, Written};
 pub use methods::METHODS;
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
 pub use objects::{ClusterObject, LEFT};
-pub use view::ClusterView;
-pub use watch_feed::{FeedEvent, WatchFeed};
+pub use view::{ClusterView, Grouped};
 pub use words::{MODES, Word, Words, value_of, word_of};
 
 /// Prefix of the name of a secret that stores the login to an outside store.
 pub const SOURCE: &str = "source/";
+/// Prefix of the name of a secret that stores a config.
+pub const CONFIG: &str = "config/";
+/// The format of the state from which a cluster has a [`v1::Monitoring`] and [`v1::Teams`].
+pub const MONITORING_FORMAT: u32 = 6;
+/// The label of a service whose program renders its secrets into other files. The managers record those files as
+/// copies.
+pub const RENDERED_FILES_LABEL: &str = "wardroom.render";
+/// The beginning of a rotation's check for a value of an earlier version. The number of the version follows.
+pub const USED_BEFORE: &str = "the value was used before, in version ";

@@ -1,5 +1,6 @@
-//! Defines what the messages of gRPC methods have in common, so that one function can make any call, ask for the plan of
-//! any change, or encrypt the plaintext in any message. `generated/methods.rs` implements the traits from the protos.
+//! Defines what the messages of gRPC methods have in common, so that one function can make any call, ask for the plan
+//! of any change, or encrypt the plaintext in any message. `generated/methods.rs` implements the traits from the
+//! protos.
 
 use prost::Message;
 
@@ -17,7 +18,29 @@ pub trait Method: Message + Plaintext + Clone + 'static {
     fn plan_fields(&mut self) -> Option<(&mut bool, &mut String)> {
         None
     }
+
+    /// Whether the call asks for a change, and not only for facts or a plan.
+    fn is_change(&mut self) -> bool {
+        let name = Self::PATH.rsplit('/').next().unwrap_or_default();
+        !READS.contains(&name) && self.plan_fields().is_none_or(|(plan_only, _)| !*plan_only)
+    }
 }
+
+/// The methods that change nothing but the audit chain. A new method counts as a change until it is listed.
+const READS: [&str; 12] = [
+    "CheckDeployment",
+    "EnterTask",
+    "GetJoinToken",
+    "GetLock",
+    "GetUnlockKey",
+    "Info",
+    "List",
+    "ReadConfig",
+    "Scan",
+    "Status",
+    "TestReceiver",
+    "TestSource",
+];
 
 /// A message that may contain values, tokens, keys or passphrases.
 pub trait Plaintext {
@@ -65,7 +88,7 @@ impl Plaintext for Value {
     fn plaintext(&mut self) -> Vec<&mut Vec<u8>> {
         match &mut self.source {
             Some(Source::Bytes(bytes)) => vec![bytes],
-            Some(Source::Generate(_) | Source::From(_)) | None => Vec::new(),
+            Some(Source::Generate(_) | Source::From(_) | Source::Earlier(_)) | None => Vec::new(),
         }
     }
 }
@@ -146,5 +169,15 @@ mod tests {
         }
         assert_eq!(request, v1::RotateDekRequest { plan_only: true, plan_basis: "b".into() });
         assert!(v1::CreateSecretRequest::default().plan_fields().is_none());
+    }
+
+    #[test]
+    fn reads_and_plans_are_no_changes() {
+        assert!(v1::RotateDekRequest::default().is_change() && v1::CreateSecretRequest::default().is_change());
+        assert!(!v1::RotateDekRequest { plan_only: true, ..Default::default() }.is_change());
+        assert!(!v1::ListRequest::default().is_change());
+        for name in READS {
+            assert!(crate::METHODS.iter().any(|path| path.ends_with(&format!("/{name}"))), "{name}");
+        }
     }
 }

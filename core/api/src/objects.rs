@@ -1,7 +1,8 @@
 //! Adds methods to the API's objects, such as a key of kind and id, or a secret's current version.
 
 use crate::v1::{
-    Executor, Holding, Kind, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Version, object,
+    Executor, Holding, Kind, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Version, VersionState,
+    object,
 };
 
 impl Object {
@@ -17,6 +18,8 @@ impl Object {
             object::Kind::Holding(holding) => (Kind::Holding, holding.id()),
             object::Kind::Operator(operator) => (Kind::Operator, operator.id.clone()),
             object::Kind::Audit(record) => (Kind::Audit, record.sequence.to_string()),
+            object::Kind::Monitoring(_) => (Kind::Monitoring, String::new()),
+            object::Kind::Teams(_) => (Kind::Teams, String::new()),
         };
         Some(ObjectKey { kind: kind.into(), id })
     }
@@ -51,7 +54,7 @@ macro_rules! objects {
 }
 objects!(
     Cluster => Cluster [*], Node => Node, Secret => Secret, Service => Service [*], Task => Task, Rotation => Rotation,
-    Holding => Holding, AuditRecord => Audit, Operator => Operator,
+    Holding => Holding, AuditRecord => Audit, Operator => Operator, Monitoring => Monitoring [*], Teams => Teams,
 );
 
 impl Holding {
@@ -79,6 +82,24 @@ impl Secret {
 
     pub fn version(&self, number: u32) -> Option<&Version> {
         self.versions.iter().find(|version| version.number == number)
+    }
+
+    /// The versions that have the value of this one, itself included, oldest first.
+    pub fn versions_with_value_of(&self, version: &Version) -> impl DoubleEndedIterator<Item = &Version> {
+        let first = version.first_with_value();
+        self.versions.iter().filter(move |other| other.first_with_value() == first)
+    }
+}
+
+impl Version {
+    /// The number of the oldest version with the same value.
+    pub fn first_with_value(&self) -> u32 {
+        if self.same_as == 0 { self.number } else { self.same_as }
+    }
+
+    /// Whether the managers still store its value.
+    pub fn has_value(&self) -> bool {
+        !matches!(self.state(), VersionState::Revoked | VersionState::Destroyed)
     }
 }
 

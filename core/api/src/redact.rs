@@ -20,6 +20,11 @@ impl Value {
         Self { source: Some(Source::From(from.to_owned())) }
     }
 
+    /// The value of a kept version of the secret that is rotated.
+    pub fn earlier(version: u32) -> Self {
+        Self { source: Some(Source::Earlier(version)) }
+    }
+
     /// A value that the leader generates: `length` characters of `[A-Za-z0-9]`.
     pub fn generated(length: u32) -> Self {
         Self { source: Some(Source::Generate(Generate { length })) }
@@ -52,6 +57,7 @@ impl fmt::Debug for Source {
             Self::Bytes(bytes) => write!(f, "Bytes({} bytes, redacted)", bytes.len()),
             Self::Generate(generate) => f.debug_tuple("Generate").field(&generate.length).finish(),
             Self::From(from) => f.debug_tuple("From").field(from).finish(),
+            Self::Earlier(version) => f.debug_tuple("Earlier").field(version).finish(),
         }
     }
 }

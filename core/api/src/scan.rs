@@ -73,8 +73,8 @@ pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
 }
 
 /// Returns each password, key and long line of a secret's value separately, because a leak often contains only one of
-/// them. Skips hosts, users and certificates, which are not secret. Only names inside the value decide that: the name of
-/// a secret says nothing reliable about its value.
+/// them. Skips hosts, users and certificates, which are not secret. Only names inside the value decide that: the name
+/// of a secret says nothing reliable about its value.
 pub fn pieces(value: &[u8]) -> Vec<Piece> {
     let mut found = Vec::new();
     match (serde_json::from_slice(value), std::str::from_utf8(value)) {
@@ -96,9 +96,11 @@ fn in_json(name: &str, value: Value, found: &mut Vec<Piece>) {
 
 fn in_text(name: &str, text: &str, found: &mut Vec<Piece>) {
     // A single line is the secret itself, whatever it looks like.
-    let (is_file, mut is_in_section) = (text.trim().contains('\n'), false);
+    let is_file = text.trim().contains('\n');
+    let mut is_in_section = false;
     // The lines of a PEM block that differ between keys.
-    let (mut telling, mut number) = (0..usize::MAX, 0);
+    let mut telling = 0..usize::MAX;
+    let mut number = 0;
     for line in text.lines().map(str::trim) {
         // The frame lines are the same in every file.
         if let Some(frame) = line.strip_prefix("-----") {
@@ -170,8 +172,8 @@ fn settings<'t>(name: &'t str, line: &'t str) -> Vec<(&'t str, &'t str)> {
     parts.map(|part| setting(part).unwrap_or((name, part))).collect()
 }
 
-/// Enough of a text to tell whether it begins with a setting. Reading a long line to its end for each of its words would
-/// take minutes.
+/// Enough of a text to tell whether it begins with a setting. Reading a long line to its end for each of its words
+/// would take minutes.
 fn start_of(text: &str) -> &str {
     const BYTES_MAX: usize = 128;
     (0..=BYTES_MAX).rev().find_map(|end| text.get(..end.min(text.len()))).unwrap_or_default()
@@ -181,7 +183,8 @@ fn setting(text: &str) -> Option<(&str, &str)> {
     // An equals sign after a colon belongs to base64 in YAML, and separates no name.
     let at_sign = text.split_once('=').filter(|(name, _)| !name.contains(": "));
     let (name, value) = at_sign.or_else(|| text.split_once(": "))?;
-    let (name, value) = (name.trim(), value.trim());
+    let name = name.trim();
+    let value = value.trim();
     let fits = |letter: char| letter.is_ascii_alphanumeric() || "_-. ".contains(letter);
     // Text that ends with an equals sign is base64, not a setting.
     let is_setting = !name.is_empty() && name.chars().all(fits) && !value.trim_matches('=').is_empty();
@@ -250,7 +253,8 @@ fn piece(text: &[u8]) -> Option<Piece> {
     if different(window) < DISTINCT_BYTES_MIN {
         return None;
     }
-    let (from, to) = (at.saturating_sub(CONTEXT_BYTES / 2), (at + WINDOW + CONTEXT_BYTES / 2).min(text.len()));
+    let from = at.saturating_sub(CONTEXT_BYTES / 2);
+    let to = (at + WINDOW + CONTEXT_BYTES / 2).min(text.len());
     Some(Piece { text: Zeroizing::new(text[from..to].to_vec()), window: window.try_into().ok()? })
 }
 

@@ -1,10 +1,10 @@
-//! Lists the word for every value of the API's enums, with Docker's words where Docker has the enum. Command lines, stack
-//! files, JSON and both of Docker's APIs use this table in both directions.
+//! Lists the word for every value of the API's enums, with Docker's words where Docker has the enum. Command lines,
+//! stack files, JSON and both of Docker's APIs use this table in both directions.
 
 use crate::v1::{
     Availability, CheckLevel, Executor, FailureAction, HoldingState, LocalState, MountKind, NodeState, OnChange,
-    OperatorRole, PlanAction, Protocol, RestartCondition, Role, RollOrder, RotationCause, RotationPhase, ServiceSpec,
-    TaskState, UpdateState, VersionState,
+    OperatorRole, PlanAction, Protocol, ReceiverKind, RestartCondition, Role, RollOrder, RotationCause, RotationPhase,
+    ServiceSpec, TaskState, UpdateState, VersionState,
 };
 
 /// Each word with the number of its value. If a word or a value is repeated, its first row counts.
@@ -65,8 +65,9 @@ words!(
         "rolled back" = RolledBack, "failed" = Failed;
     RotationCause: "operator" = Operator, "age" = Age, "source" = Source;
     PlanAction: "create" = Create, "move" = Move, "swap" = Swap, "restart" = Restart, "signal" = Signal,
-        "erase" = Erase, "cut" = Cut, "destroy" = Destroy, "keep" = Keep, "blocked" = Blocked;
+        "erase" = Erase, "cut" = Cut, "destroy" = Destroy, "keep" = Keep, "blocked" = Blocked, "write off" = WriteOff;
     CheckLevel: "ok" = Ok, "warning" = Warn, "blocked" = Blocked;
+    ReceiverKind: "webhook" = Webhook, "slack" = Slack, "alertmanager" = Alertmanager, "hook" = Hook;
 );
 
 /// Docker's modes of a service, with whether it has one task on every node, and whether its tasks end.

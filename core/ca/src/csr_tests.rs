@@ -34,7 +34,8 @@ fn node(role: Role) -> IssueRequest<'static> {
 
 #[test]
 fn a_signed_request_gets_a_certificate_for_its_key() {
-    let (root, request) = (root("c1"), request());
+    let root = root("c1");
+    let request = request();
     let signed = root.sign(&request.csr_pem, &node(Role::Worker), "", 0).unwrap();
     let certificate = certificates_in(&signed.certificate_pem).unwrap().remove(0);
     let (identity, facts) = Identity::from_der(&certificate).unwrap();
@@ -62,7 +63,8 @@ fn repeated_requests_for_one_key_have_the_same_fingerprint() {
 
 #[test]
 fn certificates_of_one_key_have_different_serial_numbers() {
-    let (root, request) = (root("c1"), request());
+    let root = root("c1");
+    let request = request();
     let serial = |wanted: &IssueRequest<'_>| {
         let signed = root.sign(&request.csr_pem, wanted, "", 7).unwrap();
         assert_eq!(signed.facts.state_index, 7);
@@ -87,7 +89,8 @@ fn only_the_key_of_a_request_is_used() {
     greedy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     greedy.subject_alt_names = vec![SanType::DnsName("m1".try_into().unwrap())];
     let greedy = greedy.serialize_request(&*pair).unwrap().pem().unwrap();
-    let (root, modest) = (root("c1"), request());
+    let root = root("c1");
+    let modest = request();
     assert_eq!(
         root.sign(&greedy, &node(Role::Worker), "", 0).unwrap().certificate_pem,
         root.sign(&modest.csr_pem, &node(Role::Worker), "", 0).unwrap().certificate_pem,
@@ -96,7 +99,8 @@ fn only_the_key_of_a_request_is_used() {
 
 #[test]
 fn intermediates_follow_the_certificate() {
-    let (old, new) = (root("c1"), crate::root::tests::next_root("c1", 1));
+    let old = root("c1");
+    let new = crate::root::tests::next_root("c1", 1);
     let crossed = old.cross_sign(&new).unwrap();
     let signed = new.sign(&request().csr_pem, &node(Role::Worker), &crossed, 0).unwrap();
     let chain = certificates_in(&signed.certificate_pem).unwrap();
@@ -109,9 +113,9 @@ fn a_request_not_signed_by_its_own_key_is_refused() {
     let good = der(&request().csr_pem);
     // Damages the signature at the end, and the signed part before it.
     for at in [good.len() - 1, good.len() - 40] {
-        let mut bent = good.clone();
-        bent[at] ^= 1;
-        assert_eq!(requested_key(&text(&bent)).err(), Some(RequestError::Signature), "byte {at}");
+        let mut damaged_copy = good.clone();
+        damaged_copy[at] ^= 1;
+        assert_eq!(requested_key(&text(&damaged_copy)).err(), Some(RequestError::Signature), "byte {at}");
     }
     let name = good.windows(8).position(|window| window == b"wardroom").unwrap();
     let mut renamed = good.clone();
@@ -182,7 +186,11 @@ proptest! {
     }
 
     #[test]
-    fn damage_is_refused_or_does_not_change_the_key(at in any::<prop::sample::Index>(), by in 1u8.., cut in any::<prop::sample::Index>()) {
+    fn damage_is_refused_or_does_not_change_the_key(
+        at in any::<prop::sample::Index>(),
+        by in 1u8..,
+        cut in any::<prop::sample::Index>(),
+    ) {
         let mut bytes = der(&request().csr_pem);
         let position = at.index(bytes.len());
         bytes[position] ^= by;

@@ -10,24 +10,25 @@ use wardroom_keys::SecretBytes;
 /// Replaces a file, or creates it, with exactly these permissions. Durable on return. After an error or a crash, the
 /// file has its old content or the new one.
 pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    place(path, bytes, mode, |aside| fs::rename(aside, path))
+    place(path, bytes, mode, |temporary| fs::rename(temporary, path))
 }
 
 /// Like [`replace`], but fails with `AlreadyExists` if the file exists.
 pub fn create(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
-    place(path, bytes, mode, |aside| fs::hard_link(aside, path)) // unlike a rename, a link never replaces a file
+    // Unlike a rename, a link never replaces a file.
+    place(path, bytes, mode, |temporary| fs::hard_link(temporary, path))
 }
 
 fn place(path: &Path, bytes: &[u8], mode: u32, put: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-    let aside = aside(path);
-    let placed = write_new(&aside, bytes, mode).and_then(|()| put(&aside));
-    let _ = fs::remove_file(&aside); // it was renamed, or is not needed any more; the first error is returned
+    let temporary = temporary_path(path);
+    let placed = write_new(&temporary, bytes, mode).and_then(|()| put(&temporary));
+    let _ = fs::remove_file(&temporary); // it was renamed, or is not needed any more; the first error is returned
     placed?;
     sync_folder_of(path)
 }
 
 /// The file that is written before it replaces the one at `path`. A crash may leave it behind.
-pub fn aside(path: &Path) -> PathBuf {
+pub fn temporary_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     path.with_file_name(name)

@@ -25,16 +25,16 @@ pub enum PeerRefusal {
     )]
     Expired { not_after: u64, now: u64 },
     #[error(
-        "the other node's certificate is valid from {}, and it is {} here: compare the clocks of both machines, and set \
-         the one that is wrong",
+        "the other node's certificate is valid from {}, and it is {} here: compare the clocks of both machines, and \
+         set the one that is wrong",
         utc(*not_before),
         utc(*now)
     )]
     NotYetValid { not_before: u64, now: u64 },
     #[error(
-        "remote CA does not match fingerprint. Expected: {0}. Nothing was sent. Check the address; if it is right, take \
-         a new token from `wardroom swarm join-token` on a manager, because the root may have been rotated. If that \
-         fails too, somebody may be intercepting the connection"
+        "remote CA does not match fingerprint. Expected: {0}. Nothing was sent. Check the address; if it is right, \
+         take a new token from `wardroom swarm join-token` on a manager, because the root may have been rotated. If \
+         that fails too, somebody may be intercepting the connection"
     )]
     OtherPin(RootPin),
     #[error(
@@ -76,10 +76,11 @@ pub enum HandshakeError {
     )]
     OwnExpired,
     #[error(
-        "the other node reports that this node's certificate has expired or is not valid yet: compare the clocks of both \
-         machines; if they are right, `wardroom swarm join` with a token gives this node a new one and keeps its id"
+        "the other node reports that this node's certificate has expired or is not valid yet: compare the clocks of \
+         both machines; if they are right, `wardroom swarm join` with a token gives this node a new one and keeps its \
+         id"
     )]
-    ToldExpired,
+    RefusedAsExpired,
     #[error(
         "the other node does not accept this node's certificate: this node was removed, has the wrong role, or belongs \
          to another cluster"
@@ -107,7 +108,7 @@ impl From<rustls::Error> for HandshakeError {
     fn from(error: rustls::Error) -> Self {
         match &error {
             rustls::Error::InvalidCertificate(reason) => refusal(reason).map_or(Self::Protocol(error), Self::Refused),
-            rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => Self::ToldExpired,
+            rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => Self::RefusedAsExpired,
             rustls::Error::AlertReceived(
                 AlertDescription::UnknownCA
                 | AlertDescription::BadCertificate

@@ -120,7 +120,11 @@ mod tests {
         }
 
         #[test]
-        fn a_damaged_certificate_is_parsed_or_refused(at in any::<prop::sample::Index>(), to in any::<u8>(), cut in any::<prop::sample::Index>()) {
+        fn a_damaged_certificate_is_parsed_or_refused(
+            at in any::<prop::sample::Index>(),
+            to in any::<u8>(),
+            cut in any::<prop::sample::Index>(),
+        ) {
             let mut der = issue(&root("c1"), "n1", Role::Manager, 0).certificate_der().to_vec();
             let position = at.index(der.len());
             der[position] = to;

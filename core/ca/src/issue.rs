@@ -69,7 +69,8 @@ impl Root {
     /// Issues a certificate for the key in a request (PKCS#10, PEM). Ignores the rest of the request.
     ///
     /// `intermediates_pem` has the certificates from [`Root::cross_sign`], from this root down to the oldest one. May
-    /// be empty. `state_index` is the index of the replicated state from which the caller took the role, 0 outside of it.
+    /// be empty. `state_index` is the index of the replicated state from which the caller took the role, 0 outside of
+    /// it.
     pub fn sign(
         &self,
         csr_pem: &str,

@@ -76,7 +76,8 @@ async fn a_manager_proves_the_root_to_a_client_without_a_certificate() {
 
 #[tokio::test]
 async fn another_cluster_is_refused_with_dockers_text() {
-    let (ours, theirs) = (root("c1"), member("c2", Role::Manager));
+    let ours = root("c1");
+    let theirs = member("c2", Role::Manager);
     let refusal = refusal(&joiner(&ours, 0), &theirs).await;
     assert_eq!(refusal, PeerRefusal::OtherPin(RootPin::of(ours.certificate_der())));
     let text = refusal.to_string();
@@ -172,12 +173,14 @@ async fn a_manager_with_an_expired_certificate_is_refused() {
 /// During a root rotation, a token names the old or the new root, and managers have certificates of either.
 #[tokio::test]
 async fn the_error_distinguishes_a_root_rotation_from_another_cluster() {
-    let (old, new) = (root("c1"), next_root("c1", 0));
+    let old = root("c1");
+    let new = next_root("c1", 0);
     let mut renewed = issue(&new, "m1", Role::Manager, 0);
     renewed.certificate_pem += &old.cross_sign(&new).unwrap();
     let waiting = issue(&old, "m1", Role::Manager, 0);
     let pin_of = |root: &Root| RootPin::of(root.certificate_der());
-    let (by_old, by_new) = (joiner(&old, 0), joiner(&new, 0));
+    let by_old = joiner(&old, 0);
+    let by_new = joiner(&new, 0);
 
     for server in [manager(&[&new, &old], &renewed), manager(&[&new], &renewed)] {
         let (_, root_pem) = join(&by_new, &server).await.0.unwrap();

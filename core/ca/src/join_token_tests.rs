@@ -30,8 +30,10 @@ fn the_text_has_dockers_form() {
     // 2^256 - 1 and 2^128 - 1 in base 36.
     let most = "SWMTKN-1-6dp5qcb22im238nr3wvp0ic7q99w035jmy2iw7i6n43d37jtof-f5lxx1zz5pnorynqglhzmsp33";
     assert_eq!(text(&token_of([255; 32], [255; 16])), most);
-    let (mut one, mut ten) = ([0; 32], [0; 16]);
-    (one[31], ten[15]) = (1, 36);
+    let mut one = [0; 32];
+    let mut ten = [0; 16];
+    one[31] = 1;
+    ten[15] = 36;
     let small = format!("SWMTKN-1-{}1-{}10", "0".repeat(49), "0".repeat(23));
     assert_eq!(text(&token_of(one, ten)), small);
 }
@@ -53,7 +55,8 @@ fn a_token_can_be_restored_from_its_text_and_from_its_parts() {
 #[test]
 fn different_random_numbers_give_different_tokens() {
     let random = SeededRandom::new(3);
-    let (first, second) = (JoinToken::create(b"a root", &random), JoinToken::create(b"a root", &random));
+    let first = JoinToken::create(b"a root", &random);
+    let second = JoinToken::create(b"a root", &random);
     assert_eq!(text(&first), text(&token()));
     assert_ne!(text(&first), text(&second));
 }

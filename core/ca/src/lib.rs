@@ -11,20 +11,19 @@
 //!
 //! There are no certificate revocation lists, because every manager refuses removed nodes by id.
 
-mod bundle;
 mod certificate;
 mod clock;
 mod credentials;
 mod csr;
 pub mod durable_file;
+mod files;
+mod foreign;
 mod handshake_error;
 mod identity;
 mod issue;
 mod join_tls;
 mod join_token;
 mod key;
-mod node_files;
-mod node_key;
 mod refused_nodes;
 mod root;
 mod runner_token;
@@ -32,18 +31,19 @@ mod serial;
 mod tls;
 mod trust;
 
-pub use bundle::{Bundle, BundleError, BundleFault};
 pub use certificate::{CertificateFacts, fingerprint, key_id_of};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use credentials::CredentialError;
 pub use csr::{KeyRequest, RequestError, key_fingerprint_of};
+pub use files::bundle::{Bundle, BundleError, BundleFault};
+pub use files::node_files::{FilesError, NodeFiles};
+pub use files::node_key::{KeySeal, KeyStorage};
+pub use foreign::ForeignCertificate;
 pub use handshake_error::{HandshakeError, PeerRefusal};
 pub use identity::{Identity, IdentityError, Role};
 pub use issue::{BACKDATE, IssueRequest, Issued, NODE_LIFETIME, Signed};
 pub use join_tls::JoinTls;
 pub use join_token::{JoinToken, RootPin, TokenError};
-pub use node_files::{FilesError, NodeFiles};
-pub use node_key::{KeySeal, KeyStorage};
 pub use refused_nodes::RefusedNodes;
 pub use root::{IssueError, Root};
 pub use runner_token::{RunnerToken, RunnerTokenError};

@@ -26,7 +26,8 @@ mod tests {
 
     #[test]
     fn clones_share_one_set() {
-        let (one, other) = (RefusedNodes::default(), RefusedNodes::default());
+        let one = RefusedNodes::default();
+        let other = RefusedNodes::default();
         let clone = one.clone();
         one.replace(["n1".to_owned(), "n2".to_owned()]);
         assert!(clone.contains("n1") && clone.contains("n2"));

@@ -108,9 +108,11 @@ impl Root {
     /// Returns a certificate (PEM) with the name and key of `next`, signed by this root. Through it, clients that trust
     /// only this root accept certificates from `next`. It is valid as long as `next`, but not longer than this root.
     pub fn cross_sign(&self, next: &Self) -> Result<String, IssueError> {
-        let (ours, theirs) = (&self.read, &next.read);
+        let ours = &self.read;
+        let theirs = &next.read;
         if theirs.cluster_id != ours.cluster_id {
-            let (expected, found) = (ours.cluster_id.clone(), theirs.cluster_id.clone());
+            let expected = ours.cluster_id.clone();
+            let found = theirs.cluster_id.clone();
             return Err(IssueError::OtherCluster { expected, found });
         }
         let mut params = authority(params(&theirs.cluster_id, &theirs.common_name, 0, ROOT_LIFETIME)?);

@@ -119,7 +119,8 @@ fn subject_names_contain_the_node_and_its_role() {
 
 #[test]
 fn a_root_is_restored_only_from_its_own_certificate_and_key() {
-    let (ours, theirs) = (root("c1"), root("c2"));
+    let ours = root("c1");
+    let theirs = root("c2");
     let copy = |key: &SecretBytes| SecretBytes::new(key.expose().to_vec());
     let back = Root::from_parts(ours.certificate_pem(), copy(ours.key_der())).unwrap();
     assert_eq!(back.fingerprint(), ours.fingerprint());
@@ -137,7 +138,8 @@ fn the_same_seed_creates_the_same_root() {
 
 #[test]
 fn the_next_root_has_a_different_name_and_key() {
-    let (old, new) = (root("c1"), next_root("c1", 1));
+    let old = root("c1");
+    let new = next_root("c1", 1);
     assert_ne!(old.key_id(), new.key_id());
     assert_ne!(old.read.common_name, new.read.common_name);
     assert_eq!(new.read.common_name, format!("wardroom-ca-{}", &new.key_id()[..16]));
@@ -146,7 +148,8 @@ fn the_next_root_has_a_different_name_and_key() {
 
 #[test]
 fn a_cross_signed_root_is_the_next_root_signed_by_the_old_one() {
-    let (old, new) = (root("c1"), next_root("c1", 1));
+    let old = root("c1");
+    let new = next_root("c1", 1);
     let crossed = old.cross_sign(&new).unwrap();
     let der = CertificateDer::from_pem_slice(crossed.as_bytes()).unwrap();
     let crossed = parse(&der).unwrap();
@@ -159,7 +162,8 @@ fn a_cross_signed_root_is_the_next_root_signed_by_the_old_one() {
 
 #[test]
 fn a_cross_signed_root_is_valid_only_while_both_roots_are() {
-    let (old, new) = (root("c1"), next_root("c1", 1));
+    let old = root("c1");
+    let new = next_root("c1", 1);
     for crossed in [old.cross_sign(&new).unwrap(), new.cross_sign(&old).unwrap()] {
         let der = CertificateDer::from_pem_slice(crossed.as_bytes()).unwrap();
         let crossed = facts(&parse(&der).unwrap(), &der);

@@ -59,7 +59,8 @@ type Point<'a> = (&'a [&'a Root], bool);
 #[tokio::test]
 async fn every_pair_connects_unless_one_no_longer_trusts_the_others_root() {
     let roots = roots(2);
-    let (old, new) = (&roots[0], &roots[1]);
+    let old = &roots[0];
+    let new = &roots[1];
     let points: [Point<'_>; 5] =
         [(&[old], false), (&[old], true), (&[new, old], false), (&[new, old], true), (&[new], true)];
     let at = |id: &str, (trusted, is_renewed): Point<'_>| {
@@ -81,7 +82,9 @@ async fn every_pair_connects_unless_one_no_longer_trusts_the_others_root() {
 #[tokio::test]
 async fn a_node_connects_after_two_rotations_whichever_root_it_trusts() {
     let roots = roots(3);
-    let (r1, r2, r3) = (&roots[0], &roots[1], &roots[2]);
+    let r1 = &roots[0];
+    let r2 = &roots[1];
+    let r3 = &roots[2];
     let ahead = node(&[r3, r2, r1], &issued_by_last(&roots, "m1", 2)).unwrap();
     let sets: [&[&Root]; 6] = [&[r1], &[r2, r1], &[r2], &[r3, r2, r1], &[r3, r2], &[r3]];
     for trusted in sets {
@@ -101,7 +104,8 @@ async fn a_node_connects_after_two_rotations_whichever_root_it_trusts() {
 #[tokio::test]
 async fn a_missing_intermediate_prevents_a_connection() {
     let roots = roots(3);
-    let (r1, r3) = (&roots[0], &roots[2]);
+    let r1 = &roots[0];
+    let r3 = &roots[2];
     let behind = node(&[r1], &issue(r1, "m2", Role::Manager, 0)).unwrap();
     for steps in [0, 1] {
         let cut = node(&[r3, r1], &issued_by_last(&roots, "m1", steps)).unwrap();
@@ -122,7 +126,8 @@ async fn a_node_connects_after_six_rotations() {
 #[test]
 fn a_node_refuses_its_own_certificate_if_it_does_not_trust_the_root() {
     let roots = roots(2);
-    let (old, new) = (&roots[0], &roots[1]);
+    let old = &roots[0];
+    let new = &roots[1];
     let by_old = issue(old, "m1", Role::Manager, 0);
     assert_eq!(node(&[new], &by_old).err(), Some(CredentialError::OtherRoot));
     // Without the intermediate, a node that trusts only the old root cannot verify the certificate.
@@ -139,7 +144,8 @@ fn a_node_refuses_its_own_certificate_if_it_does_not_trust_the_root() {
 /// that it issues.
 #[test]
 fn a_certificate_may_be_older_than_its_root() {
-    let (old, young) = (root("c1"), next_root("c1", 1));
+    let old = root("c1");
+    let young = next_root("c1", 1);
     let mut issued = issue(&young, "m1", Role::Manager, 0);
     issued.certificate_pem += &old.cross_sign(&young).unwrap();
     assert!(node(&[&old], &issued).is_ok() && node(&[&young], &issued).is_ok());
@@ -148,20 +154,24 @@ fn a_certificate_may_be_older_than_its_root() {
 #[tokio::test]
 async fn new_roots_apply_from_the_next_handshake_on() {
     let roots = roots(2);
-    let (old, new) = (&roots[0], &roots[1]);
+    let old = &roots[0];
+    let new = &roots[1];
     let by_old = |id: &str| issue(old, id, Role::Manager, 0);
     let by_new = issued_by_last(&roots, "m2", 0);
     let live = node(&[old], &by_old("m1")).unwrap();
     let clone = live.clone();
-    let (early, late) = (node(&[old], &by_old("m2")).unwrap(), node(&[new, old], &by_new).unwrap());
+    let early = node(&[old], &by_old("m2")).unwrap();
+    let late = node(&[new, old], &by_new).unwrap();
     assert!(met(&live, &early).await && met(&early, &live).await);
     assert!(!met(&live, &late).await && !met(&late, &live).await);
 
     // Connections in both directions stay open, although the new roots exclude the other node.
     let (dialled, far) = meet(&live, &early, ExpectPeer::AnyManager).await;
-    let (mut dialled, mut far) = (dialled.unwrap(), far.unwrap().0);
+    let mut dialled = dialled.unwrap();
+    let mut far = far.unwrap().0;
     let (near, served) = meet(&early, &live, ExpectPeer::AnyManager).await;
-    let (mut near, mut served) = (near.unwrap(), served.unwrap().0);
+    let mut near = near.unwrap();
+    let mut served = served.unwrap().0;
 
     clone.trust(&bundle(&[new, old])).unwrap();
     assert!(met(&live, &early).await && met(&early, &live).await);
@@ -185,7 +195,8 @@ async fn still_open(one: &mut (impl AsyncWrite + Unpin), other: &mut (impl Async
 #[test]
 fn invalid_roots_are_refused_without_a_change() {
     let roots = roots(2);
-    let (old, new) = (&roots[0], &roots[1]);
+    let old = &roots[0];
+    let new = &roots[1];
     let tls = node(&[new, old], &issued_by_last(&roots, "m1", 1)).unwrap();
     let before = (tls.roots_pem(), tls.root_key_id());
     assert_eq!(before, (bundle(&[new, old]), new.key_id().to_owned()));
@@ -208,12 +219,14 @@ fn invalid_roots_are_refused_without_a_change() {
 #[tokio::test]
 async fn a_server_sends_its_chain_and_then_its_roots_newest_last() {
     let roots = roots(2);
-    let (old, new) = (&roots[0], &roots[1]);
+    let old = &roots[0];
+    let new = &roots[1];
     let server = node(&[new, old], &issued_by_last(&roots, "m1", 1)).unwrap();
     let client = node(&[old], &issued_by_last(&roots, "m2", 1)).unwrap();
     let shown = async || {
         let (dialled, answered) = meet(&client, &server, ExpectPeer::AnyManager).await;
-        let (dialled, (accepted, _)) = (dialled.unwrap(), answered.unwrap());
+        let dialled = dialled.unwrap();
+        let (accepted, _) = answered.unwrap();
         let by_server = dialled.get_ref().1.peer_certificates().unwrap().to_vec();
         let by_client = accepted.get_ref().1.peer_certificates().unwrap().len();
         (by_server, by_client)

@@ -67,7 +67,8 @@ impl RunnerToken {
 
     /// The text form in ASCII. It is as secret as the token.
     pub fn text(&self) -> SecretBytes {
-        let (managers, join) = (self.managers.join(SEPARATOR), self.join.text());
+        let managers = self.managers.join(SEPARATOR);
+        let join = self.join.text();
         let prefix = if self.needs_identity { IDENTITY_PREFIX } else { RUNNER_PREFIX };
         SecretBytes::new([prefix, managers.as_bytes(), b"-", &join.expose()[PREFIX.len()..]].concat())
     }

@@ -12,9 +12,9 @@ async fn answer(hello: &[u8]) -> (Vec<u8>, HandshakeError) {
     let (mut near, far) = tokio::io::duplex(64 * 1024);
     near.write_all(hello).await.unwrap();
     let error = node("c1", "m1", Role::Manager).accept(far).await.err().unwrap();
-    let mut told = Vec::new();
-    near.read_to_end(&mut told).await.unwrap();
-    (told, error)
+    let mut received = Vec::new();
+    near.read_to_end(&mut received).await.unwrap();
+    (received, error)
 }
 
 #[tokio::test]
@@ -25,9 +25,9 @@ async fn a_tls_12_client_is_refused() {
     let body = [&[3, 3], &random[..], &[0, 0, 2, 0xc0, 0x2b, 1, 0, 0, 8, 0, 13, 0, 4, 0, 2, 8, 7]].concat();
     let length = u8::try_from(body.len()).unwrap();
     let hello = [&[0x16, 3, 1, 0, length + 4, 1, 0, 0, length], &body[..]].concat();
-    let (told, error) = answer(&hello).await;
+    let (received, error) = answer(&hello).await;
     // A fatal alert, protocol_version.
-    assert_eq!(told, [0x15, 3, 3, 0, 2, 2, 70], "{error:?}");
+    assert_eq!(received, [0x15, 3, 3, 0, 2, 2, 70], "{error:?}");
     assert!(matches!(error, HandshakeError::Protocol(_)));
 }
 

@@ -71,16 +71,18 @@ async fn refused_by_client(near: &NodeTls, far: &NodeTls, expected: ExpectPeer) 
 
 async fn refused_by_server(near: &NodeTls, far: &NodeTls) -> PeerRefusal {
     match meet(near, far, ExpectPeer::AnyManager).await {
-        (Err(HandshakeError::ToldRefused | HandshakeError::ToldExpired), Err(HandshakeError::Refused(refusal))) => {
-            refusal
-        }
+        (
+            Err(HandshakeError::ToldRefused | HandshakeError::RefusedAsExpired),
+            Err(HandshakeError::Refused(refusal)),
+        ) => refusal,
         (dialled, answered) => panic!("not refused by the server: {:?} {:?}", dialled.err(), answered.err()),
     }
 }
 
 #[tokio::test]
 async fn nodes_of_one_cluster_connect_with_the_hybrid_key_exchange() {
-    let (worker, manager) = (node("c1", "w1", Role::Worker), node("c1", "m1", Role::Manager));
+    let worker = node("c1", "w1", Role::Worker);
+    let manager = node("c1", "m1", Role::Manager);
     let (dialled, answered) = meet(&worker, &manager, ExpectPeer::Node("m1".into())).await;
     let (stream, peer) = answered.unwrap();
     assert_eq!(peer, Some((worker.identity(), worker.facts())));
@@ -95,7 +97,8 @@ async fn nodes_of_one_cluster_connect_with_the_hybrid_key_exchange() {
 
 #[tokio::test]
 async fn a_server_with_the_wrong_id_or_role_is_refused() {
-    let (near, manager) = (node("c1", "m2", Role::Manager), node("c1", "m1", Role::Manager));
+    let near = node("c1", "m2", Role::Manager);
+    let manager = node("c1", "m1", Role::Manager);
     let refusal = refused_by_client(&near, &manager, ExpectPeer::Node("m3".into())).await;
     assert_eq!(refusal, PeerRefusal::OtherNode { expected: "m3".into(), found: "m1".into() });
 
@@ -113,7 +116,8 @@ async fn a_server_with_the_wrong_id_or_role_is_refused() {
 
 #[tokio::test]
 async fn another_root_is_refused_on_both_sides() {
-    let (ours, theirs) = (node("c1", "m1", Role::Manager), node("c2", "m1", Role::Manager));
+    let ours = node("c1", "m1", Role::Manager);
+    let theirs = node("c2", "m1", Role::Manager);
     assert_eq!(refused_by_client(&ours, &theirs, ExpectPeer::AnyManager).await, PeerRefusal::OtherRoot);
 
     // A client that trusts our root but has a certificate from another one. The server must refuse it.
@@ -141,7 +145,9 @@ fn intruder(trusted: &str, shown: &Issued) -> NodeTls {
 async fn each_end_checks_validity_with_its_own_clock() {
     let root = root("c1");
     let at = |id, after_ms| node_of(&root, &root, id, Role::Manager, &clock(after_ms));
-    let (today, later, earlier) = (at("m1", 0), at("m2", 91 * DAY_MS), at("m3", -DAY_MS));
+    let today = at("m1", 0);
+    let later = at("m2", 91 * DAY_MS);
+    let earlier = at("m3", -DAY_MS);
 
     let now = u64::try_from((NOW_MS + 91 * DAY_MS) / 1000).unwrap();
     let not_after = now - 24 * 3600;
@@ -166,7 +172,8 @@ async fn each_end_checks_validity_with_its_own_clock() {
 async fn a_certificate_can_expire_between_two_handshakes() {
     let root = root("c1");
     let time = clock(0);
-    let (near, far) = (node("c1", "m1", Role::Manager), node_of(&root, &root, "m2", Role::Manager, &time));
+    let near = node("c1", "m1", Role::Manager);
+    let far = node_of(&root, &root, "m2", Role::Manager, &time);
     assert!(meet(&near, &far, ExpectPeer::AnyManager).await.1.is_ok());
     time.advance(91 * DAY_MS);
     assert!(matches!(refused_by_server(&near, &far).await, PeerRefusal::Expired { .. }));
@@ -180,9 +187,10 @@ async fn a_client_with_an_expired_certificate_learns_what_to_do() {
     let young = issue(&root, "m1", Role::Manager, 45 * DAY_MS);
     let far = NodeTls::new(root.certificate_pem(), &young.certificate_pem, &young.key, clock(91 * DAY_MS)).unwrap();
     let (dialled, answered) = meet(&near, &far, ExpectPeer::AnyManager).await;
-    let (told, seen) = (dialled.unwrap_err(), answered.unwrap_err());
-    assert!(matches!(told, HandshakeError::ToldExpired), "{told:?}");
-    assert!(told.to_string().contains("`wardroom swarm join` with a token"), "{told}");
+    let client_error = dialled.unwrap_err();
+    let seen = answered.unwrap_err();
+    assert!(matches!(client_error, HandshakeError::RefusedAsExpired), "{client_error:?}");
+    assert!(client_error.to_string().contains("`wardroom swarm join` with a token"), "{client_error}");
     assert!(matches!(seen, HandshakeError::Refused(PeerRefusal::Expired { .. })), "{seen:?}");
     assert!(seen.to_string().contains("let that node join again"), "{seen}");
 }
@@ -215,7 +223,8 @@ async fn a_certificate_issued_by_a_node_is_refused_on_both_sides() {
 
 #[tokio::test]
 async fn a_removed_node_is_refused_as_server_but_accepted_as_client() {
-    let (near, far) = (node("c1", "m1", Role::Manager), node("c1", "m2", Role::Manager));
+    let near = node("c1", "m1", Role::Manager);
+    let far = node("c1", "m2", Role::Manager);
     far.refused().replace(["m1".to_owned()]);
     let (_, answered) = meet(&near, &far, ExpectPeer::AnyManager).await;
     let (_, peer) = answered.unwrap();
@@ -227,9 +236,11 @@ async fn a_removed_node_is_refused_as_server_but_accepted_as_client() {
 
 #[tokio::test]
 async fn a_new_certificate_is_used_while_old_connections_stay_open() {
-    let (near, far) = (node("c1", "m1", Role::Manager), node("c1", "m2", Role::Manager));
+    let near = node("c1", "m1", Role::Manager);
+    let far = node("c1", "m2", Role::Manager);
     let (dialled, answered) = meet(&near, &far, ExpectPeer::AnyManager).await;
-    let (mut dialled, (mut answered, old)) = (dialled.unwrap(), answered.unwrap());
+    let mut dialled = dialled.unwrap();
+    let (mut answered, old) = answered.unwrap();
 
     let renewed = issue(&root("c1"), "m1", Role::Worker, DAY_MS / 48);
     near.reload(&renewed.certificate_pem, &renewed.key).unwrap();
@@ -240,7 +251,8 @@ async fn a_new_certificate_is_used_while_old_connections_stay_open() {
     assert_eq!(&heard, b"still here");
 
     let (_, new) = meet(&near, &far, ExpectPeer::AnyManager).await.1.unwrap();
-    let ((identity, new), (_, old)) = (new.unwrap(), old.unwrap());
+    let (identity, new) = new.unwrap();
+    let (_, old) = old.unwrap();
     assert_ne!(new.fingerprint, old.fingerprint);
     assert_eq!((identity.role, new), (Role::Worker, near.facts()));
 }
@@ -264,7 +276,8 @@ fn a_certificate_of_another_node_or_cluster_is_refused() {
     let cluster = CredentialError::OtherCluster { expected: "c1".into(), found: "c2".into() };
     assert_eq!(reload(&issue(&root("c2"), "m1", Role::Manager, 0)), cluster);
     assert_eq!(reload(&issue(&root("c2").forged_for("c1"), "m1", Role::Manager, 0)), CredentialError::OtherRoot);
-    let (one, two) = (issue(&root("c1"), "m1", Role::Manager, 0), issue(&root("c1"), "m1", Role::Manager, 1));
+    let one = issue(&root("c1"), "m1", Role::Manager, 0);
+    let two = issue(&root("c1"), "m1", Role::Manager, 1);
     assert_eq!(tls.reload(&one.certificate_pem, &two.key), Err(CredentialError::KeyMismatch));
     assert_eq!(tls.reload(&one.certificate_pem, &SecretBytes::new(vec![0; 48])), Err(CredentialError::Key));
     assert_eq!(tls.facts(), before);

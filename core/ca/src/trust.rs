@@ -126,8 +126,8 @@ impl Trust {
     }
 }
 
-/// Implements the methods of a verifier that check whether the peer has the key of its certificate. They are the same for
-/// servers and for clients.
+/// Implements the methods of a verifier that check whether the peer has the key of its certificate. They are the same
+/// for servers and for clients.
 macro_rules! check_signatures {
     ($self:ident, $provider:expr) => {
         fn verify_tls12_signature(

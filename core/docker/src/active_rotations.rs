@@ -11,7 +11,7 @@ use tokio::sync::watch;
 struct State {
     rotations: BTreeSet<String>,
     /// The failures of rotations that are over.
-    undone: Vec<String>,
+    failures: Vec<String>,
 }
 
 static STATE: LazyLock<watch::Sender<State>> = LazyLock::new(watch::Sender::default);
@@ -26,8 +26,8 @@ impl ActiveRotation {
     }
 }
 
-pub(crate) fn record_failure(why: String) {
-    STATE.send_modify(|state| state.undone.push(why));
+pub(crate) fn record_failure(failure: String) {
+    STATE.send_modify(|state| state.failures.push(failure));
 }
 
 impl Drop for ActiveRotation {
@@ -53,8 +53,8 @@ pub fn idle() -> BoxFuture<'static, Vec<String>> {
     Box::pin(async move {
         // Never fails, because the sender is static.
         let _ = STATE.subscribe().wait_for(|state| state.rotations.is_empty()).await;
-        let mut undone = Vec::new();
-        STATE.send_modify(|state| undone.append(&mut state.undone));
-        undone
+        let mut failures = Vec::new();
+        STATE.send_modify(|state| failures.append(&mut state.failures));
+        failures
     })
 }

@@ -5,31 +5,51 @@ use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::AuditRecord;
+use wardroom_engine::{Engine, EngineError, json};
 use wardroom_keys::hex;
 
-use crate::engine::{Engine, EngineError};
-use crate::from_docker::{labels, text};
+use crate::objects::AnySpec;
 
 /// The name of the config.
 pub(crate) const NAME: &str = "wardroom-audit";
 /// The prefix of a record's number.
 const LABEL: &str = "com.wardroom.audit.";
 /// The number of records that are kept. Older ones are removed.
-const KEPT: usize = 200;
+const RECORDS_MAX: usize = 200;
+
+/// A record in its label. Its hash is computed again.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StoredRecord {
+    #[serde(deserialize_with = "json::optional")]
+    at: Option<i64>,
+    by: String,
+    from: String,
+    action: String,
+    object: String,
+    detail: String,
+    previous: String,
+}
 
 /// The user of this program, and its host.
-pub(crate) fn caller() -> (String, String) {
+pub(crate) struct Caller {
+    pub(crate) user: String,
+    pub(crate) host: String,
+}
+
+pub(crate) fn caller() -> Caller {
     let user = ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|name| std::env::var(name).ok());
-    (user.unwrap_or_else(|| "root".to_owned()), wardroom_api::hostname().unwrap_or_default())
+    Caller { user: user.unwrap_or_else(|| "root".to_owned()), host: wardroom_api::hostname().unwrap_or_default() }
 }
 
 /// Adds a record after the change. A failure is only logged, because the change is made already.
 pub fn add<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: &'a str) -> BoxFuture<'a, ()> {
     Box::pin(async move {
-        let (actor, from) = caller();
+        let Caller { user: actor, host: from } = caller();
         let record = AuditRecord {
             at_ms: Timestamp::now().as_millisecond(),
             actor,
@@ -41,21 +61,22 @@ pub fn add<'a>(engine: &'a Engine, action: &'a str, object: &'a str, detail: &'a
             ..AuditRecord::default()
         };
         let mut written = write(engine, &record).await;
-        if matches!(written, Err(EngineError { status: 404, .. })) {
-            // Docker requires data in a config. An error is ignored, because another client may have created it meanwhile.
+        if written.as_ref().is_err_and(EngineError::is_not_found) {
+            // Docker requires data in a config. An error is ignored, because another client may have created it
+            // meanwhile.
             let config = json!({ "Name": NAME, "Data": "QQ==", "Labels": {} });
             let _ = engine.post("/configs/create", &config).await;
             written = write(engine, &record).await;
         }
-        if let Err(refused) = written {
-            tracing::warn!(action, object, why = refused.message, "the change was made, but could not be recorded");
+        if let Err(error) = written {
+            tracing::warn!(action, object, why = error.to_string(), "the change was made, but could not be recorded");
         }
     })
 }
 
 async fn write(engine: &Engine, record: &AuditRecord) -> Result<(), EngineError> {
     let change = |spec: &mut Value| {
-        let mut all = labels(&spec["Labels"]);
+        let mut all = json::read::<AnySpec>(spec).labels;
         append(&mut all, record.clone());
         spec["Labels"] = json!(all);
         true
@@ -72,7 +93,7 @@ fn append(all: &mut BTreeMap<String, String>, record: AuditRecord) {
         "detail": record.detail, "previous": record.previous, "hash": record.hash,
     });
     all.insert(format!("{LABEL}{:010}", record.sequence), text.to_string());
-    while all.len() > KEPT {
+    while all.len() > RECORDS_MAX {
         all.pop_first();
     }
 }
@@ -99,17 +120,17 @@ fn digest(record: &AuditRecord) -> String {
 /// Returns the records, oldest first. If a record was altered, the next one does not contain its hash.
 pub(crate) fn records(all: &BTreeMap<String, String>) -> Vec<AuditRecord> {
     let read = |(label, written): (&String, &String)| {
-        let written: Value = serde_json::from_str(written).ok()?;
+        let written: StoredRecord = json::read(&serde_json::from_str(written).ok()?);
         let mut record = AuditRecord {
             sequence: label.strip_prefix(LABEL)?.parse().ok()?,
-            at_ms: written["at"].as_i64()?,
-            actor: text(&written["by"]),
-            from: text(&written["from"]),
-            action: text(&written["action"]),
-            object: text(&written["object"]),
+            at_ms: written.at?,
+            actor: written.by,
+            from: written.from,
+            action: written.action,
+            object: written.object,
             outcome: "ok".to_owned(),
-            detail: text(&written["detail"]),
-            previous: text(&written["previous"]),
+            detail: written.detail,
+            previous: written.previous,
             ..AuditRecord::default()
         };
         record.hash = digest(&record);
@@ -125,11 +146,11 @@ mod tests {
     #[test]
     fn each_record_has_the_previous_hash_and_the_oldest_are_removed() {
         let mut all = BTreeMap::new();
-        for number in 0..KEPT + 5 {
+        for number in 0..RECORDS_MAX + 5 {
             append(&mut all, AuditRecord { object: number.to_string(), ..AuditRecord::default() });
         }
         let kept = records(&all);
-        assert_eq!((kept.len(), kept[0].object.as_str()), (KEPT, "5"));
+        assert_eq!((kept.len(), kept[0].object.as_str()), (RECORDS_MAX, "5"));
         assert!(kept.windows(2).all(|pair| pair[1].previous == pair[0].hash));
         let altered = all.values_mut().next().expect("there are records");
         *altered = altered.replace("\"5\"", "\"6\"");

@@ -1,10 +1,18 @@
 //! Operates a Docker Swarm through wardroom's API, and serves Docker's API for a wardroom cluster. Translates Docker's
-//! objects into wardroom's, and wardroom's calls into Docker's. Stores no state of its own. Workers use its client of an
-//! engine for their containers.
+//! objects into wardroom's, and wardroom's calls into Docker's. Stores no state of its own.
 //!
 //! ```text
-//! engine (HTTP) -> from_docker (pure) -> poller -> swarm: List, Watch      swarm: secrets -> rotation -> engine
+//! engine (HTTP) -> objects -> snapshot -> swarm: List, Watch      swarm: secrets -> rotation -> engine
+//! Docker's clients -> api -> wardroom's API
 //! ```
+//!
+//! - `swarm` is wardroom's API on a Docker Swarm. `snapshot` reads the swarm, and `audit_log` records changes in it.
+//! - `rotation` moves a swarm's services to a new version, `rotation_journal` stores its progress, and
+//!   [`active_rotations`] lists those of this process.
+//! - [`read_values`] and `stack_networks` serve single commands on a swarm.
+//! - [`api`] is Docker's API on a wardroom cluster.
+//! - Both directions use `objects` (Docker's JSON as structs), `service_spec` (its conversion), `names` (names and
+//!   labels) and [`earlier_values`].
 //!
 //! Docker sends no receipts, so versions are never reported as confirmed, only as running.
 
@@ -12,30 +20,20 @@ pub mod active_rotations;
 pub mod api;
 mod audit_log;
 pub mod earlier_values;
-mod engine;
-mod engine_address;
-mod from_docker;
-mod held_secrets;
-mod logs;
-mod plan;
-mod poller;
+mod names;
+mod objects;
 pub mod read_values;
 mod rotation;
 mod rotation_journal;
 mod service_spec;
-pub mod settings;
+mod snapshot;
 mod stack_networks;
 mod swarm;
 #[cfg(test)]
 mod tests;
-mod versions;
 
 pub use audit_log::add as record;
-pub use engine::{Engine, EngineError, Headers, PATIENCE, escaped, filters};
-pub use from_docker::{CONFIG, labels, shown, text, texts};
-pub use hyper::Method;
-pub use logs::ProgramOutput;
+pub use names::{CONFIG, is_own_label, labels_of, shown};
 pub use service_spec::reference;
-pub use stack_networks::remove as remove_stack_networks;
-pub use swarm::serve;
-pub use versions::{is_own_label, labels_of};
+pub use stack_networks::{RemoveNetworksError, remove as remove_stack_networks};
+pub use swarm::{CALL_TIMEOUT, serve};

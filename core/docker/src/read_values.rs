@@ -7,38 +7,69 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::Method;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 use tokio::time::Instant;
+use wardroom_engine::{Engine, EngineError, ProgramOutput, filters, json};
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex};
 
-use crate::engine::{Engine, EngineError, filters};
-use crate::from_docker::{at_ms, items, text};
-use crate::logs::ProgramOutput;
-use crate::rotation_journal::Name;
+use crate::objects::{Created, Service, Task};
 
 /// Long enough to pull an image.
-const PATIENCE: Duration = Duration::from_secs(120);
-const EVERY: Duration = Duration::from_millis(200);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// For one value.
-const READING: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Prefix of the temporary service's name.
-const NAME: &str = "wardroom-reads-";
+const NAME_PREFIX: &str = "wardroom-reads-";
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReadValuesError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("interrupted")]
+    Interrupted,
+    #[error("the service that reads the secrets: {task_error}")]
+    TaskEnded { task_error: String },
+    #[error("the service that reads the secrets does not start {task_error}")]
+    TaskNotStarted { task_error: String },
+    #[error("cannot read {secret}: {source}")]
+    Read { secret: String, source: ExecError },
+    #[error("cannot remove service {service}, which has all the values: {source}")]
+    Remove { service: String, source: EngineError },
+}
+
+/// Why a command in the container has given no output.
+#[derive(Debug, thiserror::Error)]
+pub enum ExecError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("{stderr}")]
+    Failed { stderr: String },
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ExecState {
+    /// `None` while the command runs.
+    #[serde(deserialize_with = "json::optional")]
+    exit_code: Option<i64>,
+}
 
 /// Returns the values of Docker's secrets, by ids and names, in the same order. `image` needs only `cat`.
 pub fn read<'a>(
     engine: &'a Engine,
     image: &'a str,
-    secrets: &'a [Name],
-) -> BoxFuture<'a, Result<Vec<SecretBytes>, String>> {
+    secrets: &'a [(String, String)],
+) -> BoxFuture<'a, Result<Vec<SecretBytes>, ReadValuesError>> {
     Box::pin(async move {
-        let words = |refused: EngineError| refused.message;
-        tidy_up(engine).await.map_err(words)?;
+        remove_stale_services(engine).await?;
         let mut random = [0; 6];
         OsRandom.fill(&mut random);
-        let name = format!("{NAME}{}", hex(&random));
-        let node = text(&engine.get("/info").await.map_err(words)?["Swarm"]["NodeID"]);
-        let references = secrets.iter().enumerate().map(|(at, (id, name))| {
-            let file = json!({ "Name": at.to_string(), "UID": "0", "GID": "0", "Mode": 0o400 });
+        let name = format!("{NAME_PREFIX}{}", hex(&random));
+        let node = engine.info().await?.swarm.node_id;
+        let references = secrets.iter().enumerate().map(|(position, (id, name))| {
+            let file = json!({ "Name": position.to_string(), "UID": "0", "GID": "0", "Mode": 0o400 });
             json!({ "SecretID": id, "SecretName": name, "File": file })
         });
         let spec = json!({
@@ -55,79 +86,80 @@ pub fn read<'a>(
             },
             "Mode": { "Replicated": { "Replicas": 1 } },
         });
-        let made = text(&engine.post("/services/create", &spec).await.map_err(words)?["ID"]);
+        let Created { id } = json::read(&engine.post("/services/create", &spec).await?);
         let read = tokio::select! {
-            read = in_container(engine, &made, secrets) => read,
-            _ = tokio::signal::ctrl_c() => Err("interrupted".to_owned()),
+            read = in_container(engine, &id, secrets) => read,
+            _ = tokio::signal::ctrl_c() => Err(ReadValuesError::Interrupted),
         };
-        let removed = engine.delete(&format!("/services/{made}")).await;
-        removed.map_err(|refused| {
-            format!("cannot remove service {name}, which has all the values: {}", refused.message)
-        })?;
+        let removed = engine.delete(&format!("/services/{id}")).await;
+        removed.map_err(|source| ReadValuesError::Remove { service: name, source })?;
         read
     })
 }
 
 /// Removes services that an earlier, killed program has left behind.
-async fn tidy_up(engine: &Engine) -> Result<(), EngineError> {
-    let services = engine.get("/services").await?;
-    let old_ms = engine.now_ms() - i64::try_from(2 * PATIENCE.as_millis()).unwrap_or(i64::MAX);
-    for service in items(&services) {
-        if text(&service["Spec"]["Name"]).starts_with(NAME) && at_ms(&service["CreatedAt"]) < old_ms {
-            engine.delete(&format!("/services/{}", text(&service["ID"]))).await?;
+async fn remove_stale_services(engine: &Engine) -> Result<(), EngineError> {
+    let services: Vec<Service> = engine.read("/services").await?;
+    let old_ms = engine.now_ms() - i64::try_from(2 * START_TIMEOUT.as_millis()).unwrap_or(i64::MAX);
+    for service in services {
+        if service.spec.name.starts_with(NAME_PREFIX) && service.created_at.unix_ms < old_ms {
+            engine.delete(&format!("/services/{}", service.id)).await?;
         }
     }
     Ok(())
 }
 
-async fn in_container(engine: &Engine, service: &str, secrets: &[Name]) -> Result<Vec<SecretBytes>, String> {
+async fn in_container(
+    engine: &Engine,
+    service: &str,
+    secrets: &[(String, String)],
+) -> Result<Vec<SecretBytes>, ReadValuesError> {
     let container = container(engine, service).await?;
     let mut values = Vec::new();
-    for (at, (_, name)) in secrets.iter().enumerate() {
-        let path = format!("/run/secrets/{at}");
-        let value = tokio::time::timeout(READING, cat(engine, &container, &path)).await;
-        let value = value.unwrap_or_else(|_elapsed| Err("the engine does not respond".to_owned()));
-        values.push(value.map_err(|why| format!("cannot read {name}: {why}"))?);
+    for (position, (_, name)) in secrets.iter().enumerate() {
+        let path = format!("/run/secrets/{position}");
+        let value = tokio::time::timeout(READ_TIMEOUT, cat(engine, &container, &path)).await;
+        let value = value.unwrap_or_else(|_elapsed| Err(EngineError::Timeout.into()));
+        values.push(value.map_err(|source| ReadValuesError::Read { secret: name.clone(), source })?);
     }
     Ok(values)
 }
 
-async fn container(engine: &Engine, service: &str) -> Result<String, String> {
-    let deadline = Instant::now() + PATIENCE;
+async fn container(engine: &Engine, service: &str) -> Result<String, ReadValuesError> {
+    let deadline = Instant::now() + START_TIMEOUT;
     let tasks = format!("/tasks?{}", filters(&[("service", &[service])]));
     loop {
-        let tasks = engine.get(&tasks).await.map_err(|refused| refused.message)?;
-        let status = &tasks[0]["Status"];
-        let why = text(&status["Err"]);
-        match status["State"].as_str() {
-            Some("running") => return Ok(text(&status["ContainerStatus"]["ContainerID"])),
-            Some("failed" | "rejected" | "complete") => {
-                return Err(format!("the service that reads the secrets: {why}"));
-            }
-            _ if Instant::now() > deadline => {
-                return Err(format!("the service that reads the secrets does not start {why}"));
-            }
-            _ => tokio::time::sleep(EVERY).await,
+        let tasks: Vec<Task> = engine.read(&tasks).await?;
+        let status = tasks.into_iter().next().unwrap_or_default().status;
+        let task_error = status.error;
+        match status.state.as_str() {
+            "running" => return Ok(status.container_status.container_id),
+            "failed" | "rejected" | "complete" => return Err(ReadValuesError::TaskEnded { task_error }),
+            _ if Instant::now() > deadline => return Err(ReadValuesError::TaskNotStarted { task_error }),
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
 
-async fn cat(engine: &Engine, container: &str, path: &str) -> Result<SecretBytes, String> {
-    let words = |refused: EngineError| refused.message;
+async fn cat(engine: &Engine, container: &str, path: &str) -> Result<SecretBytes, ExecError> {
     let command = json!({ "AttachStdout": true, "AttachStderr": true, "Cmd": ["cat", path] });
-    let made = engine.post(&format!("/containers/{container}/exec"), &command).await.map_err(words)?;
-    let id = text(&made["Id"]);
+    let created = engine.post(&format!("/containers/{container}/exec"), &command).await?;
+    let id = json::read::<wardroom_engine::objects::Created>(&created).id;
     let start = json!({ "Detach": false, "Tty": false }).to_string().into_bytes();
-    let answer = engine.pass(Method::POST, &format!("/exec/{id}/start"), Vec::new(), start).await.map_err(words)?;
-    let framed =
-        SecretBytes::new(answer.into_body().collect().await.map_err(|error| error.to_string())?.to_bytes().into());
-    let ended: Value = engine.get(&format!("/exec/{id}/json")).await.map_err(words)?;
+    let response = engine.pass(Method::POST, &format!("/exec/{id}/start"), Vec::new(), start).await?;
+    let framed = SecretBytes::new(response.into_body().collect().await.map_err(EngineError::from)?.to_bytes().into());
+    let ended: ExecState = engine.read(&format!("/exec/{id}/json")).await?;
     // With room for all of it, no copy of a part stays in memory.
-    let (mut output, mut errors) = (Vec::with_capacity(framed.expose().len()), Vec::new());
+    let mut output = Vec::with_capacity(framed.expose().len());
+    let mut errors = Vec::new();
     let mut written = ProgramOutput::new(framed.expose(), false);
     while let Some((is_error, piece)) = written.next().await {
         if is_error { &mut errors } else { &mut output }.extend_from_slice(piece.expose());
     }
-    let (output, errors) = (SecretBytes::new(output), SecretBytes::new(errors));
-    if ended["ExitCode"] == 0 { Ok(output) } else { Err(String::from_utf8_lossy(errors.expose()).trim().to_owned()) }
+    let output = SecretBytes::new(output);
+    let errors = SecretBytes::new(errors);
+    if ended.exit_code != Some(0) {
+        return Err(ExecError::Failed { stderr: String::from_utf8_lossy(errors.expose()).trim().to_owned() });
+    }
+    Ok(output)
 }

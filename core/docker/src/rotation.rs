@@ -9,47 +9,108 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
+use wardroom_engine::EngineError;
 
-use crate::engine::EngineError;
-use crate::from_docker::{has_version, text};
-use crate::plan::{change_files, files};
-use crate::poller::{Poller, SwarmSnapshot};
-use crate::rotation_journal::{Journal, LABEL, Name, Phase, RotatedService, STUCK};
+use crate::names::VersionName;
+use crate::objects::{Task, change_files};
+use crate::rotation_journal::{Journal, LABEL, Phase, RotatedService, STUCK};
+use crate::snapshot::{Poller, SwarmSnapshot};
 
-const EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest time without another running task. A task that fits on no node stays pending, and Docker's failure
 /// action never starts.
-const DEADLINE: Duration = Duration::from_secs(600);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(600);
 /// How many tasks may fail with the new version before the rotation fails.
-const FAILURES: usize = 3;
+const FAILURES_MAX: usize = 3;
 
-/// Runs the rotation until it is over. An error says why it stopped before.
-pub(crate) async fn run_rotation(swarm: &Poller, new: &Name, mut journal: Journal) -> Result<Journal, String> {
+/// Why this process has stopped a rotation that is not over.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RotationError {
+    /// Another client or an operator has changed the journal.
+    #[error("another client has taken over this rotation")]
+    TakenOver,
+    #[error("rotation {earlier} changes the same services and is not over; resume or cancel it, then resume this one")]
+    Blocked { earlier: String },
+    #[error("{STUCK}: {0}")]
+    Stuck(#[source] MoveError),
+    #[error("cannot store the progress of the rotation: {0}")]
+    Journal(#[source] EngineError),
+    #[error(transparent)]
+    Read(EngineError),
+}
+
+/// Why the services do not run with the version that they should have.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MoveError {
+    #[error("{}", RotationError::TakenOver)]
+    TakenOver,
+    #[error("Docker has rolled {service} back{}", after_colon(.task_error))]
+    RolledBack { service: String, task_error: String },
+    #[error("the tasks of {service} fail with this version{}", after_colon(.task_error))]
+    TasksFail { service: String, task_error: String },
+    #[error("{0}, without progress for {minutes} minutes", minutes = PROGRESS_TIMEOUT.as_secs() / 60)]
+    NoProgress(Unfinished),
+    #[error("{service}: {source}")]
+    Update { service: String, source: EngineError },
+    #[error(transparent)]
+    Read(EngineError),
+}
+
+/// How far a service is with the version that it should have.
+#[derive(Debug, thiserror::Error)]
+#[error("{service} runs {settled} of {wanted} tasks with this version{}", after_colon(.task_error))]
+pub(crate) struct Unfinished {
+    service: String,
+    settled: u32,
+    wanted: u32,
+    /// Docker's error of the last task that has failed with the version. May be empty.
+    task_error: String,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum EraseError {
+    #[error("a container on {host} still has it, or the node does not respond")]
+    Held { host: String },
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+fn after_colon(text: &str) -> String {
+    if text.is_empty() { String::new() } else { format!(": {text}") }
+}
+
+/// Runs the rotation until it is over.
+pub(crate) async fn run_rotation(
+    swarm: &Poller,
+    new: &VersionName,
+    mut journal: Journal,
+) -> Result<Journal, RotationError> {
     wait_for_earlier_rotations(swarm, &journal).await?;
     while !journal.is_over() {
         let before = journal.phase;
         if before == Phase::Erasing {
-            if let Err(why) = erase(swarm, &journal).await {
-                journal.why = format!("{} was not removed: {why}", journal.from.1);
+            if let Err(error) = erase(swarm, &journal).await {
+                journal.why = format!("{} was not removed: {error}", journal.from.name);
                 // The removal is not retried.
                 journal.erases = false;
             }
             journal.phase = Phase::Done;
         } else {
             journal.phase = match move_all(swarm, &journal, new).await {
-                Err(MoveError::Taken) => return Err(TAKEN.to_owned()),
-                Err(MoveError::Stuck(why)) if before == Phase::Back => {
-                    journal.why = format!("{STUCK}: {why}");
-                    let _ = journal.write(&swarm.engine, &new.0, before).await;
-                    return Err(journal.why);
+                Err(MoveError::TakenOver) => return Err(RotationError::TakenOver),
+                Err(error @ (MoveError::Update { .. } | MoveError::Read(_))) if before == Phase::Back => {
+                    let stuck = RotationError::Stuck(error);
+                    journal.why = stuck.to_string();
+                    let _ = journal.write(&swarm.engine, &new.id, before).await;
+                    return Err(stuck);
                 }
-                Err(MoveError::Badly(why)) if before == Phase::Back => {
+                Err(error) if before == Phase::Back => {
                     // Every service has its earlier version again, and there is no other version to try.
-                    journal.why = format!("{}; after the return to the earlier version: {why}", journal.why);
+                    journal.why = format!("{}; after the return to the earlier version: {error}", journal.why);
                     Phase::RolledBack
                 }
-                Err(MoveError::Badly(why) | MoveError::Stuck(why)) => {
-                    journal.why = why;
+                Err(error) => {
+                    journal.why = error.to_string();
                     Phase::Back
                 }
                 Ok(()) if before == Phase::Back => Phase::RolledBack,
@@ -60,196 +121,191 @@ pub(crate) async fn run_rotation(swarm: &Poller, new: &Name, mut journal: Journa
         if journal.is_over() {
             journal.ended_ms = Timestamp::now().as_millisecond();
         }
-        let written = journal.write(&swarm.engine, &new.0, before).await;
-        if !written.map_err(|refused| format!("cannot store the progress of the rotation: {}", refused.message))? {
-            return Err(TAKEN.to_owned());
+        if !journal.write(&swarm.engine, &new.id, before).await.map_err(RotationError::Journal)? {
+            return Err(RotationError::TakenOver);
         }
     }
     Ok(journal)
 }
 
-const TAKEN: &str = "another client has taken over this rotation";
-
-enum MoveError {
-    /// The tasks fail or do not start.
-    Badly(String),
-    /// A service could not be changed.
-    Stuck(String),
-    /// Another client or an operator has changed the journal.
-    Taken,
+/// Whether this program may run the rotation. Waits for the next heartbeat of another program, which may have been
+/// killed a moment ago.
+pub(crate) async fn is_free(swarm: &Poller, rotation: &str) -> Result<bool, EngineError> {
+    let first_ms = swarm.read().await?.docker.last_heartbeat_ms(rotation);
+    loop {
+        let snapshot = swarm.read().await?;
+        if snapshot.docker.last_heartbeat_ms(rotation) != first_ms {
+            return Ok(false);
+        }
+        if !snapshot.docker.is_run_elsewhere(rotation) {
+            return Ok(true);
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
 }
 
 /// Waits for earlier rotations of the same services. Docker has one update status for each service, so a failure would
 /// roll back both rotations.
-async fn wait_for_earlier_rotations(swarm: &Poller, journal: &Journal) -> Result<(), String> {
-    let mut deadline = Instant::now() + DEADLINE;
+async fn wait_for_earlier_rotations(swarm: &Poller, journal: &Journal) -> Result<(), RotationError> {
+    let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
     loop {
-        match swarm.look().await {
-            Ok(look) => {
-                deadline = Instant::now() + DEADLINE;
-                let all = look.journals();
+        match swarm.read().await {
+            Ok(snapshot) => {
+                deadline = Instant::now() + PROGRESS_TIMEOUT;
+                let all = snapshot.journals();
                 // The rotation may have been cancelled meanwhile.
                 if !all.iter().any(|own| own.id == journal.id && own.phase == journal.phase) {
-                    return Err(TAKEN.to_owned());
+                    return Err(RotationError::TakenOver);
                 }
                 let is_earlier = |other: &Journal| (other.began_ms, &other.id) < (journal.began_ms, &journal.id);
                 let mut earlier = all.iter().filter(|other| is_earlier(other) && !other.is_stuck());
                 let Some(earlier) = earlier.find(|other| other.shared(&journal.services).is_some()) else {
                     return Ok(());
                 };
-                if look.is_unattended(&earlier.id) {
-                    return Err(format!(
-                        "rotation {} changes the same services and is not over; resume or cancel it, then resume this one",
-                        earlier.id
-                    ));
+                if snapshot.is_unattended(&earlier.id) {
+                    return Err(RotationError::Blocked { earlier: earlier.id.clone() });
                 }
             }
-            Err(refused) if Instant::now() > deadline => return Err(refused.message),
+            Err(error) if Instant::now() > deadline => return Err(RotationError::Read(error)),
             Err(_) => {}
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Gives a service the new version or its earlier one, depending on the phase of the journal.
-async fn move_one(swarm: &Poller, journal: &Journal, moved: &RotatedService, new: &Name) -> Result<(), MoveError> {
+async fn move_one(
+    swarm: &Poller,
+    journal: &Journal,
+    rotated: &RotatedService,
+    new: &VersionName,
+) -> Result<(), MoveError> {
     let change = |spec: &mut Value| {
-        let is_moved = change_files(spec, &|file, version| Some(wanted(journal, moved, new, file, version)));
+        let is_moved = change_files(spec, &|file, version| Some(wanted(journal, rotated, new, file, version)));
         if is_moved {
             spec["Labels"][LABEL] = Value::from(journal.id.as_str());
         }
         is_moved
     };
-    match swarm.engine.edit(&format!("services/{}", moved.id), change).await {
-        // The service was removed meanwhile.
-        Ok(_) | Err(EngineError { status: 404, .. }) => Ok(()),
-        Err(refused) => Err(MoveError::Stuck(format!("{}: {}", moved.name, refused.message))),
+    match swarm.engine.edit(&format!("services/{}", rotated.id), change).await {
+        Err(source) if !source.is_not_found() => Err(MoveError::Update { service: rotated.name.clone(), source }),
+        // The service may have been removed meanwhile.
+        _ => Ok(()),
     }
 }
 
-async fn move_all(swarm: &Poller, journal: &Journal, new: &Name) -> Result<(), MoveError> {
-    for moved in &journal.services {
-        move_one(swarm, journal, moved, new).await?;
+async fn move_all(swarm: &Poller, journal: &Journal, new: &VersionName) -> Result<(), MoveError> {
+    for rotated in &journal.services {
+        move_one(swarm, journal, rotated, new).await?;
     }
-    let (mut deadline, mut most) = (Instant::now() + DEADLINE, 0);
+    let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
+    let mut most_running = 0;
     loop {
-        let late = Instant::now() > deadline;
-        match swarm.look().await {
-            Ok(look) => {
-                let known = look.seen.versions().find(|raw| raw["ID"] == new.0.as_str());
-                let written = known.and_then(|raw| Journal::of(&raw["Spec"]));
+        let is_late = Instant::now() > deadline;
+        match swarm.read().await {
+            Ok(snapshot) => {
+                let known = snapshot.docker.versions().find(|version| version.id == new.id);
+                let written = known.and_then(|version| Journal::of(&version.spec.labels));
                 if written.is_none_or(|written| written.phase != journal.phase) {
-                    return Err(MoveError::Taken);
+                    return Err(MoveError::TakenOver);
                 }
                 // The client that ran this rotation before may still have moved services to the new version.
-                for moved in journal.services.iter().filter(|_| journal.is_back()) {
-                    let service = look.seen.service(&moved.id);
-                    if service.is_some_and(|raw| !files(&raw["Spec"], std::slice::from_ref(&new.0)).is_empty()) {
-                        move_one(swarm, journal, moved, new).await?;
+                for rotated in journal.services.iter().filter(|_| journal.is_back()) {
+                    let service = snapshot.docker.service(&rotated.id);
+                    if service.is_some_and(|service| service.spec.has_version(&new.id)) {
+                        move_one(swarm, journal, rotated, new).await?;
                     }
                 }
-                let (mut unfinished, mut running) = (None, 0);
-                for moved in &journal.services {
-                    match service_progress(&look, moved, journal, new) {
-                        ServiceProgress::Well => {}
-                        ServiceProgress::Moves(why) => unfinished = unfinished.or(Some(why)),
-                        ServiceProgress::Fails(why) => return Err(MoveError::Badly(why)),
-                    }
-                    running += look.seen.with(&moved.id, target(journal, moved, new)).1;
+                let mut unfinished = None;
+                let mut running = 0;
+                for rotated in &journal.services {
+                    unfinished = unfinished.or(service_progress(&snapshot, rotated, journal, new)?);
+                    running += snapshot.docker.task_counts(&rotated.id, Some(journal.target(rotated, &new.id))).running;
                 }
-                let Some(why) = unfinished else { return Ok(()) };
-                if late {
-                    let text = format!("{why}, without progress for {} minutes", DEADLINE.as_secs() / 60);
-                    return Err(MoveError::Badly(text));
+                let Some(unfinished) = unfinished else { return Ok(()) };
+                if is_late {
+                    return Err(MoveError::NoProgress(unfinished));
                 }
-                if running > most {
-                    (deadline, most) = (Instant::now() + DEADLINE, running);
+                if running > most_running {
+                    deadline = Instant::now() + PROGRESS_TIMEOUT;
+                    most_running = running;
                 }
             }
-            Err(refused) if late => return Err(MoveError::Stuck(refused.message)),
+            Err(error) if is_late => return Err(MoveError::Read(error)),
             // Retry: an engine that does not respond for a moment has not undone anything.
             Err(_) => {}
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Deletes the previous version once no container has it. Writes each service's spec once more before that, because a
 /// service could not start after a roll-back to a deleted version.
-async fn erase(swarm: &Poller, journal: &Journal) -> Result<(), String> {
-    let deadline = Instant::now() + DEADLINE;
-    while let Some(holder) = swarm.look().await.map_err(|refused| refused.message)?.holder(&journal.from.0) {
+async fn erase(swarm: &Poller, journal: &Journal) -> Result<(), EraseError> {
+    let deadline = Instant::now() + PROGRESS_TIMEOUT;
+    while let Some(host) = swarm.read().await?.holder(&journal.from.id).map(str::to_owned) {
         if Instant::now() > deadline {
-            return Err(format!("a container on {holder} still has it, or the node does not respond"));
+            return Err(EraseError::Held { host });
         }
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     // An object may have been removed meanwhile.
-    let done = |answer: Result<(), EngineError>| match answer {
-        Ok(()) | Err(EngineError { status: 404, .. }) => Ok(()),
-        Err(refused) => Err(refused.message),
+    let done = |result: Result<(), EngineError>| match result {
+        Err(error) if !error.is_not_found() => Err(EraseError::Engine(error)),
+        _ => Ok(()),
     };
-    for moved in &journal.services {
+    for rotated in &journal.services {
         let unmark = |spec: &mut Value| {
             let labels = spec["Labels"].as_object_mut();
             labels.is_some_and(|labels| labels.remove(LABEL).is_some())
         };
-        done(swarm.engine.edit(&format!("services/{}", moved.id), unmark).await.map(drop))?;
+        done(swarm.engine.edit(&format!("services/{}", rotated.id), unmark).await.map(drop))?;
     }
-    done(swarm.engine.delete(&format!("/{}/{}", journal.place(), journal.from.0)).await)
+    done(swarm.engine.delete(&format!("/{}/{}", journal.collection(), journal.from.id)).await)
 }
 
 /// The version that a file should have instead of this one.
-pub(crate) fn wanted(journal: &Journal, moved: &RotatedService, new: &Name, file: &str, version: &Name) -> Name {
-    match moved.files.get(file) {
-        Some(old) if journal.is_back() && new.0 == version.0 => old.clone(),
-        Some(old) if !journal.is_back() && old.0 == version.0 => new.clone(),
+pub(crate) fn wanted(
+    journal: &Journal,
+    rotated: &RotatedService,
+    new: &VersionName,
+    file: &str,
+    version: &VersionName,
+) -> VersionName {
+    match rotated.files.get(file) {
+        Some(old) if journal.is_back() && new.id == version.id => old.clone(),
+        Some(old) if !journal.is_back() && old.id == version.id => new.clone(),
         _ => version.clone(),
     }
 }
 
-/// Docker's id of the version that a service should have.
-pub(crate) fn target<'a>(journal: &'a Journal, moved: &'a RotatedService, new: &'a Name) -> &'a str {
-    let old = moved.files.values().next().filter(|_| journal.is_back());
-    &old.unwrap_or(new).0
-}
-
-/// How far a service is with the version that it should have.
-#[derive(Debug, PartialEq)]
-pub(crate) enum ServiceProgress {
-    Well,
-    Moves(String),
-    Fails(String),
-}
-
+/// `None` once the service runs with the version that it should have, or was removed.
 pub(crate) fn service_progress(
-    look: &SwarmSnapshot,
-    moved: &RotatedService,
+    snapshot: &SwarmSnapshot,
+    rotated: &RotatedService,
     journal: &Journal,
-    new: &Name,
-) -> ServiceProgress {
-    let (id, name, to) = (moved.id.as_str(), &moved.name, target(journal, moved, new));
-    let Some(service) = look.seen.service(id) else { return ServiceProgress::Well };
-    let mut tasks = look.seen.tasks.iter().filter(|task| task["ServiceID"] == id);
-    let ours = tasks.clone().filter(|task| has_version(task, to));
-    let failed: Vec<&Value> =
-        ours.filter(|task| matches!(task["Status"]["State"].as_str(), Some("failed" | "rejected"))).collect();
-    let why = failed.last().map(|task| text(&task["Status"]["Err"])).filter(|why| !why.is_empty());
-    let why = why.map_or_else(String::new, |why| format!(": {why}"));
+    new: &VersionName,
+) -> Result<Option<Unfinished>, MoveError> {
+    let target = journal.target(rotated, &new.id);
+    let Some(docker) = snapshot.docker.service(&rotated.id) else { return Ok(None) };
+    let mut tasks = snapshot.docker.tasks_of(&rotated.id);
+    let failed: Vec<&Task> = tasks.clone().filter(|task| task.has_version(target) && task.has_failed()).collect();
+    let task_error = failed.last().map(|task| task.status.error.clone()).unwrap_or_default();
+    let service = rotated.name.clone();
     if journal.phase == Phase::Rolling {
-        if files(&service["Spec"], &[to.to_owned()]).is_empty() {
-            return ServiceProgress::Fails(format!("Docker has rolled {name} back{why}"));
+        if !docker.spec.has_version(target) {
+            return Err(MoveError::RolledBack { service, task_error });
         }
-        let is_ours = service["Spec"]["Labels"][LABEL] == journal.id.as_str();
-        let state = service["UpdateStatus"]["State"].as_str().unwrap_or_default();
-        if is_ours && (state == "paused" || state.starts_with("rollback")) || failed.len() >= FAILURES {
-            return ServiceProgress::Fails(format!("the tasks of {name} fail with this version{why}"));
+        let is_ours = docker.spec.labels.get(LABEL) == Some(&journal.id);
+        let state = &docker.update_status.state;
+        if is_ours && (state == "paused" || state.starts_with("rollback")) || failed.len() >= FAILURES_MAX {
+            return Err(MoveError::TasksFail { service, task_error });
         }
     }
-    let (wanted, _, settled) = look.seen.with(id, to);
-    let has_other = tasks.any(|task| task["DesiredState"] == "running" && !has_version(task, to));
-    if settled >= wanted && !has_other {
-        return ServiceProgress::Well;
+    let counts = snapshot.docker.task_counts(&rotated.id, Some(target));
+    let has_other = tasks.any(|task| task.should_run() && !task.has_version(target));
+    if counts.settled >= counts.wanted && !has_other {
+        return Ok(None);
     }
-    ServiceProgress::Moves(format!("{name} runs {settled} of {wanted} tasks with this version{why}"))
+    Ok(Some(Unfinished { service, settled: counts.settled, wanted: counts.wanted, task_error }))
 }

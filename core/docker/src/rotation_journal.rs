@@ -1,6 +1,7 @@
 //! Stores a rotation's progress in a label of the new secret, so that any client can continue it or roll it back. A
 //! service's labels would not do, because Docker rolls them back with the service. The program that runs the rotation
-//! writes the label again every few seconds, and Docker records the time of each write, so that others see that it runs.
+//! writes the label again every few seconds, and Docker records the time of each write, so that others see that it
+//! runs.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -8,22 +9,20 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use wardroom_engine::objects::Labels;
+use wardroom_engine::{Engine, EngineError, json};
 
-use crate::engine::{Engine, EngineError};
-use crate::from_docker::{EngineObjects, at_ms};
-use crate::poller::Poller;
+use crate::names::VersionName;
+use crate::objects::AnySpec;
 
-/// The time between two signs of life.
-const EVERY: Duration = Duration::from_secs(5);
+/// The time between two writes that show that a program runs the rotation.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Longer than several writes, because the clocks of two managers may differ, and an engine can be slow.
-const LASTS_MS: i64 = 20_000;
+pub(crate) const HEARTBEAT_TIMEOUT_MS: i64 = 20_000;
 
 pub(crate) const LABEL: &str = "com.wardroom.rotation";
 /// Prefix of the reason why a rotation can neither continue nor roll back: the previous version no longer exists.
 pub(crate) const STUCK: &str = "the way back is stuck";
-
-/// Docker's id and name of a version.
-pub(crate) type Name = (String, String);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -43,14 +42,15 @@ pub(crate) struct RotatedService {
     pub(crate) id: String,
     pub(crate) name: String,
     /// The previous version of each file, by file name, for a roll-back.
-    pub(crate) files: BTreeMap<String, Name>,
+    pub(crate) files: BTreeMap<String, VersionName>,
 }
 
+/// The progress of one rotation. The names of its fields are stored, and other releases read them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Journal {
     pub(crate) id: String,
     /// The previous version.
-    pub(crate) from: Name,
+    pub(crate) from: VersionName,
     pub(crate) from_number: u32,
     pub(crate) services: Vec<RotatedService>,
     pub(crate) phase: Phase,
@@ -64,9 +64,9 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// The journal in the spec of a secret or config.
-    pub(crate) fn of(spec: &Value) -> Option<Self> {
-        serde_json::from_str(spec["Labels"][LABEL].as_str()?).ok()
+    /// The journal in the labels of a secret or config.
+    pub(crate) fn of(labels: &Labels) -> Option<Self> {
+        serde_json::from_str(labels.get(LABEL)?).ok()
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -84,8 +84,8 @@ impl Journal {
 
     /// Whether a roll-back may need this version.
     pub(crate) fn needs(&self, version: &str) -> bool {
-        let mut files = self.services.iter().flat_map(|moved| moved.files.values());
-        !self.is_over() && (self.from.0 == version || files.any(|name| name.0 == version))
+        let mut files = self.services.iter().flat_map(|service| service.files.values());
+        !self.is_over() && (self.from.id == version || files.any(|file| file.id == version))
     }
 
     /// The first of these services that this rotation also changes.
@@ -95,88 +95,56 @@ impl Journal {
         shared.map(|service| service.name.as_str())
     }
 
+    /// Docker's id of the version that a service should have. `new` is that of the rotation's new version.
+    pub(crate) fn target<'a>(&self, service: &'a RotatedService, new: &'a str) -> &'a str {
+        let old = service.files.values().next().filter(|_| self.is_back());
+        old.map_or(new, |old| &old.id)
+    }
+
     pub(crate) fn text(&self) -> String {
         serde_json::to_string(self).expect("names and texts are JSON")
     }
 
     /// The path of such objects in Docker's API.
-    pub(crate) fn place(&self) -> &'static str {
+    pub(crate) fn collection(&self) -> &'static str {
         if self.is_config { "configs" } else { "secrets" }
     }
 
     /// Writes the journal to the new version's labels, which affects no service. Returns false and writes nothing if
     /// another client has moved the rotation on from `before`.
     pub(crate) async fn write(&self, engine: &Engine, secret: &str, before: Phase) -> Result<bool, EngineError> {
-        let (text, at) = (self.text(), format!("{}/{secret}", self.place()));
+        let text = self.text();
+        let object = format!("{}/{secret}", self.collection());
         let write = |spec: &mut Value| {
-            let is_ours = Self::of(spec).is_some_and(|written| written.phase == before);
+            let is_ours = Self::of(&json::read::<AnySpec>(spec).labels).is_some_and(|written| written.phase == before);
             if is_ours {
                 spec["Labels"][LABEL] = Value::from(text.as_str());
             }
             is_ours
         };
-        engine.edit(&at, write).await
+        engine.edit(&object, write).await
     }
 
     /// Shows without end that this program runs the rotation. The caller stops it with the rotation.
-    pub(crate) async fn show_life(engine: &Engine, place: &str, secret: &str) -> Infallible {
-        let at = format!("{place}/{secret}");
+    pub(crate) async fn send_heartbeats(engine: &Engine, collection: &str, secret: &str) -> Infallible {
+        let object = format!("{collection}/{secret}");
         loop {
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
             // The next write follows soon. The rotation itself reports an engine that does not respond.
-            let _ = engine.edit(&at, |_| true).await;
+            let _ = engine.edit(&object, |_| true).await;
         }
-    }
-}
-
-impl EngineObjects {
-    fn last_sign_ms(&self, rotation: &str) -> Option<i64> {
-        let is_it = |raw: &&Value| Journal::of(&raw["Spec"]).is_some_and(|own| own.id == rotation);
-        self.versions().find(is_it).map(|raw| at_ms(&raw["UpdatedAt"]))
-    }
-
-    /// Whether another program has shown lately that it runs the rotation.
-    pub(crate) fn is_run_elsewhere(&self, rotation: &str) -> bool {
-        self.last_sign_ms(rotation).is_some_and(|last_ms| self.now_ms.saturating_sub(last_ms) < LASTS_MS)
-    }
-}
-
-/// Whether this program may run the rotation. Waits for the next sign of another program, which may have been killed a
-/// moment ago.
-pub(crate) async fn is_free(mirror: &Poller, rotation: &str) -> Result<bool, EngineError> {
-    let first_ms = mirror.look().await?.seen.last_sign_ms(rotation);
-    loop {
-        let look = mirror.look().await?;
-        if look.seen.last_sign_ms(rotation) != first_ms {
-            return Ok(false);
-        }
-        if !look.seen.is_run_elsewhere(rotation) {
-            return Ok(true);
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
-    fn a_rotation_is_run_elsewhere_while_its_journal_is_written() {
+    fn a_version_is_stored_as_a_list_of_its_id_and_its_name() {
         let journal = crate::tests::journal(Phase::Rolling);
-        let at = |now_ms| EngineObjects {
-            secrets: vec![json!({
-                "ID": "new", "UpdatedAt": "2020-01-01T00:00:00.5Z", "Spec": { "Labels": { LABEL: journal.text() } },
-            })],
-            now_ms,
-            ..EngineObjects::default()
-        };
-        let written_ms = 1_577_836_800_500;
-        assert!(at(written_ms - 3_000).is_run_elsewhere("r1"), "the clocks may differ");
-        assert!(at(written_ms + 10_000).is_run_elsewhere("r1"));
-        assert!(!at(written_ms + 10_000).is_run_elsewhere("r2"));
-        assert!(!at(written_ms + 20_000).is_run_elsewhere("r1"));
+        let text = journal.text();
+        assert!(text.contains(r#""from":["old","old-name"]"#), "{text}");
+        assert_eq!(Journal::of(&[(LABEL.to_owned(), text)].into()), Some(journal));
     }
 }

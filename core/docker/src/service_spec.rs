@@ -1,5 +1,5 @@
-//! Converts a service's spec between Docker's JSON and wardroom's, mostly by the table of settings. Omits empty fields, as
-//! Docker does.
+//! Converts a service's spec between Docker's JSON and wardroom's, mostly by the table of settings. Omits empty fields,
+//! as Docker does.
 
 use serde_json::{Value, json};
 use wardroom_api::Word;
@@ -7,29 +7,37 @@ use wardroom_api::v1::{
     Executor, Grant, Mount, MountKind, Port, Protocol, RestartCondition, RestartPolicy, RollSettings, RunSpec,
     SecretFile, ServiceSpec,
 };
+use wardroom_engine::json::WithRaw;
+use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, POLICIES, SETTINGS, Setting};
 
-use crate::from_docker::{CONFIG, items, references, shown, small, text, whole};
-use crate::settings::{self, MOUNT, NETWORK_USE, POLICIES, SETTINGS, Setting};
-use crate::versions::id_of;
+use crate::names::{CONFIG, id_of, shown};
+use crate::objects::{self, Reference};
 
 /// The label with the parts of a spec that only its client knows. See `api::as_sent`.
 pub(crate) const AS_SENT: &str = "com.wardroom.docker.spec";
 
 /// Adds Docker's settings to a spec that has none of them. `grant` converts a reference, whose ids it can resolve.
-pub(crate) fn read(raw: &Value, mut spec: ServiceSpec, grant: &dyn Fn(&Value) -> Grant) -> ServiceSpec {
-    let (template, mode) = (&raw["TaskTemplate"], &raw["Mode"]);
-    settings::read(SETTINGS, raw, &mut spec);
-    spec.name = text(&raw["Name"]);
-    spec.global = mode["Global"].is_object() || mode["GlobalJob"].is_object();
+pub(crate) fn read(
+    docker: &WithRaw<objects::ServiceSpec>,
+    mut spec: ServiceSpec,
+    grant: &dyn Fn(&Reference) -> Grant,
+) -> ServiceSpec {
+    let container = &docker.task_template.container_spec;
+    let mode = &docker.mode;
+    settings::read(SETTINGS, &docker.raw, &mut spec);
+    spec.name.clone_from(&docker.name);
+    spec.global = mode.global.is_some() || mode.global_job.is_some();
+    let completions = mode.replicated_job.as_ref().and_then(|job| job.total_completions);
+    let completions = completions.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
     // A mode without a number means one task.
-    let replicas = [&mode["Replicated"]["Replicas"], &mode["ReplicatedJob"]["TotalCompletions"]];
-    spec.replicas = replicas.into_iter().find(|count| count.is_u64()).map_or(1, small);
-    spec.grants = references(&template["ContainerSpec"]).map(grant).collect();
-    for (raw, settings) in [(&raw["UpdateConfig"], &mut spec.update), (&raw["RollbackConfig"], &mut spec.rollback)] {
-        if raw.is_object() {
+    spec.replicas = mode.replicas().or(completions).unwrap_or(1);
+    spec.grants = container.references().map(grant).collect();
+    for (config, settings) in [(&docker.update_config, &mut spec.update), (&docker.rollback_config, &mut spec.rollback)]
+    {
+        if let Some(config) = config {
             let settings = settings.get_or_insert_with(RollSettings::docker_default);
             // Without this field, Docker updates all tasks at once. A monitor time of zero means Docker's default.
-            settings.parallelism = small(&raw["Parallelism"]);
+            settings.parallelism = config.parallelism;
             if settings.monitor_ms == 0 {
                 settings.monitor_ms = RollSettings::docker_default().monitor_ms;
             }
@@ -37,39 +45,38 @@ pub(crate) fn read(raw: &Value, mut spec: ServiceSpec, grant: &dyn Fn(&Value) ->
     }
     let run = spec.run.get_or_insert_default();
     run.set_executor(Executor::Container);
-    run.force = whole(&template["ForceUpdate"]);
-    let mounts = items(&template["ContainerSpec"]["Mounts"]).map(|raw| {
+    run.force = docker.task_template.force_update;
+    let mounts = container.mounts.iter().map(|raw| {
         let mut mount = Mount { kind: MountKind::Volume.into(), ..Mount::default() };
         settings::read(MOUNT, raw, &mut mount);
         mount
     });
     run.mounts = mounts.collect();
-    let ports = items(&raw["EndpointSpec"]["Ports"]).map(|raw| Port {
-        published: small(&raw["PublishedPort"]),
-        target: small(&raw["TargetPort"]),
-        protocol: Protocol::of_word(&text(&raw["Protocol"])).unwrap_or(Protocol::Tcp).into(),
+    let ports = docker.endpoint_spec.ports.iter().map(|port| Port {
+        published: port.published_port,
+        target: port.target_port,
+        protocol: Protocol::of_word(&port.protocol).unwrap_or(Protocol::Tcp).into(),
         address: String::new(),
-        on_host: raw["PublishMode"] == "host",
+        on_host: port.publish_mode == "host",
     });
     run.ports = ports.collect();
-    run.options.get_or_insert_default().job = mode["ReplicatedJob"].is_object() || mode["GlobalJob"].is_object();
+    run.options.get_or_insert_default().job = mode.is_job();
     settings::normalize(&mut spec);
     spec
 }
 
 /// The file of a reference to a secret or config, with Docker's id and name of the version.
-pub(crate) fn file(reference: &Value) -> SecretFile {
-    let is_config = reference["ConfigID"].is_string() || reference["ConfigName"].is_string();
-    let (noun, prefix) = if is_config { ("Config", CONFIG) } else { ("Secret", "") };
-    let file = &reference["File"];
-    let owner = |field: &str| text(&file[field]).parse().unwrap_or(0);
+pub(crate) fn file(reference: &Reference) -> SecretFile {
+    let prefix = if reference.is_config() { CONFIG } else { "" };
+    let version = reference.version();
+    let file = &reference.file;
     SecretFile {
-        version_id: text(&reference[format!("{noun}ID")]),
-        secret_name: format!("{prefix}{}", text(&reference[format!("{noun}Name")])),
-        target: text(&file["Name"]),
-        uid: owner("UID"),
-        gid: owner("GID"),
-        mode: if file["Mode"].is_u64() { small(&file["Mode"]) } else { 0o444 },
+        version_id: version.id,
+        secret_name: format!("{prefix}{}", version.name),
+        target: file.name.clone(),
+        uid: file.uid.parse().unwrap_or(0),
+        gid: file.gid.parse().unwrap_or(0),
+        mode: file.mode.unwrap_or(0o444),
         ..SecretFile::default()
     }
 }

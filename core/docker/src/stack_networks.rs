@@ -4,30 +4,42 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
+use wardroom_engine::objects::Summary;
+use wardroom_engine::{Engine, EngineError};
 
-use crate::engine::{Engine, EngineError};
-use crate::from_docker::{items, text};
-use crate::plan::STACK;
+use crate::names::STACK;
 
 /// Docker refuses to remove a network until it has marked the tasks of the removed services, which takes a moment.
-const PATIENCE: Duration = Duration::from_secs(10);
-const EVERY: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, thiserror::Error)]
+pub enum RemoveNetworksError {
+    #[error(transparent)]
+    List(EngineError),
+    #[error("failed to remove network {name}: {source}")]
+    Remove { name: String, source: EngineError },
+}
 
 /// Returns the ids and names of the removed networks.
-pub fn remove<'a>(engine: &'a Engine, stack: &'a str) -> BoxFuture<'a, Result<Vec<(String, String)>, String>> {
+pub fn remove<'a>(
+    engine: &'a Engine,
+    stack: &'a str,
+) -> BoxFuture<'a, Result<Vec<(String, String)>, RemoveNetworksError>> {
     Box::pin(async move {
-        let networks = engine.get("/networks").await.map_err(|refused| refused.message)?;
+        let networks: Vec<Summary> = engine.read("/networks").await.map_err(RemoveNetworksError::List)?;
+        let is_of_stack = |network: &Summary| network.labels.get(STACK).is_some_and(|label| label == stack);
         let mut removed = Vec::new();
-        for network in items(&networks).filter(|network| network["Labels"][STACK] == stack) {
-            let (id, name) = (text(&network["Id"]), text(&network["Name"]));
-            let deadline = Instant::now() + PATIENCE;
+        for Summary { id, name, .. } in networks.into_iter().filter(is_of_stack) {
+            let deadline = Instant::now() + TIMEOUT;
             loop {
                 match engine.delete(&format!("/networks/{id}")).await {
-                    Ok(()) | Err(EngineError { status: 404, .. }) => break removed.push((id, name)),
-                    Err(refused) if refused.message.contains("in use") && Instant::now() < deadline => {}
-                    Err(refused) => return Err(format!("failed to remove network {name}: {}", refused.message)),
+                    Ok(()) => break removed.push((id, name)),
+                    Err(error) if error.is_not_found() => break removed.push((id, name)),
+                    Err(error) if error.mentions("in use") && Instant::now() < deadline => {}
+                    Err(source) => return Err(RemoveNetworksError::Remove { name, source }),
                 }
-                tokio::time::sleep(EVERY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
         Ok(removed)

@@ -1,20 +1,29 @@
 //! Tests with short samples of a real engine's objects, and their conversion.
 
+#[expect(dead_code, reason = "the engine's own tests use all of it")]
+#[path = "../../engine/src/mock_engine.rs"]
 pub(crate) mod mock_engine;
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use wardroom_api::v1::{RotationPhase, VersionState, object};
+use wardroom_engine::{Engine, json};
 
-use crate::from_docker::EngineObjects;
-use crate::plan::change_files;
-use crate::poller::SwarmSnapshot;
-use crate::rotation::{ServiceProgress, service_progress, wanted};
-use crate::rotation_journal::{Journal, LABEL, Name, Phase, RotatedService};
+use crate::names::VersionName;
+use crate::objects::change_files;
+use crate::rotation::{MoveError, service_progress, wanted};
+use crate::rotation_journal::{Journal, LABEL, Phase, RotatedService};
+use crate::snapshot::{EngineObjects, SwarmSnapshot, convert};
 use crate::swarm::secrets::planned;
-use crate::swarm::services::{Regrants, apply_spec_changes};
+use crate::swarm::services::{GrantChanges, apply_spec_changes};
 
-fn name(id: &str) -> Name {
-    (id.to_owned(), format!("{id}-name"))
+/// Reads the objects as a list of the engine.
+pub(crate) fn list<T: DeserializeOwned>(objects: &[Value]) -> Vec<T> {
+    json::read(&objects.into())
+}
+
+fn name(id: &str) -> VersionName {
+    VersionName { id: id.to_owned(), name: format!("{id}-name") }
 }
 
 fn web() -> RotatedService {
@@ -61,11 +70,12 @@ fn task(secret: &str, state: &str, desired: &str) -> Value {
     })
 }
 
-fn look(spec: &Value, status: &Value, tasks: Vec<Value>) -> SwarmSnapshot {
+fn snapshot(spec: &Value, status: &Value, tasks: &[Value]) -> SwarmSnapshot {
+    let service = json!({ "ID": "s1", "Version": { "Index": 7 }, "Spec": spec, "UpdateStatus": status });
     SwarmSnapshot {
-        seen: EngineObjects {
-            services: vec![json!({ "ID": "s1", "Version": { "Index": 7 }, "Spec": spec, "UpdateStatus": status })],
-            tasks,
+        docker: EngineObjects {
+            services: list(&[service]),
+            tasks: list(tasks),
             now_ms: 1_600_000_000_000,
             ..EngineObjects::default()
         },
@@ -75,7 +85,7 @@ fn look(spec: &Value, status: &Value, tasks: Vec<Value>) -> SwarmSnapshot {
 
 #[test]
 fn a_rotation_changes_only_the_reference_and_can_restore_it() {
-    let new = ("new".to_owned(), "db_v2".to_owned());
+    let new = VersionName { id: "new".to_owned(), name: "db_v2".to_owned() };
     let mut changed = spec("old");
     let mut go =
         |phase| change_files(&mut changed, &|file, version| Some(wanted(&journal(phase), &web(), &new, file, version)));
@@ -93,14 +103,14 @@ fn a_service_has_a_version_once_its_tasks_have_run_with_it() {
     let well =
         vec![task("new", "running", "running"), task("new", "running", "running"), task("old", "shutdown", "shutdown")];
     let of = |secret: &str, status: Value, tasks: &[Value], phase| {
-        let look = look(&spec(secret), &status, tasks.to_vec());
-        service_progress(&look, &web(), &journal(phase), &name("new"))
+        let snapshot = snapshot(&spec(secret), &status, tasks);
+        service_progress(&snapshot, &web(), &journal(phase), &name("new"))
     };
     // An update that ignores failures also ends as completed, so only the tasks count.
     let completed = json!({ "State": "completed" });
-    assert_eq!(of("new", completed.clone(), &well, Phase::Rolling), ServiceProgress::Well);
-    assert!(matches!(of("new", completed, &well[..1], Phase::Rolling), ServiceProgress::Moves(_)));
-    let fails = |stands| matches!(stands, ServiceProgress::Fails(why) if why.contains("web"));
+    assert!(matches!(of("new", completed.clone(), &well, Phase::Rolling), Ok(None)));
+    assert!(matches!(of("new", completed, &well[..1], Phase::Rolling), Ok(Some(_))));
+    let fails = |progress: Result<_, MoveError>| progress.is_err_and(|error| error.to_string().contains("web"));
     assert!(fails(of("new", json!({ "State": "paused" }), &well[..1], Phase::Rolling)));
     assert!(
         fails(of("old", json!({ "State": "rollback_completed" }), &well, Phase::Rolling)),
@@ -120,16 +130,16 @@ fn versions_are_grouped_by_their_labels() {
         }
         labels
     };
-    let seen = EngineObjects {
-        secrets: vec![
+    let docker = EngineObjects {
+        secrets: list(&[
             secret("old", "db", json!({})),
             secret("new", "db_v2", ours("2", Some(journal(Phase::RolledBack)))),
             // Its name looks like a version, but it has no labels.
             secret("api", "db_v9", json!({})),
-        ],
+        ]),
         ..EngineObjects::default()
     };
-    let objects = seen.objects(&|_| false);
+    let objects = convert::objects(&docker, &|_| false);
     let secrets: Vec<_> = objects
         .iter()
         .filter_map(|object| match &object.kind {
@@ -153,20 +163,20 @@ fn a_grant_keeps_its_owner_and_its_mode() {
     let mut changed = spec("old");
     let grant =
         wardroom_api::v1::Grant { secret_name: "api".into(), target: "key".into(), mode: 0o400, ..Default::default() };
-    let mut look = look(&spec("old"), &Value::Null, vec![]);
-    look.seen.secrets = vec![json!({ "ID": "k", "Spec": { "Name": "api" } })];
-    let added = Regrants { gone: vec![], new: vec![(grant.clone(), name("k"))] };
-    assert!(added.apply(&mut changed, &look));
+    let mut snapshot = snapshot(&spec("old"), &Value::Null, &[]);
+    snapshot.docker.secrets = list(&[json!({ "ID": "k", "Spec": { "Name": "api" } })]);
+    let added = GrantChanges { removed: vec![], new: vec![(grant.clone(), name("k"))] };
+    assert!(added.apply(&mut changed, &snapshot));
     let added = &changed["TaskTemplate"]["ContainerSpec"]["Secrets"][1];
     assert_eq!(added["File"], json!({ "Name": "key", "UID": "0", "GID": "0", "Mode": 256 }));
-    assert!(Regrants { gone: vec![grant], new: vec![] }.apply(&mut changed, &look));
+    assert!(GrantChanges { removed: vec![grant], new: vec![] }.apply(&mut changed, &snapshot));
     assert_eq!(changed, spec("old"));
 }
 
 #[test]
 fn unknown_fields_of_a_service_are_not_changed() {
-    let seen = look(&spec("old"), &Value::Null, vec![]).seen;
-    let found = seen.objects(&|_| false).into_iter().find_map(|object| match object.kind {
+    let docker = snapshot(&spec("old"), &Value::Null, &[]).docker;
+    let found = convert::objects(&docker, &|_| false).into_iter().find_map(|object| match object.kind {
         Some(object::Kind::Service(service)) => service.spec,
         _ => None,
     });
@@ -188,10 +198,10 @@ fn only_services_that_have_ended_for_good_are_left_out_of_a_rotation() {
     spec["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "on-failure" });
     let secret = json!({ "ID": "old", "Spec": { "Name": "db" } });
     let is_moved = |tasks: Vec<Value>| {
-        let mut look = look(&spec, &Value::Null, tasks);
-        look.seen.secrets = vec![secret.clone()];
-        let family = look.family("db").unwrap_or_else(|no| panic!("{no}"));
-        !planned(&look, &family).services.is_empty()
+        let mut snapshot = snapshot(&spec, &Value::Null, &tasks);
+        snapshot.docker.secrets = list(std::slice::from_ref(&secret));
+        let secret = snapshot.secret("db").unwrap_or_else(|no| panic!("{no}"));
+        !planned(&snapshot, &secret, false).services.is_empty()
     };
     assert!(!is_moved(vec![task("old", "complete", "shutdown")]));
     assert!(is_moved(vec![task("old", "failed", "shutdown")]), "the old value may be the reason");
@@ -208,10 +218,10 @@ fn a_service_keeps_an_earlier_version_beside_the_current_one() {
     };
     let mut spec = spec("old");
     let moved = |spec: &Value| -> Vec<String> {
-        let mut look = look(spec, &Value::Null, vec![task("old", "running", "running")]);
-        look.seen.secrets = vec![secret("old", "1"), secret("new", "2")];
-        let family = look.family("db").unwrap_or_else(|no| panic!("{no}"));
-        let services = planned(&look, &family).services;
+        let mut snapshot = snapshot(spec, &Value::Null, &[task("old", "running", "running")]);
+        snapshot.docker.secrets = list(&[secret("old", "1"), secret("new", "2")]);
+        let secret = snapshot.secret("db").unwrap_or_else(|no| panic!("{no}"));
+        let services = planned(&snapshot, &secret, false).services;
         services.into_iter().flat_map(|moved| moved.files.into_keys()).collect()
     };
     assert_eq!(moved(&spec), ["pw"], "an earlier version alone is replaced");

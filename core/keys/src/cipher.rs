@@ -119,9 +119,9 @@ mod tests {
         assert_eq!(seal(&key, &nonce, &aad, plaintext), expected);
         assert_eq!(open(&key, &nonce, &aad, &expected).as_deref(), Ok(plaintext));
         for bit in 0..expected.len() * 8 {
-            let mut bent = expected.clone();
-            bent[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(open(&key, &nonce, &aad, &bent), Err(OpenError));
+            let mut damaged_copy = expected.clone();
+            damaged_copy[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(open(&key, &nonce, &aad, &damaged_copy), Err(OpenError));
         }
     }
 

@@ -31,7 +31,8 @@ impl Dek {
 
     /// The keys of one log segment. `segment_id` is random and stored in the segment's header.
     pub fn segment_cipher(&self, cluster: &str, node: &str, segment_no: u64, segment_id: [u8; 16]) -> SegmentCipher {
-        let (epoch, number) = (self.epoch.to_le_bytes(), segment_no.to_le_bytes());
+        let epoch = self.epoch.to_le_bytes();
+        let number = segment_no.to_le_bytes();
         let parts: [&[u8]; 4] = [cluster.as_bytes(), node.as_bytes(), &epoch, &number];
         SegmentCipher {
             record: Key::derived(self.key.bytes(), &segment_id, "wardroom/wal-record/v1", &parts),

@@ -1,5 +1,5 @@
-//! Named points at which a test makes the process abort or panic, or brings back a bug that was fixed. Release builds have
-//! none.
+//! Named points at which a test makes the process abort or panic, or brings back a bug that was fixed. Release builds
+//! have none.
 //!
 //! A build with debug assertions aborts at the point that the environment variable `WARDROOM_FAILPOINT` names. With
 //! `NAME%20` it panics there instead, at random about every 20th time. A test in the same process can set a closure for

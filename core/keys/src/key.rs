@@ -62,7 +62,8 @@ mod tests {
     #[test]
     fn different_keys_have_different_check_values() {
         let random = SeededRandom::new(1);
-        let (a, b) = (Key::generate(&random), Key::generate(&random));
+        let a = Key::generate(&random);
+        let b = Key::generate(&random);
         assert_ne!(a.check(), b.check());
         assert!(!a.equals(&b));
         assert!(a.equals(&Key::copy_from(a.bytes())));

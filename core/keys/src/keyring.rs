@@ -171,7 +171,8 @@ impl Keyring {
     }
 
     pub fn status(&self) -> KeyStatus {
-        let (dek, pending) = (&self.deks[0], self.deks.get(1));
+        let dek = &self.deks[0];
+        let pending = self.deks.get(1);
         KeyStatus {
             kek_epoch: self.file.kek_epoch,
             autolock: self.file.is_locked(),

@@ -32,7 +32,8 @@ pub fn encode(label: &str, bytes: &[u8]) -> SecretBytes {
 /// Decodes the only block with that label. Returns `None` if there is no such block or more than one, or if it is
 /// damaged. Other text and blocks with other labels are ignored.
 pub fn decode(label: &str, text: &[u8]) -> Option<SecretBytes> {
-    let (begin, end) = (format!("-----BEGIN {label}-----"), format!("-----END {label}-----"));
+    let begin = format!("-----BEGIN {label}-----");
+    let end = format!("-----END {label}-----");
     let mut lines = text.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
     lines.by_ref().find(|&line| line == begin.as_bytes())?;
     let mut digits = Zeroizing::new(Vec::with_capacity(text.len()));
@@ -88,8 +89,8 @@ mod tests {
     fn missing_repeated_unterminated_and_damaged_blocks_are_refused() {
         let good = text("KEY", b"key");
         let open = good[..good.len() - 3].to_vec();
-        let bent = String::from_utf8(good.clone()).expect("ascii").replacen("a2V5", "a2V", 1).into_bytes();
-        for bad in [Vec::new(), text("OTHER", b"key"), [good.clone(), good].concat(), open, bent] {
+        let damaged_copy = String::from_utf8(good.clone()).expect("ascii").replacen("a2V5", "a2V", 1).into_bytes();
+        for bad in [Vec::new(), text("OTHER", b"key"), [good.clone(), good].concat(), open, damaged_copy] {
             assert!(decode("KEY", &bad).is_none());
         }
     }

@@ -1,6 +1,5 @@
 //! Tests that the kernel protects key memory as promised, by means of `/proc/self/mem`, `/proc/self/smaps` and a forked
 //! child.
-#![allow(clippy::print_stderr)] // a skipped test must be visible
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -19,7 +18,8 @@ fn arena() -> Arena {
 fn marked(kind: KeyMemory) -> Option<Place> {
     let mut place = arena().take(kind);
     if place.memory != kind {
-        eprintln!("\n*** SKIPPED: this kernel or its limits give {:?}, not {kind:?} ***\n", place.memory);
+        let needs = format!("a kernel and limits that give {kind:?} memory, not {:?}", place.memory);
+        wardroom_workbench::skip::skipped("the tests of that kind of key memory", "key-memory", &needs);
         return None;
     }
     // SAFETY: the place is never unmapped, and no other code knows it.
@@ -122,10 +122,10 @@ fn the_pages_beside_key_memory_cannot_be_read() {
     let mut arena = arena();
     let first = arena.take(KeyMemory::Secret);
     let last = arena.free[0];
-    let beside = [address(first) - 32, address(last) + 32];
+    let outside = [address(first) - 32, address(last) + 32];
     assert_eq!(address(last) - address(first), LEN as u64 - 32);
     let maps = std::fs::read_to_string("/proc/self/maps").expect("Linux has this file");
-    for address in beside {
+    for address in outside {
         let line = maps.lines().find(|line| {
             let (from, to) = line.split(' ').next().and_then(|range| range.split_once('-')).expect("a range");
             (hex(from)..hex(to)).contains(&Some(address))

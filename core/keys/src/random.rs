@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn equal_seeds_give_equal_bytes() {
-        let (a, b) = (SeededRandom::new(7), SeededRandom::new(7));
+        let a = SeededRandom::new(7);
+        let b = SeededRandom::new(7);
         assert_eq!(draw(&a, 100), draw(&b, 100));
         assert_eq!(a.next_u64(), b.next_u64());
         assert_ne!(draw(&a, 32), draw(&SeededRandom::new(8), 32));

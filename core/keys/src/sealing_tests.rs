@@ -39,15 +39,15 @@ fn a_value_cannot_be_decrypted_with_another_context_or_root_or_changed_bytes() {
     let other = SealingRoot::generate(&SeededRandom::new(9));
     assert!(fails(&other, &CONTEXT, &sealed.wrapped_key, &sealed.ciphertext));
     for at in 0..sealed.wrapped_key.len() {
-        let mut bent = sealed.wrapped_key.clone();
-        bent[at] ^= 1;
-        assert!(fails(&root(), &CONTEXT, &bent, &sealed.ciphertext));
+        let mut damaged_copy = sealed.wrapped_key.clone();
+        damaged_copy[at] ^= 1;
+        assert!(fails(&root(), &CONTEXT, &damaged_copy, &sealed.ciphertext));
         assert!(fails(&root(), &CONTEXT, &sealed.wrapped_key[..at], &sealed.ciphertext));
     }
     for at in 0..sealed.ciphertext.len() {
-        let mut bent = sealed.ciphertext.clone();
-        bent[at] ^= 1;
-        assert!(fails(&root(), &CONTEXT, &sealed.wrapped_key, &bent));
+        let mut damaged_copy = sealed.ciphertext.clone();
+        damaged_copy[at] ^= 1;
+        assert!(fails(&root(), &CONTEXT, &sealed.wrapped_key, &damaged_copy));
         assert!(fails(&root(), &CONTEXT, &sealed.wrapped_key, &sealed.ciphertext[..at]));
     }
 }
@@ -55,7 +55,8 @@ fn a_value_cannot_be_decrypted_with_another_context_or_root_or_changed_bytes() {
 #[test]
 fn equal_values_share_only_their_fingerprint() {
     let random = SeededRandom::new(2);
-    let (a, b) = (root().seal(&random, &CONTEXT, &value("x")), root().seal(&random, &CONTEXT, &value("x")));
+    let a = root().seal(&random, &CONTEXT, &value("x"));
+    let b = root().seal(&random, &CONTEXT, &value("x"));
     assert_eq!(a.fingerprint, b.fingerprint);
     assert_ne!(a.wrapped_key, b.wrapped_key);
     assert_ne!(a.ciphertext, b.ciphertext);
@@ -98,9 +99,9 @@ fn a_join_secret_can_be_decrypted_only_for_its_cluster_and_role() {
     assert!(!opens(&root(), "c1w", "orker", &sealed));
     assert!(!opens(&SealingRoot::generate(&SeededRandom::new(9)), "c1", "worker", &sealed));
     for at in 0..sealed.len() {
-        let mut bent = sealed.clone();
-        bent[at] ^= 1;
-        assert!(!opens(&root(), "c1", "worker", &bent));
+        let mut damaged_copy = sealed.clone();
+        damaged_copy[at] ^= 1;
+        assert!(!opens(&root(), "c1", "worker", &damaged_copy));
         assert!(!opens(&root(), "c1", "worker", &sealed[..at]));
     }
     // One kind of encrypted bytes is never accepted as another.

@@ -124,7 +124,8 @@ mod tests {
     fn ends() -> (TransitSealer, TransitOpener) {
         let worker = TransitOffer::new(&SeededRandom::new(1));
         let leader = TransitOffer::new(&SeededRandom::new(2));
-        let (to_worker, to_leader) = (*leader.public(), *worker.public());
+        let to_worker = *leader.public();
+        let to_leader = *worker.public();
         let sealer = leader.sealer(&to_leader).expect("a new key");
         (sealer, worker.opener(&to_worker).expect("a new key"))
     }

@@ -1,6 +1,6 @@
 //! Searches the whole process for copies of keys outside key memory, after the keys were used in every way. This test
 //! has its own binary, so that it does not find the keys of other tests.
-#![allow(clippy::unwrap_used, clippy::print_stderr)] // a failed unwrap is a failed test; a skipped test must be visible
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -60,7 +60,8 @@ fn search(needles: &[Needle]) -> Vec<String> {
     for line in std::fs::read_to_string("/proc/self/maps").unwrap().lines() {
         let (range, rest) = line.split_once(' ').unwrap();
         let (from, to) = range.split_once('-').unwrap();
-        let (from, to) = (u64::from_str_radix(from, 16).unwrap(), u64::from_str_radix(to, 16).unwrap());
+        let from = u64::from_str_radix(from, 16).unwrap();
+        let to = u64::from_str_radix(to, 16).unwrap();
         if !rest.starts_with('r') {
             continue;
         }
@@ -98,7 +99,8 @@ fn live() -> Keyring {
     let file = || KeyringFile::decode(&file).unwrap();
     assert!(Keyring::unlock(file(), &UnlockKey::generate(&random), CLUSTER, NODE).is_err());
     let mut keyring = Keyring::unlock(file(), &key, CLUSTER, NODE).unwrap();
-    let (dek, root) = (keyring.dek(), keyring.sealing_root());
+    let dek = keyring.dek();
+    let root = keyring.sealing_root();
 
     let segment = dek.segment_cipher(CLUSTER, NODE, 1, [1; 16]);
     let sealed = segment.seal(&[0; 24], b"aad", b"record");
@@ -143,7 +145,8 @@ fn keys_are_only_in_key_memory() {
 
     let keyring = live();
     if keyring.status().memory != KeyMemory::Secret {
-        eprintln!("\n*** SKIPPED: without memfd_secret the search would find the keys in key memory ***\n");
+        // The search would find the keys in key memory.
+        wardroom_workbench::skip::skipped("the search for copies of keys", "key-memory", "a kernel with memfd_secret");
         return;
     }
     let found = search(&all);

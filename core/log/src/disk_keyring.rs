@@ -16,13 +16,13 @@ pub struct DiskKeyring {
     disk: Arc<dyn Disk>,
     path: String,
     /// The second file, which has the new keyring first and the previous one then.
-    aside: String,
+    temporary: String,
 }
 
 impl DiskKeyring {
     pub fn new(disk: Arc<dyn Disk>, path: impl Into<String>) -> Self {
         let path = path.into();
-        Self { disk, aside: temporary_path_of(&path), path }
+        Self { disk, temporary: temporary_path_of(&path), path }
     }
 
     /// Returns the keyring's bytes; `None` if there is no keyring yet. Calls [`Self::sweep`] first, so use it only at
@@ -37,16 +37,16 @@ impl DiskKeyring {
     /// After an error or a crash, the file contains one of the two, and the call may be repeated.
     pub fn save(&self, bytes: &SecretBytes) -> io::Result<()> {
         self.sweep()?;
-        let file = self.disk.create(&self.aside)?;
+        let file = self.disk.create(&self.temporary)?;
         // Make the name durable before writing content, so that a crash never leaves content without a name.
         self.sync_names()?;
         file.write_at(0, bytes.expose())?;
         file.sync()?;
-        match self.disk.exchange(&self.aside, &self.path) {
+        match self.disk.exchange(&self.temporary, &self.path) {
             // `sweep` wipes the old content only when no crash can restore it as the current one.
             Ok(()) => self.sweep(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.disk.rename(&self.aside, &self.path)?;
+                self.disk.rename(&self.temporary, &self.path)?;
                 self.sync_names()
             }
             Err(error) if error.kind() == io::ErrorKind::Unsupported => self.replace_without_exchange(),
@@ -58,7 +58,7 @@ impl DiskKeyring {
     /// content on the disk without a name. This cannot be avoided there.
     fn replace_without_exchange(&self) -> io::Result<()> {
         let old = if_found(self.disk.open(&self.path))?;
-        self.disk.rename(&self.aside, &self.path)?;
+        self.disk.rename(&self.temporary, &self.path)?;
         self.sync_names()?;
         old.map_or(Ok(()), |old| zero(&*old))
     }
@@ -66,14 +66,14 @@ impl DiskKeyring {
     /// Overwrites and removes the second file, which a crash during [`Self::save`] may have left. It has the previous
     /// keyring, or a new one that was never used.
     pub fn sweep(&self) -> io::Result<()> {
-        let Some(file) = if_found(self.disk.open(&self.aside))? else {
+        let Some(file) = if_found(self.disk.open(&self.temporary))? else {
             return Ok(());
         };
         // First make a pending exchange durable. Otherwise the next crash could undo it, and this content would be the
         // current one again.
         self.sync_names()?;
         zero(&*file)?;
-        self.disk.unlink(&self.aside)?;
+        self.disk.unlink(&self.temporary)?;
         self.sync_names()
     }
 
@@ -139,7 +139,8 @@ mod tests {
         let save = |text: &str| keyring.save(&SecretBytes::new(text.into())).unwrap();
         save("old");
         // Hard links to the old content and to the content that a crash has left.
-        let (old, left) = (root.join("second"), root.join("left"));
+        let old = root.join("second");
+        let left = root.join("left");
         fs::hard_link(root.join("keys"), &old).unwrap();
         fs::write(root.join("keys.tmp"), "left by a crash").unwrap();
         fs::hard_link(root.join("keys.tmp"), &left).unwrap();

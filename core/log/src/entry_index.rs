@@ -28,7 +28,8 @@ pub(crate) struct EntryIndex {
     next_ticket: u64,
     pub(crate) stats: LogStats,
     pub(crate) uses: Vec<EpochUse>,
-    /// Whether the next segment could not be created ahead of time. Then new entries are refused, while votes still fit.
+    /// Whether the next segment could not be created ahead of time. Then new entries are refused, while votes still
+    /// fit.
     pub(crate) low_space: bool,
     /// Bytes that entries may still take in the current segment.
     pub(crate) room: u64,
@@ -150,7 +151,8 @@ impl EntryIndex {
     /// Records the position of an entry that is durable now, unless it was replaced meanwhile.
     pub(crate) fn mark_durable(&mut self, record: &Record, ticket: u64, place: RecordPosition) {
         let Record::Entry { index, .. } = record else { return };
-        let (at, uncached) = (self.place_of(*index), self.uncached());
+        let at = self.place_of(*index);
+        let uncached = self.uncached();
         let written = at.checked_sub(uncached).and_then(|at| self.payloads.get(at));
         if written.is_some_and(|written| written.ticket == ticket) {
             self.entries[at].place = Some(place);

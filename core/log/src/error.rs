@@ -37,11 +37,46 @@ pub enum LogError {
 /// The steps depend on whether other managers have the data, so a single one must not be told to delete its own.
 pub(crate) const HEAL: &str = "keep the state directory, and follow `wardroom help recovery`";
 
+/// What is wrong at one offset of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum Damage {
+    #[error("this is not a log segment")]
+    NotASegment,
+    #[error("no released program wrote its format")]
+    UnknownFormat,
+    #[error("its size is invalid")]
+    FileSize,
+    #[error("the file was cut off or extended")]
+    ChangedSize,
+    #[error("its header is missing")]
+    NoHeader,
+    #[error("its header has no identity")]
+    NoIdentity,
+    #[error("its header belongs to another segment")]
+    HeaderOfAnotherSegment,
+    #[error("its header does not authenticate")]
+    HeaderNotAuthentic,
+    #[error("the record is incomplete")]
+    RecordIncomplete,
+    #[error("the record's length is invalid")]
+    RecordLength,
+    #[error("the record belongs to another position")]
+    RecordPosition,
+    #[error("the record does not authenticate")]
+    RecordNotAuthentic,
+    #[error("the record has an unknown kind")]
+    RecordKind,
+    #[error("the entry does not follow the entries before it")]
+    EntryOutOfOrder,
+    #[error("records are missing before the next segment")]
+    RecordsMissing,
+}
+
 /// Why a manager's log or snapshot cannot be used. Nothing on disk was changed.
 #[derive(Debug, Error)]
 pub enum RecoverError {
     #[error("log segment {segment} is damaged at offset {offset}: {why}; {HEAL}")]
-    Damaged { segment: u64, offset: u64, why: &'static str },
+    Damaged { segment: u64, offset: u64, why: Damage },
     #[error("log segment {segment} is missing; {HEAL}")]
     Missing { segment: u64 },
     #[error(

@@ -3,6 +3,7 @@
 use wardroom_keys::{NONCE_LEN, Random, TAG_LEN};
 
 use crate::Identity;
+use crate::error::Damage;
 use crate::segment::{Header, LOG_FORMAT, Segment};
 
 /// `len u32 | kind u8 | epoch u32 | seq u64`: the part of the head that the associated data covers.
@@ -72,18 +73,18 @@ pub(crate) fn seal(
     out.extend_from_slice(&sealed);
 }
 
-/// Decrypts the record at the start of `bytes`. The error says why it is not the record that follows `link`.
-pub(crate) fn open(bytes: &[u8], segment: &Segment, link: &ChainPosition) -> Result<Framed, &'static str> {
-    let head: &[u8; HEAD_LEN] = bytes.first_chunk().ok_or("the record is incomplete")?;
-    let len = claimed_len(bytes).ok_or("the record's length is invalid")?;
+/// Decrypts the record at the start of `bytes`, which must be the one that follows `link`.
+pub(crate) fn open(bytes: &[u8], segment: &Segment, link: &ChainPosition) -> Result<Framed, Damage> {
+    let head: &[u8; HEAD_LEN] = bytes.first_chunk().ok_or(Damage::RecordIncomplete)?;
+    let len = claimed_len(bytes).ok_or(Damage::RecordLength)?;
     let seq = link.seq + 1;
     if head[5..9] != segment.epoch.to_le_bytes() || head[9..17] != seq.to_le_bytes() || head[17..25] != head[9..17] {
-        return Err("the record belongs to another position");
+        return Err(Damage::RecordPosition);
     }
-    let sealed = bytes[HEAD_LEN..].get(..len).ok_or("the record is incomplete")?;
+    let sealed = bytes[HEAD_LEN..].get(..len).ok_or(Damage::RecordIncomplete)?;
     let nonce = head[BOUND_LEN..].first_chunk().expect("the head ends with the nonce");
     let plain = segment.cipher.open(nonce, &aad(segment, head, &link.chain), sealed);
-    let plain = plain.map_err(|_| "the record does not authenticate")?;
+    let plain = plain.map_err(|_| Damage::RecordNotAuthentic)?;
     let chain = segment.cipher.chain(&link.chain, head, &sealed[len - TAG_LEN..]);
     Ok(Framed { kind: head[4] & !BATCH_START, plain, len: HEAD_LEN + len, link: ChainPosition { seq, chain } })
 }

@@ -28,7 +28,7 @@ mod writer;
 
 pub use disk::{Disk, DiskFile, RealDisk, checked, create_zeros, parent_of, read_exact_at, read_file, write_file};
 pub use disk_keyring::DiskKeyring;
-pub use error::{LogError, RecoverError, SnapshotError, is_no_space};
+pub use error::{Damage, LogError, RecoverError, SnapshotError, is_no_space};
 pub use log::{Log, LogOptions};
 pub use reader::{LogEntry, LogReader};
 pub use record::{Purged, Record};

@@ -50,7 +50,7 @@ pub struct Log {
     pub(crate) marks: HardState,
     pub(crate) next: Option<Prepared>,
     /// The number of batches to wait before the next attempt to create a segment on a full disk.
-    pub(crate) patience: u32,
+    pub(crate) batches_until_retry: u32,
     /// Whether syncs are measured. Simulations must not depend on real time.
     pub(crate) measure: bool,
     pub(crate) poisoned: Option<LogError>,
@@ -85,7 +85,8 @@ pub(crate) struct Sealed {
 impl Log {
     /// Opens the log under `log/` of the disk, or creates one if there is none.
     ///
-    /// A batch that a power cut interrupted is removed and returned. Any other damage causes an error, and changes nothing.
+    /// A batch that a power cut interrupted is removed and returned. Any other damage causes an error, and changes
+    /// nothing.
     pub fn open(
         disk: Arc<dyn Disk>,
         identity: Identity,
@@ -147,8 +148,8 @@ impl Log {
 
     /// Updates `max_index` of the segments: an entry changes only the current one, and a truncation changes all.
     pub(crate) fn note_kept(&mut self, record: &Record) {
-        let told = if matches!(record, Record::TruncateFrom(_)) { self.kept.len() } else { 1 };
-        self.kept.iter_mut().rev().take(told).for_each(|kept| kept.note(record));
+        let affected = if matches!(record, Record::TruncateFrom(_)) { self.kept.len() } else { 1 };
+        self.kept.iter_mut().rev().take(affected).for_each(|kept| kept.note(record));
     }
 
     /// Whether the current segment has no records yet.
@@ -164,7 +165,8 @@ impl Log {
             return Err(self.write_failed(&segment, sealed.bytes.len(), error));
         }
         segment.file.sync().map_err(|error| self.poison("syncing", segment.number, error))?;
-        let (bytes, records) = (sealed.bytes.len() as u64, sealed.places.len() as u64);
+        let bytes = sealed.bytes.len() as u64;
+        let records = sealed.places.len() as u64;
         self.position += bytes;
         self.link = sealed.link;
         let current = self.kept.back_mut().expect("a log has a current segment");
@@ -189,9 +191,11 @@ impl Log {
         let mut out = Sealed { bytes: Vec::new(), link: self.link, places: Vec::new() };
         for (kind, plain) in batch {
             let flag = if out.bytes.is_empty() { BATCH_START } else { 0 };
-            let (before, start) = (out.link, out.bytes.len());
+            let before = out.link;
+            let start = out.bytes.len();
             frame::seal(&mut out.bytes, segment, &mut out.link, kind | flag, &plain, &*self.random);
-            let (offset, len) = (self.position + start as u64, out.bytes.len() - start);
+            let offset = self.position + start as u64;
+            let len = out.bytes.len() - start;
             out.places.push(RecordPosition::new(segment.number, offset, len, before));
         }
         out
@@ -213,6 +217,7 @@ impl Log {
     pub(crate) fn poison(&mut self, doing: &'static str, segment: u64, error: io::Error) -> LogError {
         let error = LogError::Io { doing, segment, source: Arc::new(error) };
         self.poisoned = Some(error.poison());
+        self.index.lock().poisoned.get_or_insert(error.poison());
         error
     }
 

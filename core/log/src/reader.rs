@@ -24,7 +24,7 @@ pub struct LogEntry {
 #[derive(Clone, Default)]
 pub struct LogReader(pub(crate) Arc<Mutex<EntryIndex>>);
 
-enum Found {
+enum EntryLocation {
     InMemory(LogEntry),
     OnDisk { index: u64, segment: Arc<Segment>, place: RecordPosition },
 }
@@ -44,8 +44,8 @@ impl LogReader {
         let mut out = Vec::new();
         for found in self.find(range, max_bytes) {
             match found {
-                Found::InMemory(entry) => out.push(entry),
-                Found::OnDisk { index, segment, place } => match read_entry(&segment, &place, index) {
+                EntryLocation::InMemory(entry) => out.push(entry),
+                EntryLocation::OnDisk { index, segment, place } => match read_entry(&segment, &place, index) {
                     Ok(entry) => out.push(entry),
                     // A purge may remove the segment between the lookup and the read. Then the entry no longer exists
                     // either.
@@ -86,6 +86,11 @@ impl LogReader {
         self.lock().uses.clone()
     }
 
+    /// Whether a write has failed in a way after which the log accepts no other.
+    pub fn has_failed(&self) -> bool {
+        matches!(self.lock().poisoned, Some(LogError::Poisoned { .. }))
+    }
+
     /// `None` while the disk has space for another segment. Otherwise the bytes that entries may still take, including
     /// their overhead. An append that does not fit closes the log.
     pub fn room(&self) -> Option<u64> {
@@ -93,15 +98,15 @@ impl LogReader {
         index.low_space.then_some(index.room)
     }
 
-    /// The largest append for which the log has space already, including the overhead of its entries. A larger one needs
-    /// another segment. Only [`Writer::look_for_room`](crate::Writer::look_for_room) checks reliably whether that can be
-    /// created.
+    /// The largest append for which the log has space already, including the overhead of its entries. A larger one
+    /// needs another segment. Only [`Writer::look_for_room`](crate::Writer::look_for_room) checks reliably whether that
+    /// can be created.
     pub fn left(&self) -> u64 {
         let index = self.lock();
         index.room.max(index.next_room)
     }
 
-    fn find(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Vec<Found> {
+    fn find(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Vec<EntryLocation> {
         let index = self.lock();
         let mut found = Vec::new();
         let mut bytes = 0_usize;
@@ -109,14 +114,14 @@ impl LogReader {
             let (item, len) = match (payload, slot.place) {
                 (Some(payload), _) => {
                     let entry = LogEntry { index: slot.index, term: slot.term, payload: Arc::clone(payload) };
-                    (Found::InMemory(entry), payload.len())
+                    (EntryLocation::InMemory(entry), payload.len())
                 }
                 (None, Some(place)) => {
                     let Some(segment) = index.segments.get(&place.segment) else {
                         continue;
                     };
                     let segment = Arc::clone(segment);
-                    (Found::OnDisk { index: slot.index, segment, place }, place.len as usize)
+                    (EntryLocation::OnDisk { index: slot.index, segment, place }, place.len as usize)
                 }
                 (None, None) => continue, // impossible: a payload stays in memory until it is durable
             };

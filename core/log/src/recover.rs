@@ -9,7 +9,7 @@ use wardroom_keys::{Random, SharedKeyring};
 use crate::Identity;
 use crate::disk::{Disk, DiskFile, overwrite_with_zeros, read_exact_at, remove_if_there};
 use crate::entry_index::RecordPosition;
-use crate::error::RecoverError;
+use crate::error::{Damage, RecoverError};
 use crate::frame::{self, ChainPosition};
 use crate::log::{Log, LogOptions, StoredSegment};
 use crate::reader::LogReader;
@@ -34,18 +34,18 @@ pub struct Cut {
 }
 
 /// A segment as read from the disk.
-struct Found {
+struct SegmentOnDisk {
     number: u64,
     file: Arc<dyn DiskFile>,
     bytes: Vec<u8>,
 }
 
-impl Found {
+impl SegmentOnDisk {
     fn header(&self) -> Option<&[u8; HEADER_LEN]> {
         self.bytes.first_chunk()
     }
 
-    fn damaged(&self, offset: u64, why: &'static str) -> RecoverError {
+    fn damaged(&self, offset: u64, why: Damage) -> RecoverError {
         RecoverError::Damaged { segment: self.number, offset, why }
     }
 }
@@ -78,7 +78,7 @@ pub(crate) fn open(
         link: ChainPosition { seq: 0, chain: [0; 32] },
         marks: HardState::default(),
         next: None,
-        patience: 0,
+        batches_until_retry: 0,
         measure: false,
         poisoned: None,
     };
@@ -101,7 +101,7 @@ impl Log {
     }
 
     fn recover(&mut self, numbers: &[u64]) -> Result<Option<Cut>, RecoverError> {
-        let mut torn: Option<(Found, usize)> = None;
+        let mut torn: Option<(SegmentOnDisk, usize)> = None;
         for (position, number) in numbers.iter().enumerate() {
             let found = self.read_segment(*number)?;
             let is_last = position + 1 == numbers.len();
@@ -110,9 +110,9 @@ impl Log {
                 break;
             }
             if let Some((before, _)) = torn {
-                // A segment is created after every batch of the one before was on the disk, so that one has no unfinished
-                // batch.
-                return Err(before.damaged(self.position, "records are missing before the next segment"));
+                // A segment is created after every batch of the one before was on the disk, so that one has no
+                // unfinished batch.
+                return Err(before.damaged(self.position, Damage::RecordsMissing));
             }
             torn = self.replay(&found, position == 0)?.map(|end| (found, end));
         }
@@ -124,22 +124,22 @@ impl Log {
         torn.map(|(found, end)| self.cut_off(&found, end)).transpose()
     }
 
-    fn read_segment(&self, number: u64) -> Result<Found, RecoverError> {
+    fn read_segment(&self, number: u64) -> Result<SegmentOnDisk, RecoverError> {
         let file = self.disk.open(&SEGMENTS.path(number)).map_err(io_error("opening"))?;
         let size = file.size().map_err(io_error("reading"))?;
         if size > SEGMENT_BYTES_MAX {
-            return Err(RecoverError::Damaged { segment: number, offset: 0, why: "its size is invalid" });
+            return Err(RecoverError::Damaged { segment: number, offset: 0, why: Damage::FileSize });
         }
         let mut bytes = vec![0; usize::try_from(size).expect("checked against the limit")];
         read_exact_at(&*file, 0, &mut bytes).map_err(io_error("reading"))?;
-        Ok(Found { number, file, bytes })
+        Ok(SegmentOnDisk { number, file, bytes })
     }
 
     /// Handles a last file without a header, which was created ahead of time. It must be all zeros, because a header is
     /// durable before any record.
-    fn adopt(&mut self, found: &Found) -> Result<(), RecoverError> {
+    fn adopt(&mut self, found: &SegmentOnDisk) -> Result<(), RecoverError> {
         if !is_zero(&found.bytes) {
-            return Err(found.damaged(0, "its header is missing"));
+            return Err(found.damaged(0, Damage::NoHeader));
         }
         if found.bytes.len() as u64 == self.options.segment_bytes && !self.kept.is_empty() {
             let file = Arc::clone(&found.file);
@@ -152,7 +152,7 @@ impl Log {
     }
 
     /// Reads a segment's records into the log. If its last batch is unfinished, returns where the nonzero bytes end.
-    fn replay(&mut self, found: &Found, is_first: bool) -> Result<Option<usize>, RecoverError> {
+    fn replay(&mut self, found: &SegmentOnDisk, is_first: bool) -> Result<Option<usize>, RecoverError> {
         let segment = self.open_segment(found, is_first)?;
         let mut at = HEADER_LEN;
         self.kept.push_back(StoredSegment { segment: Arc::clone(&segment), max_index: None, records: 0 });
@@ -162,7 +162,10 @@ impl Log {
                 Ok(framed) => {
                     let place = RecordPosition::new(segment.number, at as u64, framed.len, self.link);
                     let decoded = Record::decode(framed.kind, &framed.plain)
-                        .ok_or_else(|| found.damaged(at as u64, "the record has an unknown kind"))?;
+                        .ok_or_else(|| found.damaged(at as u64, Damage::RecordKind))?;
+                    if self.is_out_of_order(&decoded) {
+                        return Err(found.damaged(at as u64, Damage::EntryOutOfOrder));
+                    }
                     self.note(&decoded, place);
                     self.link = framed.link;
                     at += framed.len;
@@ -182,8 +185,8 @@ impl Log {
     }
 
     /// Checks a segment's header, and continues the chain with it.
-    fn open_segment(&mut self, found: &Found, is_first: bool) -> Result<Arc<Segment>, RecoverError> {
-        let bytes = found.header().ok_or_else(|| found.damaged(0, "its header is missing"))?;
+    fn open_segment(&mut self, found: &SegmentOnDisk, is_first: bool) -> Result<Arc<Segment>, RecoverError> {
+        let bytes = found.header().ok_or_else(|| found.damaged(0, Damage::NoHeader))?;
         let header = Header::decode(bytes, found.number, &self.identity)?;
         let size = found.bytes.len() as u64;
         let dek = self
@@ -191,11 +194,11 @@ impl Log {
             .dek_of(header.epoch)
             .ok_or(RecoverError::KeyGone { segment: found.number, epoch: header.epoch })?;
         let segment = Segment::begin(&self.identity, &dek, &header, Arc::clone(&found.file), size);
-        let chain = Header::is_authentic(bytes, &segment.cipher)
-            .ok_or_else(|| found.damaged(0, "its header does not authenticate"))?;
+        let chain =
+            Header::is_authentic(bytes, &segment.cipher).ok_or_else(|| found.damaged(0, Damage::HeaderNotAuthentic))?;
         if header.size != size {
             // The file had its full size on the disk before its header did, so a power cut cannot be the cause.
-            return Err(found.damaged(header.size.min(size), "the file was cut off or extended"));
+            return Err(found.damaged(header.size.min(size), Damage::ChangedSize));
         }
         if is_first {
             self.link.seq = header.first_seq.saturating_sub(1);
@@ -203,11 +206,17 @@ impl Log {
             return Err(RecoverError::Damaged {
                 segment: found.number - 1,
                 offset: self.position,
-                why: "records are missing before the next segment",
+                why: Damage::RecordsMissing,
             });
         }
         self.link.chain = chain;
         Ok(Arc::new(segment))
+    }
+
+    /// Readers search the entries by their index, so they would return wrong ones after such a record.
+    fn is_out_of_order(&self, decoded: &Decoded) -> bool {
+        let Some(Record::Entry { index, .. }) = decoded.record else { return false };
+        self.index.lock().last_index().is_some_and(|last| index <= last)
     }
 
     fn note(&mut self, decoded: &Decoded, place: RecordPosition) {
@@ -233,7 +242,7 @@ impl Log {
         }
     }
 
-    fn cut_off(&self, found: &Found, end: usize) -> Result<Cut, RecoverError> {
+    fn cut_off(&self, found: &SegmentOnDisk, end: usize) -> Result<Cut, RecoverError> {
         let offset = self.position;
         overwrite_with_zeros(&*found.file, offset, end as u64).map_err(io_error("repairing"))?;
         found.file.sync().map_err(io_error("repairing"))?;
@@ -248,5 +257,44 @@ impl Log {
         let size = self.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
         let prepared = prepare(&*self.disk, 1, size);
         prepared.and_then(|prepared| self.start_segment(prepared)).map_err(io_error("beginning"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom};
+
+    use super::*;
+    use crate::RealDisk;
+
+    /// Writes the records without the check of their order, and opens the log again.
+    fn reopened(records: &[Record]) -> Result<(), RecoverError> {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = Arc::new(RealDisk::new(folder.path()).unwrap());
+        let random = Arc::new(SeededRandom::new(1));
+        let keyring = Keyring::create(&*random, "cluster", "node", &SealingRoot::generate(&*random), 0);
+        let keyring = Arc::new(SharedKeyring::new(keyring, Arc::new(MemKeyStore::default())));
+        let identity = Identity { cluster: "cluster".into(), node: "node".into() };
+        let options = LogOptions { segment_bytes: 4096, cache_bytes: 0 };
+        let open = || Log::open(disk.clone(), identity.clone(), keyring.clone(), random.clone(), options);
+        open()?.0.write(&records.iter().collect::<Vec<_>>()).unwrap();
+        open().map(drop)
+    }
+
+    #[test]
+    fn an_index_is_accepted_again_only_after_a_truncation() {
+        let entry = |index| Record::Entry { term: 1, index, payload: Arc::from([]) };
+        for (records, is_damaged) in [
+            (vec![entry(1), entry(2), Record::TruncateFrom(2), entry(2)], false),
+            (vec![entry(1), entry(2), Record::TruncateFrom(3), entry(2)], true),
+            (vec![entry(2), entry(1)], true),
+        ] {
+            match reopened(&records) {
+                Ok(()) => assert!(!is_damaged, "{records:?}"),
+                Err(error) => assert!(is_damaged && error.to_string().contains("does not follow"), "{error}"),
+            }
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use wardroom_keys::{Dek, SegmentCipher};
 
 use crate::disk::{DiskFile, NumberedFiles};
-use crate::error::RecoverError;
+use crate::error::{Damage, RecoverError};
 use crate::{Identity, frame};
 
 /// The log format that this build reads and writes.
@@ -92,17 +92,17 @@ impl Header {
     pub(crate) fn decode(bytes: &[u8; HEADER_LEN], number: u64, identity: &Identity) -> Result<Self, RecoverError> {
         let damaged = |why| RecoverError::Damaged { segment: number, offset: 0, why };
         if &bytes[..8] != MAGIC {
-            return Err(damaged("this is not a log segment"));
+            return Err(damaged(Damage::NotASegment));
         }
         let format = u16::from_le_bytes([bytes[8], bytes[9]]);
         if format > LOG_FORMAT {
             return Err(RecoverError::Newer { segment: number, format });
         }
         if format < LOG_FORMAT {
-            return Err(damaged("no released program wrote its format"));
+            return Err(damaged(Damage::UnknownFormat));
         }
-        let (cluster, rest) = read_id(&bytes[IDS_AT..SIZE_AT]).ok_or_else(|| damaged("its header has no identity"))?;
-        let (node, _) = read_id(rest).ok_or_else(|| damaged("its header has no identity"))?;
+        let (cluster, rest) = read_id(&bytes[IDS_AT..SIZE_AT]).ok_or_else(|| damaged(Damage::NoIdentity))?;
+        let (node, _) = read_id(rest).ok_or_else(|| damaged(Damage::NoIdentity))?;
         if cluster != identity.cluster {
             return Err(RecoverError::OtherCluster {
                 segment: number,
@@ -122,7 +122,7 @@ impl Header {
             size: u64::from_le_bytes(array(bytes, SIZE_AT)),
         };
         if header.number != number {
-            return Err(damaged("its header belongs to another segment"));
+            return Err(damaged(Damage::HeaderOfAnotherSegment));
         }
         Ok(header)
     }

@@ -10,8 +10,9 @@ use crate::log::{Log, StoredSegment};
 use crate::record::{Purged, Record};
 use crate::segment::{HEADER_LEN, Header, SEGMENTS, Segment};
 
-/// A durable file for the next segment, which has no header yet. It is filled with zeros ahead of time, so that later syncs
-/// change no metadata, an unfinished write is recognizable, and a full disk is noticed before any record is accepted.
+/// A durable file for the next segment, which has no header yet. It is filled with zeros ahead of time, so that later
+/// syncs change no metadata, an unfinished write is recognizable, and a full disk is noticed before any record is
+/// accepted.
 pub(crate) struct Prepared {
     pub(crate) number: u64,
     pub(crate) size: u64,
@@ -62,7 +63,7 @@ impl Log {
             })?,
         };
         self.start_segment(prepared).map_err(|error| self.poison("beginning", number, error))?;
-        self.patience = 0;
+        self.batches_until_retry = 0;
         self.index.lock().low_space = false;
         self.count_segments();
         Ok(())
@@ -103,8 +104,8 @@ impl Log {
         let current = self.current().segment.size;
         let low_space = self.index.lock().low_space;
         if self.next.is_none() && (self.position > current / 2 || low_space) {
-            if self.patience > 0 {
-                self.patience -= 1;
+            if self.batches_until_retry > 0 {
+                self.batches_until_retry -= 1;
                 return;
             }
             self.make_next();
@@ -114,7 +115,7 @@ impl Log {
     fn make_next(&mut self) {
         let number = self.current().segment.number + 1;
         let next = prepare(&*self.disk, number, self.options.segment_bytes);
-        self.patience = 64;
+        self.batches_until_retry = 64;
         // Any other failure is reported once the segment is needed.
         self.index.lock().low_space = next.as_ref().is_err_and(is_no_space);
         self.next = next.ok();

@@ -38,6 +38,14 @@ pub struct Snapshots {
     random: Arc<dyn Random>,
 }
 
+/// What the unencrypted beginning of a snapshot's file says.
+struct SnapshotHeader {
+    format: u16,
+    /// The epoch of the DEK that has encrypted the file.
+    epoch: u32,
+    id: [u8; 16],
+}
+
 impl Snapshots {
     /// Opens the directory, and removes unfinished and older snapshots.
     pub fn open(
@@ -71,9 +79,9 @@ impl Snapshots {
         self.disk.sync_dir(FILES.dir)
     }
 
-    /// Saves a snapshot, and returns the size of its data in bytes. `encode` passes on the data in pieces, so that it need
-    /// not be in memory as a whole. On return the snapshot is durable and the only one. On an error the previous one is
-    /// unchanged.
+    /// Saves a snapshot, and returns the size of its data in bytes. `encode` passes on the data in pieces, so that it
+    /// need not be in memory as a whole. On return the snapshot is durable and the only one. On an error the previous
+    /// one is unchanged.
     pub fn save(&self, meta: &[u8], encode: impl FnOnce(&mut dyn FnMut(&[u8]))) -> Result<u64, SnapshotError> {
         let older = self.numbers()?;
         let number = older.last().map_or(1, |last| last + 1);
@@ -92,11 +100,11 @@ impl Snapshots {
     /// Whether the disk has room for another snapshot with that much data. Writes a file and removes it, because a file
     /// system may report more free space than it gives.
     pub fn has_room(&self, bytes: u64) -> bool {
-        let aside = format!("{}/room.tmp", FILES.dir);
-        let filled = remove_if_there(&*self.disk, &aside)
-            .and_then(|()| self.disk.create(&aside))
+        let temporary = format!("{}/room.tmp", FILES.dir);
+        let filled = remove_if_there(&*self.disk, &temporary)
+            .and_then(|()| self.disk.create(&temporary))
             .and_then(|file| overwrite_with_zeros(&*file, 0, bytes + bytes / 64 + ROOM_FOR_HEADERS));
-        let _ = self.disk.unlink(&aside); // a file that stays is removed by the next save
+        let _ = self.disk.unlink(&temporary); // a file that stays is removed by the next save
         !filled.is_err_and(|error| is_no_space(&error))
     }
 
@@ -120,7 +128,7 @@ impl Snapshots {
             let failed = io_error("reading", number);
             let file = self.disk.open(&FILES.path(number)).map_err(&failed)?;
             let size = file.size().map_err(&failed)?;
-            Ok(self.read_header(number, &head_of(&*file, size).map_err(&failed)?)?.1)
+            Ok(self.read_header(number, &head_of(&*file, size).map_err(&failed)?)?.epoch)
         };
         self.numbers()?.into_iter().map(epoch_of).collect()
     }
@@ -142,7 +150,8 @@ impl Snapshots {
         let dek = self.keyring.dek();
         let header = self.header(number, SNAPSHOT_FORMAT, dek.epoch(), id);
         let cipher = dek.snapshot_cipher(&self.identity.cluster, &self.identity.node, id);
-        let (out, chunk) = (header.clone(), Vec::with_capacity(CHUNK));
+        let out = header.clone();
+        let chunk = Vec::with_capacity(CHUNK);
         let mut writer = SnapshotWriter { file, cipher, header, out, at: 0, chunk, counter: 0 };
         let meta_len = u32::try_from(meta.len()).map_err(|_| io::ErrorKind::FileTooLarge)?;
         writer.write(&meta_len.to_le_bytes())?;
@@ -178,7 +187,7 @@ impl Snapshots {
     fn reader(&self, number: u64, file: Arc<dyn DiskFile>, size: u64) -> Result<SnapshotReader, SnapshotError> {
         let damaged = || SnapshotError::Damaged { number, chunk: 0 };
         let head = head_of(&*file, size).map_err(io_error("reading", number))?;
-        let (format, epoch, id) = self.read_header(number, &head)?;
+        let SnapshotHeader { format, epoch, id } = self.read_header(number, &head)?;
         let dek = self.keyring.dek_of(epoch).ok_or(SnapshotError::KeyGone { number, epoch })?;
         let header = self.header(number, format, epoch, id);
         if !head.starts_with(&header) {
@@ -203,8 +212,9 @@ impl Snapshots {
         Ok(SnapshotReader { meta, bytes, unread: start..length, end, chunks })
     }
 
-    /// Reads format, epoch and id from the header. The snapshot must belong to this manager and have a supported format.
-    fn read_header(&self, number: u64, bytes: &[u8]) -> Result<(u16, u32, [u8; 16]), SnapshotError> {
+    /// Reads format, epoch and id from the header. The snapshot must belong to this manager and have a supported
+    /// format.
+    fn read_header(&self, number: u64, bytes: &[u8]) -> Result<SnapshotHeader, SnapshotError> {
         let damaged = || SnapshotError::Damaged { number, chunk: 0 };
         let fixed: &[u8; 38] = bytes.first_chunk().ok_or_else(damaged)?;
         if &fixed[..8] != MAGIC {
@@ -221,7 +231,7 @@ impl Snapshots {
         }
         let epoch = fixed[10..].first_chunk().map(|epoch| u32::from_le_bytes(*epoch)).ok_or_else(damaged)?;
         let id = fixed[22..].first_chunk().copied().ok_or_else(damaged)?;
-        Ok((format, epoch, id))
+        Ok(SnapshotHeader { format, epoch, id })
     }
 }
 

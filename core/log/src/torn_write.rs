@@ -12,6 +12,8 @@ use crate::segment::is_zero;
 const SECTOR: usize = 512;
 /// More consecutive zeros than any record contains. Data that ends in so many zeros does not continue after them.
 const RUN: usize = 12;
+/// Bytes of a record's head up to the end of its length field.
+const LENGTH_END: usize = 4;
 /// Bytes of a record's head up to the end of its number.
 const SEQ_END: usize = 17;
 /// Far more records than one batch has.
@@ -51,14 +53,23 @@ pub(crate) fn classify_tail(bytes: &[u8], at: usize, expected: &Expected, is_who
     };
     // No record begins in the zeros after `end`.
     let written = &bytes[at..(end + SEQ_END).min(bytes.len())];
+    let known_end = claimed_end.filter(|_| length_was_written(bytes, at));
     let torn = lost_a_sector(bytes, at, extent)
-        && !contradicted(written, claimed_end.map(|claimed| claimed - at), expected)
+        && !contradicted(written, known_end.map(|known| known - at), expected)
         && !only_length_is_wrong();
     if torn { Tail::Torn { end } } else { Tail::Damaged }
 }
 
 fn next_sector(at: usize) -> usize {
     (at / SECTOR + 1) * SECTOR
+}
+
+/// Whether each sector that has a part of the length field at `at` was written. The field can lie in two sectors, and
+/// one part alone reads as another length.
+fn length_was_written(bytes: &[u8], at: usize) -> bool {
+    let is_written = |from: usize| !is_zero(bytes.get(from..next_sector(from).min(bytes.len())).unwrap_or_default());
+    let second = next_sector(at);
+    is_written(at) && (at + LENGTH_END <= second || is_written(second))
 }
 
 /// Whether a sector in `from..to` was never written: its part is all zeros, and the data before reaches right up to it.
@@ -81,9 +92,9 @@ fn lost_a_sector(bytes: &[u8], from: usize, to: usize) -> bool {
     false
 }
 
-/// Whether `written` has the head of a record that cannot be there after an unfinished batch. This is a record of a later
-/// batch, or the next record at another position than the length field says. A later batch is written only after this
-/// one is on the disk.
+/// Whether `written` has the head of a record that cannot be there after an unfinished batch. This is a record of a
+/// later batch, or the next record at another position than the length field says. A later batch is written only after
+/// this one is on the disk.
 fn contradicted(written: &[u8], claimed_end: Option<usize>, expected: &Expected) -> bool {
     let epoch = expected.epoch.to_le_bytes();
     written.windows(SEQ_END).enumerate().any(|(at, head)| {
@@ -126,6 +137,24 @@ mod tests {
         let mut bytes = vec![0; 4096];
         bytes[1024..1300].fill(7); // the batch starts at 600, and its first sector was not written
         assert_eq!(judged(&bytes, 600), Tail::Torn { end: 1300 });
+    }
+
+    #[test]
+    fn a_length_field_with_a_part_in_a_missing_sector_does_not_place_the_next_record() {
+        const LENGTH: u16 = 0x0364;
+        let at = SECTOR - 1;
+        let next = at + HEAD_LEN + usize::from(LENGTH);
+        for missing in [0..SECTOR, SECTOR..2 * SECTOR] {
+            let mut bytes = vec![0; 4096];
+            bytes[at..next + 100].fill(7);
+            bytes[at..at + SEQ_END].copy_from_slice(&start_of_batch(5));
+            bytes[at..at + 2].copy_from_slice(&LENGTH.to_le_bytes());
+            bytes[next..next + SEQ_END].copy_from_slice(&start_of_batch(6));
+            bytes[next + LENGTH_END] = VOTE;
+            assert_eq!(judged(&bytes, at), Tail::Damaged);
+            bytes[missing].fill(0);
+            assert_eq!(judged(&bytes, at), Tail::Torn { end: next + 100 });
+        }
     }
 
     #[test]

@@ -160,7 +160,9 @@ fn collect(
     first: Message,
     messages: &mut mpsc::UnboundedReceiver<Message>,
 ) -> (Vec<(Record, u64)>, Vec<Done>, Option<Request>) {
-    let (mut batch, mut callbacks, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut callbacks = Vec::new();
+    let mut bytes = 0;
     let mut message = Some(first);
     loop {
         match message {

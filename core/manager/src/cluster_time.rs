@@ -13,12 +13,12 @@ use wardroom_ca::Clock;
 use wardroom_keys::failpoint::is_planted;
 use wardroom_state::State;
 
-use crate::peer::ManagerStatuses;
+use crate::status_table::ManagerStatuses;
 
 /// Largest difference between a clock and the cluster's time that has no consequences.
 pub(crate) const TOLERANCE_MS: i64 = 10_000;
 /// How long after its start a manager waits for the clocks of the others. Managers of older versions never tell theirs.
-const CLOCKS_WITHIN: Duration = Duration::from_secs(5);
+const CLOCKS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Cheap to clone. All clones share one time.
 #[derive(Clone)]
@@ -45,30 +45,43 @@ impl ClusterTime {
         let mut now_ms = None;
         self.steady.send_if_modified(|steady| {
             let waits = steady.is_some_and(|steady| steady.waits_for_clocks);
-            let told = if waits { self.told_ms(state, now) } else { None };
-            if let Some(told_ms) = told {
-                *steady = Some(SteadyTime::new(told_ms, now));
+            let reported = if waits { self.reported_ms(state, now) } else { None };
+            if let Some(reported_ms) = reported {
+                *steady = Some(SteadyTime::new(reported_ms, now));
             }
             now_ms = steady.as_mut().map(|steady| steady.read(state.at_ms(), now));
-            told.is_some()
+            reported.is_some()
         });
-        now_ms.unwrap_or_else(|| self.told_ms(state, now).unwrap_or(i64::MIN).max(state.at_ms()))
+        now_ms.unwrap_or_else(|| self.reported_ms(state, now).unwrap_or(i64::MIN).max(state.at_ms()))
+    }
+
+    /// Whether this manager has only the time of the last change before its start, because it has heard no other clock.
+    pub(crate) fn is_provisional(&self, state: &State) -> bool {
+        let is_taken = self.steady.borrow().is_some_and(|steady| !steady.waits_for_clocks);
+        !is_taken && self.reported_ms(state, Instant::now()).is_none()
+    }
+
+    /// Returns once this manager has heard another one's clock, or has given up waiting for one.
+    pub(crate) async fn wait_for_clocks(&self) {
+        let mut statuses = self.managers.subscribe();
+        let heard = statuses.wait_for(|table| !table.clocks.is_empty());
+        let _ = tokio::time::timeout_at(self.started + CLOCKS_TIMEOUT, heard).await;
     }
 
     /// Begins a term of this manager.
     pub(crate) fn begin(&self, state: &State) {
         let now = Instant::now();
-        let told = self.told_ms(state, now);
-        let mut steady = SteadyTime::new(told.unwrap_or(i64::MIN), now);
-        steady.waits_for_clocks = told.is_none();
+        let reported = self.reported_ms(state, now);
+        let mut steady = SteadyTime::new(reported.unwrap_or(i64::MIN), now);
+        steady.waits_for_clocks = reported.is_none();
         steady.read(state.at_ms(), now);
         self.steady.send_replace(Some(steady));
     }
 
     /// Takes over the leader's time. Leaders of older versions do not tell theirs, which is 0 here.
     pub(crate) fn follow(&self, leader_ms: i64) {
-        let told = (leader_ms > 0).then(|| SteadyTime::new(leader_ms, Instant::now()));
-        self.steady.send_replace(told);
+        let reported = (leader_ms > 0).then(|| SteadyTime::new(leader_ms, Instant::now()));
+        self.steady.send_replace(reported);
     }
 
     /// Sets the time ahead, to that of the clocks.
@@ -81,11 +94,11 @@ impl ClusterTime {
         self.steady.subscribe()
     }
 
-    /// What the clocks tell, or `None` as long as this manager may still hear the first clock of another one. Its own clock
-    /// may be wrong, and after a restart it may lead before it has heard the others.
-    fn told_ms(&self, state: &State, now: Instant) -> Option<i64> {
+    /// What the clocks tell, or `None` as long as this manager may still hear the first clock of another one. Its own
+    /// clock may be wrong, and after a restart it may lead before it has heard the others.
+    fn reported_ms(&self, state: &State, now: Instant) -> Option<i64> {
         let is_alone = state.managers().nth(1).is_none();
-        let is_late = now.saturating_duration_since(self.started) >= CLOCKS_WITHIN;
+        let is_late = now.saturating_duration_since(self.started) >= CLOCKS_TIMEOUT;
         let is_known = is_alone || is_late || !self.managers.clocks_ms(now).is_empty();
         is_known.then(|| self.clocks_ms(now))
     }
@@ -122,7 +135,8 @@ impl SteadyTime {
         self.state_ms = state_ms;
         if was_set_back || ms < state_ms {
             // Another thread may have taken its instant later, and have come first.
-            (self.ms, self.at) = (state_ms, self.at.max(now));
+            self.ms = state_ms;
+            self.at = self.at.max(now);
             return state_ms;
         }
         ms
@@ -182,9 +196,28 @@ mod tests {
         assert_eq!(time.now_ms(&state), 100_000);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn the_time_is_provisional_until_a_clock_is_heard_or_the_wait_ends() {
+        let state = TestCluster::with_managers(3).state;
+        for is_heard in [true, false] {
+            let (time, _) = time(9_000_000);
+            assert!(time.is_provisional(&state));
+            time.begin(&state);
+            assert!(time.is_provisional(&state));
+            if is_heard {
+                time.managers.note_clock("m2", 9_000_000);
+            }
+            time.wait_for_clocks().await;
+            assert_eq!(time.started.elapsed(), if is_heard { Duration::ZERO } else { CLOCKS_TIMEOUT });
+            assert!(!time.is_provisional(&state));
+            assert!(time.now_ms(&state) >= 9_000_000);
+        }
+    }
+
     #[test]
     fn a_reading_that_comes_late_does_not_move_the_time_ahead() {
-        let (earlier, now) = (Instant::now(), Instant::now() + SECOND * 16);
+        let earlier = Instant::now();
+        let now = Instant::now() + SECOND * 16;
         let mut steady = SteadyTime::new(100_000, now);
         assert_eq!(steady.read(100_001, earlier), 100_001);
         assert_eq!(steady.read(100_001, now), 100_001);
@@ -192,14 +225,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_time_follows_a_state_that_was_set_back() {
-        let mut scene = TestCluster::with_workers(0);
-        scene.now_ms = 9_000_000;
-        scene.secret("db");
+        let mut cluster = TestCluster::with_workers(0);
+        cluster.now_ms = 9_000_000;
+        cluster.secret("db");
         let (time, _) = time(100_000);
-        time.begin(&scene.state);
-        assert_eq!(time.now_ms(&scene.state), 9_000_000, "what is recorded is never in the future");
-        scene.now_ms = 100_000;
-        scene.apply(Command::SetTimeBack);
-        assert_eq!(time.now_ms(&scene.state), 100_000);
+        time.begin(&cluster.state);
+        assert_eq!(time.now_ms(&cluster.state), 9_000_000, "what is recorded is never in the future");
+        cluster.now_ms = 100_000;
+        cluster.apply(Command::SetTimeBack);
+        assert_eq!(time.now_ms(&cluster.state), 100_000);
     }
 }

@@ -25,6 +25,8 @@ pub struct ManagerConfig {
     /// Most entries kept in the log that a snapshot covers already, so that a follower needs no snapshot after a short
     /// absence.
     pub kept_entries: u64,
+    /// Whether it belongs to a demo or a local cluster, which gets no advice on good practice.
+    pub is_embedded: bool,
 }
 
 /// Raft's timings on quick disks, in milliseconds. Slow disks and distant managers lengthen them by themselves.
@@ -39,8 +41,9 @@ impl Timing {
     /// For managers on one machine or one local network with disks that sync in a few milliseconds.
     ///
     /// A follower waits for the lease (`election_max_ms`), then for a random time between the two bounds. So elections
-    /// begin 260 to 320 ms after the last heartbeat, and writes are acknowledged again within half a second of a leader's
-    /// failure. A shorter heartbeat gains little, and appends of the largest size would miss it on a busy disk.
+    /// begin 260 to 320 ms after the last heartbeat, and writes are acknowledged again within half a second of a
+    /// leader's failure. A shorter heartbeat gains little, and appends of the largest size would miss it on a busy
+    /// disk.
     pub const fn fast() -> Self {
         Self { heartbeat_ms: 40, election_min_ms: 100, election_max_ms: 160 }
     }

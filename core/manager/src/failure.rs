@@ -1,6 +1,7 @@
 //! Holds the reason why this manager cannot go on. Any of its parts may report one, and the process then has to end it.
 
 use tokio::sync::watch;
+use wardroom_keys::failpoint::is_planted;
 
 /// Cheap to clone. All clones share the reason.
 #[derive(Clone, Default)]
@@ -9,6 +10,9 @@ pub(crate) struct ManagerFailure(watch::Sender<Option<String>>);
 impl ManagerFailure {
     /// Keeps only the first reason, because the later ones follow from it.
     pub(crate) fn report(&self, reason: String) {
+        if is_planted("manager.hidden-failure") {
+            return;
+        }
         self.0.send_if_modified(|known| {
             let is_first = known.is_none();
             if is_first {

@@ -1,7 +1,9 @@
-//! Defines the `Hooks` trait, which runs programs and asks outside sources for secret values.
+//! Defines the `Hooks` trait, which runs programs, asks outside sources for secret values, sends alerts and stores
+//! backups.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt, ready};
@@ -9,9 +11,9 @@ use wardroom_keys::SecretBytes;
 
 /// Access to the hook programs of this machine, and to outside sources.
 ///
-/// An error is `NotFound` if a source lacks the value, `PermissionDenied` if it refuses the login or the access, and `Other`
-/// if another attempt would fail as well. Any other kind means that the source does not answer now. Of a hook's output an
-/// error contains only the end of its standard error, masked.
+/// An error is `NotFound` if a source lacks the value, `PermissionDenied` if it refuses the login or the access, and
+/// `Other` if another attempt would fail as well. Any other kind means that the source does not answer now. Of a hook's
+/// output an error contains only the end of its standard error, masked.
 pub trait Hooks: Send + Sync {
     /// Runs the named hook for a secret and returns its output. Dropping the future ends the hook.
     fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>>;
@@ -24,11 +26,11 @@ pub trait Hooks: Send + Sync {
         &'a self,
         source: SecretBytes,
         path: &'a str,
-        question: Question<'a>,
-    ) -> BoxFuture<'a, io::Result<Answer>>;
+        operation: SourceOperation<'a>,
+    ) -> BoxFuture<'a, io::Result<SourceReply>>;
 
     /// Checks that the keys of this issuer of identity tokens can be read.
-    fn check_issuer<'a>(&'a self, _issuer: &'a str) -> BoxFuture<'a, io::Result<()>> {
+    fn check_issuer<'a>(&'a self, _issuer: JobIssuer<'a>) -> BoxFuture<'a, io::Result<()>> {
         ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
     }
 
@@ -36,17 +38,61 @@ pub trait Hooks: Send + Sync {
     /// that is a list has several values.
     fn job_claims<'a>(
         &'a self,
-        _issuer: &'a str,
+        _issuer: JobIssuer<'a>,
         _audience: &'a str,
         _token: &'a SecretBytes,
         _now_ms: i64,
     ) -> BoxFuture<'a, io::Result<BTreeMap<String, Vec<String>>>> {
         ready(Err(io::Error::other("this manager cannot reach any issuer"))).boxed()
     }
+
+    /// Sends an alert as JSON. An error never contains more of the address than its host.
+    fn post<'a>(&'a self, _alert: AlertRequest<'a>) -> BoxFuture<'a, io::Result<()>> {
+        ready(Err(io::Error::other("this manager cannot reach any receiver"))).boxed()
+    }
+
+    /// Runs the named hook with an alert as JSON on its standard input.
+    fn tell<'a>(&'a self, _hook: &'a str, _body: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        ready(Err(io::Error::other("this manager has no hooks folder"))).boxed()
+    }
+
+    /// Writes a new file. It has its name only once it is whole on the disk. Blocks, as the next method does.
+    fn write_backup(&self, _path: &Path, _bytes: &[u8]) -> io::Result<()> {
+        Err(io::Error::other("this manager cannot write backups"))
+    }
+
+    fn remove_backup(&self, _path: &Path) -> io::Result<()> {
+        Err(io::Error::other("this manager cannot remove backups"))
+    }
+
+    /// Whether the file is known not to exist.
+    fn is_backup_gone(&self, _path: &Path) -> bool {
+        false
+    }
+}
+
+/// One request to a receiver of alerts.
+pub struct AlertRequest<'a> {
+    pub address: &'a SecretBytes,
+    /// Signs the request.
+    pub key: Option<&'a SecretBytes>,
+    /// The only CAs that may issue the server's certificate. If empty, those of the machine may.
+    pub ca_pem: &'a str,
+    /// The same when a message is sent again.
+    pub id: &'a str,
+    pub body: &'a str,
+}
+
+/// A CI system that signs the identity tokens of its jobs.
+#[derive(Clone, Copy, Debug)]
+pub struct JobIssuer<'a> {
+    pub url: &'a str,
+    /// Certificates that are trusted for it besides those of the machine. May be empty.
+    pub ca_pem: &'a str,
 }
 
 /// A request to a source.
-pub enum Question<'a> {
+pub enum SourceOperation<'a> {
     /// Reads the value at the path. With an empty path, only the login is tested.
     Read,
     /// Lists the paths below this one.
@@ -68,13 +114,15 @@ pub enum Question<'a> {
 
 /// A source's answer.
 #[derive(Default)]
-pub struct Answer {
+pub struct SourceReply {
     pub value: SecretBytes,
     pub paths: Vec<String>,
     /// A problem that the source will soon have unless an operator acts.
     pub remark: String,
     /// After which time the login has to be renewed. `None` if it need not be.
     pub renew_after: Option<Duration>,
+    /// When a login ends that cannot be renewed for ever, in Unix milliseconds. 0 if that is not known.
+    pub login_ends_at_ms: i64,
 }
 
 /// Refuses every request, for managers without hooks, as in a simulation.
@@ -90,7 +138,7 @@ impl Hooks for NoHooks {
         false
     }
 
-    fn ask<'a>(&'a self, _: SecretBytes, _: &'a str, _: Question<'a>) -> BoxFuture<'a, io::Result<Answer>> {
+    fn ask<'a>(&'a self, _: SecretBytes, _: &'a str, _: SourceOperation<'a>) -> BoxFuture<'a, io::Result<SourceReply>> {
         ready(Err(io::Error::other("this manager cannot reach any sources"))).boxed()
     }
 }

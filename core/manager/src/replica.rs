@@ -38,8 +38,8 @@ impl Applied {
     }
 }
 
-/// Waits for a change that concerns the caller. Discards all others that are queued, because the caller's next scan of the
-/// state covers them. Returns `false` if the replica is gone.
+/// Waits for a change that concerns the caller. Discards all others that are queued, because the caller's next scan of
+/// the state covers them. Returns `false` if the replica is gone.
 pub(crate) async fn next_change(
     applied: &mut broadcast::Receiver<Arc<Applied>>,
     concerns: impl Fn(&Applied) -> bool,
@@ -167,9 +167,9 @@ impl Replica {
         }))
     }
 
-    /// Reads the state. `look` must be quick, because no entries are applied meanwhile.
-    pub fn read<R>(&self, look: impl FnOnce(&State) -> R) -> R {
-        look(&self.0.state.read())
+    /// Reads the state. `read` must be quick, because no entries are applied meanwhile.
+    pub fn read<R>(&self, read: impl FnOnce(&State) -> R) -> R {
+        read(&self.0.state.read())
     }
 
     /// Index of the last applied entry; 0 before the first.
@@ -177,8 +177,8 @@ impl Replica {
         self.0.index.borrow().unwrap_or(0)
     }
 
-    /// The state's index and digest. Before format 5 a digest takes as long as the state is large. It is computed once for
-    /// each index then, and from a copy, so that entries are applied meanwhile.
+    /// The state's index and digest. Before format 5 a digest takes as long as the state is large. It is computed once
+    /// for each index then, and from a copy, so that entries are applied meanwhile.
     pub(crate) fn digest(&self) -> (u64, [u8; 32]) {
         let of = |state: &State| (state.index(), state.digest());
         let mut last = self.0.digest.lock();
@@ -201,18 +201,18 @@ impl Replica {
     }
 
     /// Reads the state and subscribes to exactly the later changes.
-    pub fn follow<R>(&self, look: impl FnOnce(&State) -> R) -> (R, broadcast::Receiver<Arc<Applied>>) {
+    pub fn follow<R>(&self, read: impl FnOnce(&State) -> R) -> (R, broadcast::Receiver<Arc<Applied>>) {
         let state = self.0.state.read();
         let changes = self.0.applied.subscribe();
-        (look(&state), changes)
+        (read(&state), changes)
     }
 
     /// Reads the state with the last event of each object that has changed after `index`, in the order of these events.
     /// Without an index, or if it is too old, there are no events, and the caller has to read the whole state.
-    pub(crate) fn read_since<R>(&self, index: Option<u64>, look: impl FnOnce(&State, Option<Vec<Event>>) -> R) -> R {
+    pub(crate) fn read_since<R>(&self, index: Option<u64>, read: impl FnOnce(&State, Option<Vec<Event>>) -> R) -> R {
         let state = self.0.state.read();
         let events = index.and_then(|index| self.0.recent.lock().after(index));
-        look(&state, events)
+        read(&state, events)
     }
 
     /// Returns once the entry at `index` is applied here. Call this with a deadline, because that may never happen.
@@ -256,7 +256,7 @@ impl Replica {
 /// Number of objects that need no pause.
 const FREE: usize = 100;
 /// Pause after a round for each further object: several times the cost of looking at it.
-const OBJECT: Duration = Duration::from_micros(40);
+const PAUSE_PER_OBJECT: Duration = Duration::from_micros(40);
 
 /// Limits how often a loop looks at many objects. One round handles all changes since the last one, so a burst of
 /// changes that concern the same objects costs few rounds.
@@ -272,8 +272,8 @@ impl ScanThrottle {
     }
 
     /// Records that so many objects were just looked at.
-    pub(crate) fn looked(&mut self, objects: usize) {
-        let pause = OBJECT.saturating_mul(u32::try_from(objects.saturating_sub(FREE)).unwrap_or(u32::MAX));
+    pub(crate) fn record_scan(&mut self, objects: usize) {
+        let pause = PAUSE_PER_OBJECT.saturating_mul(u32::try_from(objects.saturating_sub(FREE)).unwrap_or(u32::MAX));
         self.0 = Some(Instant::now() + pause);
     }
 }
@@ -283,7 +283,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
     use wardroom_state::command::{Actor, Command};
-    use wardroom_state::ids::SecretId;
+    use wardroom_state::model::ids::SecretId;
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
@@ -347,9 +347,9 @@ mod tests {
         let first = replica.digest();
         assert_eq!(first, replica.read(|state| (7, state.digest())));
         // No cluster has two states at one index, so only this test sees that the second one is not hashed.
-        let scene = TestCluster::with_workers(1);
-        let nodes = scene.state.nodes().values().cloned().collect();
-        let command = Command::Bootstrap { cluster: scene.state.cluster().unwrap().clone(), nodes };
+        let cluster = TestCluster::with_workers(1);
+        let nodes = cluster.state.nodes().values().cloned().collect();
+        let command = Command::Bootstrap { cluster: cluster.state.cluster().unwrap().clone(), nodes };
         let mut other = State::default();
         other.apply(7, &Proposal { command, ..remove_what_is_not_there() }).unwrap();
         replica.replace(7, other);

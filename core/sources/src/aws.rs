@@ -12,7 +12,7 @@ use wardroom_keys::{SecretBytes, hex};
 use zeroize::Zeroizing;
 
 use crate::field::pick;
-use crate::http_client::Answer;
+use crate::http_client::HttpResponse;
 use crate::instance_role::{self, Keys};
 use crate::{Definition, Key, Kind, LISTED_MAX, SourceError, SourceRequest, shown};
 
@@ -47,10 +47,10 @@ impl AwsService {
     }
 }
 
-async fn keys(asking: &SourceRequest<'_>) -> Result<Keys, SourceError> {
-    let definition = asking.definition;
+async fn keys(request: &SourceRequest<'_>) -> Result<Keys, SourceError> {
+    let definition = request.definition;
     if let Some(role) = definition.get(Key::Role) {
-        return instance_role::aws(asking, role).await;
+        return instance_role::aws(request, role).await;
     }
     Ok(Keys {
         access_key_id: definition.need(Key::AccessKey)?.to_owned(),
@@ -63,7 +63,7 @@ async fn keys(asking: &SourceRequest<'_>) -> Result<Keys, SourceError> {
 /// The response of either service.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Found {
+struct ValueResponse {
     secret_string: Option<Zeroizing<String>>,
     secret_binary: Option<Zeroizing<String>>,
     parameter: Option<Parameter>,
@@ -87,32 +87,33 @@ struct Refused {
 }
 
 pub(crate) async fn read(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let service = AwsService::of(asking.definition);
+    let service = AwsService::of(request.definition);
     let name = if path.is_empty() { MISSING_NAME } else { path };
     let is_store = service.host == "ssm";
     // The Parameter Store refuses a name with a slash that does not begin with one.
     let lacks_slash = is_store && name.contains('/') && !name.starts_with('/') && !name.starts_with("arn:");
     let name = format!("{}{name}", if lacks_slash { "/" } else { "" });
     let (target, called) = service.read;
-    let mut question = serde_json::json!({ called: &name });
+    let mut query = serde_json::json!({ called: &name });
     if is_store {
-        question["WithDecryption"] = true.into();
+        query["WithDecryption"] = true.into();
     }
-    let answer = ask(asking, service, target, &question).await?;
+    let answer = ask(request, service, target, &query).await?;
     if answer.status != 200 {
         let refused = Refused::of(&answer);
         let is_good_login = path.is_empty() && AFTER_LOGIN.contains(&refused.kind.as_str());
         return if is_good_login {
             Ok(SecretBytes::default())
         } else {
-            Err(refused.error(answer.status, &name, asking.definition))
+            Err(refused.error(answer.status, &name, request.definition))
         };
     }
-    let found: Found = serde_json::from_slice(answer.body.expose()).map_err(|_| foreign(200, asking.definition))?;
+    let found: ValueResponse =
+        serde_json::from_slice(answer.body.expose()).map_err(|_| foreign(200, request.definition))?;
     if let Some(binary) = found.secret_binary {
         let bytes = STANDARD.decode(binary.as_bytes());
         let bytes = SecretBytes::new(bytes.map_err(|_| "its binary value is not base64")?);
@@ -123,18 +124,18 @@ pub(crate) async fn read(
 }
 
 async fn ask(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     service: &AwsService,
     target: &str,
-    question: &serde_json::Value,
-) -> Result<Answer, SourceError> {
-    let keys = keys(asking).await?;
-    let region = asking.definition.need(Key::Region)?;
+    query: &serde_json::Value,
+) -> Result<HttpResponse, SourceError> {
+    let keys = keys(request).await?;
+    let region = request.definition.need(Key::Region)?;
     let usual = || {
         let china = if region.starts_with("cn-") { ".cn" } else { "" };
         format!("https://{}.{region}.amazonaws.com{china}", service.host)
     };
-    let endpoint = asking.definition.get(Key::Endpoint).map_or_else(usual, str::to_owned);
+    let endpoint = request.definition.get(Key::Endpoint).map_or_else(usual, str::to_owned);
     let uri: Uri = format!("{}/", endpoint.trim_end_matches('/'))
         .parse()
         .map_err(|_| format!("{} is not an address", shown(&endpoint)))?;
@@ -146,14 +147,14 @@ async fn ask(
         headers.push(("x-amz-security-token", &keys.token));
     }
     headers.push(("x-amz-target", target));
-    let question = question.to_string();
+    let query = query.to_string();
     let signed = Signed { keys: &keys, region, service: service.host, time: &time };
-    let signature = signed.header(&Method::POST, &headers, question.as_bytes());
-    let mut request = Request::post(uri).header("authorization", signature);
+    let signature = signed.header(&Method::POST, &headers, query.as_bytes());
+    let mut http_request = Request::post(uri).header("authorization", signature);
     for (name, value) in headers {
-        request = request.header(name, value);
+        http_request = http_request.header(name, value);
     }
-    asking.web.ask(request.body(Bytes::from(question))).await
+    request.web.ask(http_request.body(Bytes::from(query))).await
 }
 
 /// A page of either service's list. An empty page may be followed by others.
@@ -171,9 +172,9 @@ struct Named {
     name: String,
 }
 
-pub(crate) async fn list(asking: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
-    let service = AwsService::of(asking.definition);
-    let mut question = if service.host == "ssm" {
+pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
+    let service = AwsService::of(request.definition);
+    let mut query = if service.host == "ssm" {
         // The Parameter Store's prefix: `/prod` for `/prod/db`.
         let path = format!("/{}", prefix.trim_matches('/'));
         serde_json::json!({ "Path": path, "Recursive": true, "MaxResults": 10 })
@@ -184,14 +185,14 @@ pub(crate) async fn list(asking: &SourceRequest<'_>, prefix: &str) -> Result<Vec
     };
     let mut names = Vec::new();
     loop {
-        let answer = ask(asking, service, service.list, &question).await?;
+        let answer = ask(request, service, service.list, &query).await?;
         if answer.status != 200 {
-            return Err(Refused::of(&answer).error(answer.status, prefix, asking.definition));
+            return Err(Refused::of(&answer).error(answer.status, prefix, request.definition));
         }
-        let page: Page = serde_json::from_slice(answer.body.expose()).map_err(|_| foreign(200, asking.definition))?;
+        let page: Page = serde_json::from_slice(answer.body.expose()).map_err(|_| foreign(200, request.definition))?;
         names.extend(page.secret_list.into_iter().map(|named| named.name));
         match page.next_token {
-            Some(next) if names.len() <= LISTED_MAX => question["NextToken"] = next.into(),
+            Some(next) if names.len() <= LISTED_MAX => query["NextToken"] = next.into(),
             _ => return Ok(names),
         }
     }
@@ -207,17 +208,18 @@ fn foreign(status: u16, definition: &Definition) -> SourceError {
 
 impl Refused {
     /// AWS names the error in the response. The status is 400 for nearly all of them.
-    fn of(answer: &Answer) -> Self {
-        let mut told: Self = serde_json::from_slice(answer.body.expose()).unwrap_or_default();
-        if let Some((_, kind)) = told.kind.rsplit_once('#') {
-            told.kind = kind.to_owned();
+    fn of(answer: &HttpResponse) -> Self {
+        let mut error: Self = serde_json::from_slice(answer.body.expose()).unwrap_or_default();
+        if let Some((_, kind)) = error.kind.rsplit_once('#') {
+            error.kind = kind.to_owned();
         }
-        told
+        error
     }
 
     fn error(&self, status: u16, name: &str, definition: &Definition) -> SourceError {
         let message = if self.message.is_empty() { &self.also_message } else { &self.message };
-        let (name, message) = (shown(name), shown(message));
+        let name = shown(name);
+        let message = shown(message);
         match self.kind.as_str() {
             "ResourceNotFoundException" | "ParameterNotFound" => SourceError::missing(format!("{name} does not exist")),
             "AccessDeniedException" => SourceError::denied(format!("the login may not read {name}: {message}")),
@@ -248,10 +250,11 @@ impl Signed<'_> {
         let lines = headers.iter().fold(String::new(), |lines, (name, value)| lines + name + ":" + value + "\n");
         let names: Vec<&str> = headers.iter().map(|(name, _)| *name).collect();
         let names = names.join(";");
-        let request = format!("{method}\n/\n\n{lines}\n{names}\n{}", hex(&Sha256::digest(body)));
+        let http_request = format!("{method}\n/\n\n{lines}\n{names}\n{}", hex(&Sha256::digest(body)));
         let date = &self.time[..8];
         let scope = format!("{date}/{}/{}/aws4_request", self.region, self.service);
-        let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", self.time, hex(&Sha256::digest(request.as_bytes())));
+        let text =
+            format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", self.time, hex(&Sha256::digest(http_request.as_bytes())));
         let first = Zeroizing::new(format!("AWS4{}", self.keys.secret_access_key.as_str()));
         let parts = [date, self.region, self.service, "aws4_request", &text];
         let signature = parts.iter().fold(first.as_bytes().to_vec(), |key, part| {

@@ -10,7 +10,7 @@ use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
 use crate::field::pick;
-use crate::http_client::{Answer, encoded};
+use crate::http_client::{HttpResponse, encoded};
 use crate::token_cache::Token;
 use crate::{Key, LISTED_MAX, SourceError, SourceRequest, instance_role, shown};
 
@@ -48,7 +48,7 @@ struct Listed {
 }
 
 #[derive(Deserialize)]
-struct Found {
+struct SecretResponse {
     value: Zeroizing<String>,
 }
 
@@ -68,14 +68,14 @@ struct Reason {
 }
 
 pub(crate) async fn read(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let endpoint = asking.definition.need(Key::Endpoint)?.trim_end_matches('/');
+    let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
     let address = |name: &str| format!("{endpoint}/secrets/{name}?api-version={VERSION}");
-    if asking.is_test {
-        let answer = get(asking, &address(MISSING_NAME)).await?;
+    if request.is_test {
+        let answer = get(request, &address(MISSING_NAME)).await?;
         return match (answer.status, inner_code(&refused(&answer))) {
             (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(words(&answer, "the vault")),
             // The login may still have permissions for single secrets.
@@ -87,34 +87,34 @@ pub(crate) async fn read(
     if !path.bytes().all(fits) {
         return Err(format!("{} is not a valid name; names have only letters, digits and -", shown(path)).into());
     }
-    let found: Found = ask(asking, &address(path), path).await?;
+    let found: SecretResponse = ask(request, &address(path), path).await?;
     pick(&found.value, field)
 }
 
-async fn get(asking: &SourceRequest<'_>, question: &str) -> Result<Answer, SourceError> {
-    let token = log_in(asking).await?;
-    let request = Request::get(question).header("authorization", format!("Bearer {}", token.as_str()));
-    let answer = asking.web.ask(request.body(Bytes::new())).await?;
+async fn get(request: &SourceRequest<'_>, query: &str) -> Result<HttpResponse, SourceError> {
+    let token = log_in(request).await?;
+    let http_request = Request::get(query).header("authorization", format!("Bearer {}", token.as_str()));
+    let answer = request.web.ask(http_request.body(Bytes::new())).await?;
     if answer.status == 401 {
-        asking.logins.forget(asking.definition);
+        request.logins.forget(request.definition);
     }
     Ok(answer)
 }
 
-async fn ask<T: DeserializeOwned>(asking: &SourceRequest<'_>, question: &str, about: &str) -> Result<T, SourceError> {
-    let answer = get(asking, question).await?;
+async fn ask<T: DeserializeOwned>(request: &SourceRequest<'_>, query: &str, about: &str) -> Result<T, SourceError> {
+    let answer = get(request, query).await?;
     if answer.status != 200 {
         return Err(words(&answer, about));
     }
     serde_json::from_slice(answer.body.expose()).map_err(|_| SourceError::foreign(answer.status, "Azure"))
 }
 
-pub(crate) async fn list(asking: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
-    let endpoint = asking.definition.need(Key::Endpoint)?.trim_end_matches('/');
-    let mut question = format!("{endpoint}/secrets?api-version={VERSION}");
+pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
+    let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
+    let mut query = format!("{endpoint}/secrets?api-version={VERSION}");
     let mut names = Vec::new();
     loop {
-        let page: Page = ask(asking, &question, "the list").await?;
+        let page: Page = ask(request, &query, "the list").await?;
         let own = page.value.into_iter().filter(|listed| !listed.managed);
         let own = own.filter_map(|listed| listed.id.rsplit('/').next().map(str::to_owned));
         names.extend(own.filter(|name| name.starts_with(prefix)));
@@ -124,7 +124,7 @@ pub(crate) async fn list(asking: &SourceRequest<'_>, prefix: &str) -> Result<Vec
             Some(next) if !is_same_host(&next, endpoint) => {
                 return Err("the next page of its list is on another host, to which the login is not sent".into());
             }
-            Some(next) => question = next,
+            Some(next) => query = next,
         }
     }
 }
@@ -147,14 +147,14 @@ fn cloud(endpoint: &str) -> (String, &'static str) {
     (format!("https://{vaults}"), authority)
 }
 
-async fn log_in(asking: &SourceRequest<'_>) -> Result<Token, SourceError> {
-    if let Some(token) = asking.logins.get(asking.definition) {
+async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
+    if let Some(token) = request.logins.get(request.definition) {
         return Ok(token);
     }
-    let (resource, authority) = cloud(asking.definition.need(Key::Endpoint)?);
-    let answer = match asking.definition.get(Key::Role) {
-        Some(_) => instance_role::azure(asking, &encoded(&resource).replace('/', "%2F")).await?,
-        None => as_application(asking, &resource, authority).await?,
+    let (resource, authority) = cloud(request.definition.need(Key::Endpoint)?);
+    let answer = match request.definition.get(Key::Role) {
+        Some(_) => instance_role::azure(request, &encoded(&resource).replace('/', "%2F")).await?,
+        None => as_application(request, &resource, authority).await?,
     };
     let logged_in: Result<LoggedIn, _> = serde_json::from_slice(answer.body.expose());
     let Ok(logged_in) = logged_in else {
@@ -169,12 +169,16 @@ async fn log_in(asking: &SourceRequest<'_>) -> Result<Token, SourceError> {
     };
     let life = &logged_in.expires_in;
     let life = life.as_u64().or_else(|| life.as_str()?.parse().ok()).unwrap_or(0);
-    asking.logins.keep(asking.definition, &logged_in.access_token, Duration::from_secs(life), String::new());
+    request.logins.keep(request.definition, &logged_in.access_token, Duration::from_secs(life), None);
     Ok(logged_in.access_token)
 }
 
-async fn as_application(asking: &SourceRequest<'_>, resource: &str, authority: &str) -> Result<Answer, SourceError> {
-    let definition = asking.definition;
+async fn as_application(
+    request: &SourceRequest<'_>,
+    resource: &str,
+    authority: &str,
+) -> Result<HttpResponse, SourceError> {
+    let definition = request.definition;
     let authority = definition.get(Key::Authority).unwrap_or(authority).trim_end_matches('/');
     let text = |key| definition.need(key).map(|text| encoded(text).replace('/', "%2F"));
     let body = format!(
@@ -183,12 +187,12 @@ async fn as_application(asking: &SourceRequest<'_>, resource: &str, authority: &
         text(Key::ClientSecret)?,
         encoded(&format!("{resource}/.default")).replace('/', "%2F"),
     );
-    let request = Request::post(format!("{authority}/{}/oauth2/v2.0/token", text(Key::Tenant)?))
+    let http_request = Request::post(format!("{authority}/{}/oauth2/v2.0/token", text(Key::Tenant)?))
         .header("content-type", "application/x-www-form-urlencoded");
-    asking.web.ask(request.body(Bytes::from(body))).await
+    request.web.ask(http_request.body(Bytes::from(body))).await
 }
 
-fn refused(answer: &Answer) -> Reason {
+fn refused(answer: &HttpResponse) -> Reason {
     serde_json::from_slice::<Refused>(answer.body.expose()).unwrap_or_default().error
 }
 
@@ -196,7 +200,7 @@ fn inner_code(error: &Reason) -> &str {
     error.innererror.as_ref().map_or("", |inner| inner.code.as_str())
 }
 
-fn words(answer: &Answer, path: &str) -> SourceError {
+fn words(answer: &HttpResponse, path: &str) -> SourceError {
     let error = refused(answer);
     let path = shown(path);
     match (answer.status, inner_code(&error)) {
@@ -232,7 +236,7 @@ mod tests {
         for (endpoint, turns) in clouds {
             let with = [(Key::Endpoint, endpoint), (Key::Tenant, "t"), (Key::Client, "c"), (Key::ClientSecret, "s")];
             let (definition, server) = played(Kind::AzureKv, &with, turns).await;
-            log_in(&Sources::default().asking(&definition).unwrap()).await.unwrap();
+            log_in(&Sources::default().request(&definition).unwrap()).await.unwrap();
             server.await.unwrap();
         }
         assert_eq!(cloud("https://shop.vault.azure.cn").1, "https://login.chinacloudapi.cn");

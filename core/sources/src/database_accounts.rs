@@ -49,22 +49,22 @@ enum Tls {
 }
 
 impl<'a> Server<'a> {
-    pub(crate) fn of(asking: &SourceRequest<'a>) -> Result<Self, SourceError> {
-        let (usual, database) = match asking.definition.kind {
+    pub(crate) fn of(request: &SourceRequest<'a>) -> Result<Self, SourceError> {
+        let (usual, database) = match request.definition.kind {
             Kind::Mariadb => (3306, ""),
             _ => (5432, "postgres"),
         };
-        let endpoint = asking.definition.need(Key::Endpoint)?;
+        let endpoint = request.definition.need(Key::Endpoint)?;
         let with_port = endpoint.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let (host, port) = with_port.unwrap_or((endpoint, usual));
-        let tls = if asking.definition.get(Key::Plain).is_some() {
+        let tls = if request.definition.get(Key::Plain).is_some() {
             Tls::Never
-        } else if is_local(host) && asking.definition.get(Key::Roots).is_none() {
+        } else if is_local(host) && request.definition.get(Key::Roots).is_none() {
             Tls::IfPossible
         } else {
             Tls::Always
         };
-        Ok(Self { host, port, database: asking.definition.get(Key::Database).unwrap_or(database), tls })
+        Ok(Self { host, port, database: request.definition.get(Key::Database).unwrap_or(database), tls })
     }
 
     /// The error for a server without TLS.
@@ -84,8 +84,8 @@ impl<'a> Server<'a> {
             }
             match secure.await {
                 Err(error) if self.tls == Tls::IfPossible => plain.await.map_err(|plain| {
-                    let is_told = error == plain || error.text == self.no_tls();
-                    if is_told { plain } else { plain.within(|plain| format!("{error}; without TLS: {plain}")) }
+                    let adds_nothing = error == plain || error.text == self.no_tls();
+                    if adds_nothing { plain } else { plain.within(|plain| format!("{error}; without TLS: {plain}")) }
                 }),
                 session => session,
             }
@@ -95,24 +95,24 @@ impl<'a> Server<'a> {
 }
 
 /// Checks whether a login for the role could be created, and changes nothing.
-pub(crate) async fn check(asking: &SourceRequest<'_>, path: &str) -> Result<SecretBytes, SourceError> {
-    let role = if path.is_empty() { None } else { Some(place(asking, path)?.role) };
-    match asking.definition.kind {
-        Kind::Mariadb => mariadb::check(asking, role).await?,
-        _ => postgres::check(asking, role).await?,
+pub(crate) async fn check(request: &SourceRequest<'_>, path: &str) -> Result<SecretBytes, SourceError> {
+    let role = if path.is_empty() { None } else { Some(place(request, path)?.role) };
+    match request.definition.kind {
+        Kind::Mariadb => mariadb::check(request, role).await?,
+        _ => postgres::check(request, role).await?,
     }
     Ok(SecretBytes::default())
 }
 
 pub(crate) async fn make(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     path: &str,
     order: &NewValueRequest<'_>,
 ) -> Result<SecretBytes, SourceError> {
-    let place = place(asking, path)?;
+    let place = place(request, path)?;
     let account = match order.current {
         None => {
-            check_is_unused(asking, place.role).await?;
+            check_is_unused(request, place.role).await?;
             name(place.role, 1)
         }
         Some(current) => name(place.role, other(&place, current)?),
@@ -123,34 +123,34 @@ pub(crate) async fn make(
         // Writing to a string cannot fail.
         let _ = write!(password, "{byte:02x}");
     }
-    let opened = match asking.definition.kind {
-        Kind::Mariadb => mariadb::open(asking, place.role, &account, &password).await,
-        _ => postgres::open(asking, place.role, &account, &password).await,
+    let opened = match request.definition.kind {
+        Kind::Mariadb => mariadb::open(request, place.role, &account, &password).await,
+        _ => postgres::open(request, place.role, &account, &password).await,
     };
     if let Err(why) = opened {
         if order.current.is_none() {
             // Locks the account again, because the next attempt would take it for another secret's. Another manager may
             // also have created a later login.
-            let _ = lock(asking, &account).await;
+            let _ = lock(request, place.role, &account).await;
         }
         return Err(why);
     }
-    Ok(written(&Server::of(asking)?, asking.definition.kind, &place, &account, &password))
+    Ok(written(&Server::of(request)?, request.definition.kind, &place, &account, &password))
 }
 
 /// Refuses a role with an open account, which may belong to another secret, also of another cluster. That secret would
 /// lose its login now or with the next rotation.
-async fn check_is_unused(asking: &SourceRequest<'_>, role: &str) -> Result<(), SourceError> {
-    let accounts = [name(role, 1), name(role, 2)];
-    let (open, close) = match asking.definition.kind {
-        Kind::Mariadb => (mariadb::first_open(asking, role, &accounts).await?, "ALTER USER ... ACCOUNT LOCK"),
-        _ => (postgres::first_open(asking, &accounts).await?, "ALTER ROLE ... NOLOGIN"),
+async fn check_is_unused(request: &SourceRequest<'_>, role: &str) -> Result<(), SourceError> {
+    let accounts = accounts(role);
+    let (open, close) = match request.definition.kind {
+        Kind::Mariadb => (mariadb::first_open(request, role, &accounts).await?, "ALTER USER ... ACCOUNT LOCK"),
+        _ => (postgres::first_open(request, &accounts).await?, "ALTER ROLE ... NOLOGIN"),
     };
     match open {
         None => Ok(()),
         Some(account) => Err(format!(
-            "{account} can already log in, and programs may use it; give this secret its own role, or close that account \
-             with {close}"
+            "{account} can already log in, and programs may use it; give this secret its own role, or close that \
+             account with {close}"
         )
         .into()),
     }
@@ -158,27 +158,27 @@ async fn check_is_unused(asking: &SourceRequest<'_>, role: &str) -> Result<(), S
 
 /// Closes the account that `current` does not name, or both accounts without `current`. Open connections continue.
 pub(crate) async fn close(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     path: &str,
     current: Option<&SecretBytes>,
 ) -> Result<(), SourceError> {
-    let place = place(asking, path)?;
+    let place = place(request, path)?;
     if let Some(current) = current {
-        return lock(asking, &name(place.role, other(&place, current)?)).await;
+        return lock(request, place.role, &name(place.role, other(&place, current)?)).await;
     }
-    let [first, second] = [name(place.role, 1), name(place.role, 2)];
+    let [first, second] = accounts(place.role);
     for account in [&first, &second] {
-        let locked = lock(asking, account).await;
+        let locked = lock(request, place.role, account).await;
         locked
             .map_err(|error| error.within(|why| format!("{first} and {second} may still be able to log in: {why}")))?;
     }
     Ok(())
 }
 
-async fn lock(asking: &SourceRequest<'_>, account: &str) -> Result<(), SourceError> {
-    match asking.definition.kind {
-        Kind::Mariadb => mariadb::close(asking, account).await,
-        _ => postgres::close(asking, account).await,
+async fn lock(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
+    match request.definition.kind {
+        Kind::Mariadb => mariadb::close(request, account).await,
+        _ => postgres::close(request, role, account).await,
     }
 }
 
@@ -192,22 +192,26 @@ pub(crate) fn cannot_log_in(account: &str, error: SourceError) -> SourceError {
     error.within(|why| format!("{account} cannot log in with its new password: {why}"))
 }
 
+pub(crate) fn accounts(role: &str) -> [String; 2] {
+    [name(role, 1), name(role, 2)]
+}
+
 fn name(role: &str, number: u8) -> String {
     format!("{role}_{number}")
 }
 
-fn place<'a>(asking: &SourceRequest<'_>, path: &'a str) -> Result<DatabaseRole<'a>, SourceError> {
+fn place<'a>(request: &SourceRequest<'_>, path: &'a str) -> Result<DatabaseRole<'a>, SourceError> {
     let (role, form) = split(path);
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
     if role.is_empty() || role.len() > LONGEST_ROLE || !role.bytes().all(fits) {
         let role = shown(role);
         return Err(format!("{role} is not a valid role; use at most {LONGEST_ROLE} letters, digits, - and _").into());
     }
-    let own = asking.definition.need(Key::User)?;
+    let own = request.definition.need(Key::User)?;
     if [role.to_owned(), name(role, 1), name(role, 2)].iter().any(|name| name == own) {
         return Err(format!("{own} is the managers' own login; use another role for programs").into());
     }
-    let form = match (form, asking.definition.kind) {
+    let form = match (form, request.definition.kind) {
         (None, _) => Form::Json,
         (Some("url"), _) => Form::Url,
         (Some("service"), Kind::Postgres) => Form::Service,
@@ -282,9 +286,10 @@ mod tests {
             ("db.example.org", &[], "TLS failed"),
             ("db.example.org", &[Key::Plain], "refused"),
         ] {
-            let (definition, sources) = (address(host, with), Sources::default());
-            let asking = sources.asking(&definition);
-            let server = asking.as_ref().map_err(Clone::clone).and_then(Server::of);
+            let definition = address(host, with);
+            let sources = Sources::default();
+            let request = sources.request(&definition);
+            let server = request.as_ref().map_err(Clone::clone).and_then(Server::of);
             let server = server.unwrap_or_else(|why| panic!("{why}"));
             let session = server.log_in(async { Err("TLS failed".into()) }, async { Err("refused".into()) });
             assert_eq!(session.await, Err::<(), _>(expected.into()), "{host}");

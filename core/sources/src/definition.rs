@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
+use crate::SourceError;
 use crate::http_client::is_local;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +82,21 @@ pub struct Definition {
     with: BTreeMap<Key, Zeroizing<String>>,
 }
 
+/// Why a stored definition cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum DefinitionError {
+    #[error("its {} is missing; add the source again", format!("{:?}", .0).to_lowercase())]
+    Missing(Key),
+    #[error("this version of wardroom does not know this kind of source; upgrade it")]
+    UnknownKind,
+}
+
+impl From<DefinitionError> for SourceError {
+    fn from(error: DefinitionError) -> Self {
+        error.to_string().into()
+    }
+}
+
 impl Definition {
     pub fn new(kind: Kind) -> Self {
         Self { kind, with: BTreeMap::new() }
@@ -94,9 +110,8 @@ impl Definition {
         self.with.get(&key).map(|value| value.as_str())
     }
 
-    pub fn need(&self, key: Key) -> Result<&str, String> {
-        let missing = || format!("its {key:?} is missing; add the source again").to_lowercase();
-        self.get(key).ok_or_else(missing)
+    pub fn need(&self, key: Key) -> Result<&str, DefinitionError> {
+        self.get(key).ok_or(DefinitionError::Missing(key))
     }
 
     /// The parts of the login that must never be shown.
@@ -121,9 +136,8 @@ impl Definition {
         SecretBytes::new(serde_json::to_vec(self).expect("names and texts are JSON"))
     }
 
-    pub fn from_bytes(bytes: &SecretBytes) -> Result<Self, String> {
+    pub fn from_bytes(bytes: &SecretBytes) -> Result<Self, DefinitionError> {
         // Omits the parser's error, which could show a part of the login.
-        serde_json::from_slice(bytes.expose())
-            .map_err(|_| "this version of wardroom does not know this kind of source; upgrade it".to_owned())
+        serde_json::from_slice(bytes.expose()).map_err(|_| DefinitionError::UnknownKind)
     }
 }

@@ -1,10 +1,10 @@
 //! Defines the error of a source: a text, and a kind that tells whether another attempt can help.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 
 /// Why a source did not do what was asked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
 pub struct SourceError {
     /// `NotFound` if the source lacks the value, `PermissionDenied` if it refuses the login or the access,
     /// `NotConnected` if it does not answer now, else `Other`.
@@ -67,11 +67,5 @@ impl From<&str> for SourceError {
 impl From<SourceError> for io::Error {
     fn from(error: SourceError) -> Self {
         Self::new(error.kind, error.text)
-    }
-}
-
-impl fmt::Display for SourceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }

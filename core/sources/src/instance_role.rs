@@ -9,12 +9,12 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use crate::http_client::Answer;
+use crate::http_client::HttpResponse;
 use crate::token_cache::Token;
 use crate::{Key, SourceError, SourceRequest};
 
 /// Metadata services respond at once, but an instance's may be unreachable from a container.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The metadata service of AWS and Azure instances.
 const INSTANCE: &str = "http://169.254.169.254";
 /// The credentials service of AWS containers. Environment variables name its path.
@@ -32,64 +32,65 @@ pub(crate) struct Keys {
 }
 
 /// Returns the credentials of the role, and caches them until they expire.
-pub(crate) async fn aws(asking: &SourceRequest<'_>, role: &str) -> Result<Keys, SourceError> {
+pub(crate) async fn aws(request: &SourceRequest<'_>, role: &str) -> Result<Keys, SourceError> {
     let read =
         |text: &str| serde_json::from_str::<Keys>(text).map_err(|_| "the response has no credentials of a role".into());
-    if let Some(known) = asking.logins.get(asking.definition) {
+    if let Some(known) = request.logins.get(request.definition) {
         return read(&known);
     }
     let answer = if role == "container" {
-        container(asking).await?
+        container(request).await?
     } else {
-        let at = asking.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE);
+        let at = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE);
         let life = [("X-aws-ec2-metadata-token-ttl-seconds", "21600")];
-        let token = text(&ask(asking, Method::PUT, &format!("{at}/latest/api/token"), &life).await?)?;
+        let token = text(&ask(request, Method::PUT, &format!("{at}/latest/api/token"), &life).await?)?;
         let by = [("X-aws-ec2-metadata-token", token.as_str())];
-        let name = text(&ask(asking, Method::GET, &format!("{at}/{OF_AWS}"), &by).await?)?;
+        let name = text(&ask(request, Method::GET, &format!("{at}/{OF_AWS}"), &by).await?)?;
         let name = name.lines().next().unwrap_or_default();
-        ask(asking, Method::GET, &format!("{at}/{OF_AWS}{name}"), &by).await?
+        ask(request, Method::GET, &format!("{at}/{OF_AWS}{name}"), &by).await?
     };
     let answer = text(&answer)?;
     let keys = read(&answer)?;
     let end: Timestamp = keys.expiration.parse().map_err(|_| "the credentials of the role have no expiry time")?;
     let left = u64::try_from(end.as_second().saturating_sub(Timestamp::now().as_second())).unwrap_or(0);
-    asking.logins.keep(asking.definition, &answer, Duration::from_secs(left), String::new());
+    request.logins.keep(request.definition, &answer, Duration::from_secs(left), None);
     Ok(keys)
 }
 
 /// Uses the environment variables of an AWS container. Reads the token's file each time, because it changes.
-async fn container(asking: &SourceRequest<'_>) -> Result<Answer, SourceError> {
+async fn container(request: &SourceRequest<'_>) -> Result<HttpResponse, SourceError> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let relative = || Some(format!("{CONTAINER}{}", variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")?));
-    let at = asking.definition.get(Key::RoleEndpoint).map(str::to_owned);
+    let at = request.definition.get(Key::RoleEndpoint).map(str::to_owned);
     let at = at.or_else(|| variable("AWS_CONTAINER_CREDENTIALS_FULL_URI")).or_else(relative);
     let at = at.ok_or("the manager does not run in an AWS container with a role")?;
     let file = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE").and_then(|path| std::fs::read_to_string(path).ok());
     let token = file.or_else(|| variable("AWS_CONTAINER_AUTHORIZATION_TOKEN")).map(Zeroizing::new);
     let by = token.as_ref().map(|token| ("authorization", token.trim()));
-    ask(asking, Method::GET, &at, by.as_slice()).await
+    ask(request, Method::GET, &at, by.as_slice()).await
 }
 
 /// Returns a token for the identity of an Azure instance.
-pub(crate) async fn azure(asking: &SourceRequest<'_>, scope: &str) -> Result<Answer, SourceError> {
-    let at = asking.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE);
-    let question = format!("{at}/metadata/identity/oauth2/token?api-version=2018-02-01&resource={scope}");
-    ask(asking, Method::GET, &question, &[("metadata", "true")]).await
+pub(crate) async fn azure(request: &SourceRequest<'_>, scope: &str) -> Result<HttpResponse, SourceError> {
+    let at = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE);
+    let query = format!("{at}/metadata/identity/oauth2/token?api-version=2018-02-01&resource={scope}");
+    ask(request, Method::GET, &query, &[("metadata", "true")]).await
 }
 
 async fn ask(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     method: Method,
     at: &str,
     headers: &[(&str, &str)],
-) -> Result<Answer, SourceError> {
-    let mut request = Request::builder().method(method).uri(at);
+) -> Result<HttpResponse, SourceError> {
+    let mut http_request = Request::builder().method(method).uri(at);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        http_request = http_request.header(*name, *value);
     }
-    let answer = tokio::time::timeout(PATIENCE, asking.web.ask(request.body(Bytes::new()))).await;
+    let answer = tokio::time::timeout(TIMEOUT, request.web.ask(http_request.body(Bytes::new()))).await;
     let answer = answer.map_err(|_elapsed| {
-        "no credentials service responds for this manager's role; for a container on an instance, set the instance's hop limit to 2"
+        "no credentials service responds for this manager's role; for a container on an instance, set the instance's \
+         hop limit to 2"
     })??;
     match answer.status {
         200 => Ok(answer),
@@ -98,7 +99,7 @@ async fn ask(
     }
 }
 
-fn text(answer: &Answer) -> Result<Token, SourceError> {
+fn text(answer: &HttpResponse) -> Result<Token, SourceError> {
     let text = std::str::from_utf8(answer.body.expose()).map_err(|_| "the response is not text")?;
     Ok(Zeroizing::new(text.to_owned()))
 }

@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
-};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::BoxFuture;
 use http::{Request, Uri};
 use hyper::body::Bytes;
+use jsonwebtoken::errors::ErrorKind as JwtError;
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -32,8 +30,9 @@ const KEYS_KEPT: Duration = Duration::from_secs(600);
 /// The shortest time between two requests to an issuer.
 const REQUESTS_APART: Duration = Duration::from_secs(10);
 /// What to do if the CA of an issuer is unknown.
-const UNTRUSTED: &str =
-    "add that CA to the CAs of each manager's machine, or to the file in SSL_CERT_FILE, and restart them";
+const UNTRUSTED: &str = "an admin names that CA with --ca-file when adding the runner";
+/// The algorithms of CI systems. Each belongs to one kind of public key, so a token cannot choose a weaker one.
+const ALGORITHMS: [Algorithm; 2] = [Algorithm::RS256, Algorithm::ES256];
 /// The variables of a GitHub job that may request its identity token.
 const REQUEST_URL: &str = "ACTIONS_ID_TOKEN_REQUEST_URL";
 const REQUEST_TOKEN: &str = "ACTIONS_ID_TOKEN_REQUEST_TOKEN";
@@ -44,29 +43,21 @@ struct Configuration {
     jwks_uri: String,
 }
 
+/// A CI system that signs identity tokens.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Issuer {
+    pub url: String,
+    /// CA certificates in PEM that are trusted for this issuer, besides those of the machine. May be empty.
+    pub extra_roots: String,
+}
+
 #[derive(Deserialize)]
+struct Published {
+    keys: Vec<Value>,
+}
+
 struct Keys {
-    keys: Vec<Key>,
-}
-
-/// A key in the form of RFC 7517. Its numbers are in base64.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Key {
-    kid: String,
-    kty: String,
-    crv: String,
-    n: String,
-    e: String,
-    x: String,
-    y: String,
-}
-
-#[derive(Deserialize)]
-struct Header {
-    alg: String,
-    #[serde(default)]
-    kid: String,
+    keys: Vec<Jwk>,
 }
 
 #[derive(Deserialize)]
@@ -108,7 +99,7 @@ pub fn own_token<'a>(
 /// Checks identity tokens. Remembers the keys of their issuers, because anybody can send tokens, and must not make a
 /// manager send as many requests.
 #[derive(Default)]
-pub struct Issuers(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<KnownKeys>>>>);
+pub struct Issuers(Mutex<BTreeMap<Issuer, Arc<tokio::sync::Mutex<KnownKeys>>>>);
 
 /// What one issuer has sent. A failed request leaves its keys valid until they are old.
 #[derive(Default)]
@@ -121,25 +112,25 @@ impl Issuers {
     /// Checks a token with the keys of this issuer, and returns its claims.
     pub fn claims<'a>(
         &'a self,
-        issuer: &'a str,
+        issuer: Issuer,
         audience: &'a str,
         token: &'a SecretBytes,
         now_ms: i64,
     ) -> BoxFuture<'a, Result<Claims, SourceError>> {
         Box::pin(async move {
-            let key = header(token).map_err(SourceError::denied)?.kid;
+            let key = header(token)?.kid.unwrap_or_default();
             let known =
-                Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(issuer.to_owned()).or_default());
+                Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(issuer.clone()).or_default());
             // In its own task: if a caller that disconnects ended the request, the next one would begin another.
-            let keys = tokio::spawn(keys(known, issuer.to_owned(), key)).await;
+            let keys = tokio::spawn(keys(known, issuer.clone(), key)).await;
             let keys = keys.map_err(|error| error.to_string())??;
-            checked(issuer, audience, token, &keys, now_ms / 1_000).map_err(SourceError::denied)
+            Ok(checked(&issuer.url, audience, token, &keys, now_ms / 1_000)?)
         })
     }
 }
 
 /// The keys of the issuer: those that it sent last, unless they are old or lack the key with that id.
-async fn keys(known: Arc<tokio::sync::Mutex<KnownKeys>>, issuer: String, id: String) -> Result<Arc<Keys>, SourceError> {
+async fn keys(known: Arc<tokio::sync::Mutex<KnownKeys>>, issuer: Issuer, id: String) -> Result<Arc<Keys>, SourceError> {
     // Others wait here for the same answer.
     let mut known = known.lock().await;
     if let Some((at, keys)) = &known.keys
@@ -162,20 +153,22 @@ async fn keys(known: Arc<tokio::sync::Mutex<KnownKeys>>, issuer: String, id: Str
 }
 
 /// Checks that the issuer has exactly this address, and publishes keys.
-pub fn check_issuer(issuer: &str) -> BoxFuture<'_, Result<(), SourceError>> {
+pub fn check_issuer(issuer: Issuer) -> BoxFuture<'static, Result<(), SourceError>> {
     Box::pin(async move {
-        let is_empty = read_keys(issuer).await?.keys.is_empty();
-        if is_empty { Err(format!("{issuer} publishes no keys").into()) } else { Ok(()) }
+        let is_empty = read_keys(&issuer).await?.keys.is_empty();
+        if is_empty { Err(format!("{} publishes no keys", issuer.url).into()) } else { Ok(()) }
     })
 }
 
-async fn read_keys(issuer: &str) -> Result<Keys, SourceError> {
-    let web = Web::with(None, None)?.advising(UNTRUSTED);
-    let configuration: Configuration = get(&web, &format!("{}{DISCOVERY}", issuer.trim_end_matches('/'))).await?;
-    if configuration.issuer != issuer {
-        return Err(format!("{issuer} says that it is {}", shown(&configuration.issuer)).into());
+async fn read_keys(Issuer { url, extra_roots }: &Issuer) -> Result<Keys, SourceError> {
+    let web = Web::with_extra_roots(extra_roots)?.advising(UNTRUSTED);
+    let configuration: Configuration = get(&web, &format!("{}{DISCOVERY}", url.trim_end_matches('/'))).await?;
+    if configuration.issuer != *url {
+        return Err(format!("{url} says that it is {}", shown(&configuration.issuer)).into());
     }
-    get(&web, &configuration.jwks_uri).await
+    let published: Published = get(&web, &configuration.jwks_uri).await?;
+    // A key of an unknown kind does not make the others useless.
+    Ok(Keys { keys: published.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect() })
 }
 
 /// Whether keys may be read from this address: over HTTPS, or from this machine.
@@ -196,39 +189,74 @@ async fn get<T: DeserializeOwned>(web: &Web, url: &str) -> Result<T, SourceError
     serde_json::from_slice(answer.body.expose()).map_err(|_| format!("{} has an unexpected answer", shown(url)).into())
 }
 
-fn text_of(token: &SecretBytes) -> Result<&str, String> {
-    std::str::from_utf8(token.expose()).map(str::trim).map_err(|_| "it is not text".to_owned())
+/// Why an identity token is refused. The errors of the parser are left out, because they may quote the token.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum TokenError {
+    #[error("it is not a signed identity token")]
+    NotAToken,
+    #[error("it is damaged")]
+    Damaged,
+    #[error("no key of {issuer} has signed it")]
+    NotSigned { issuer: String },
+    #[error("it is from {}", shown(.0))]
+    OtherIssuer(String),
+    #[error("its audience is {}, not {expected}", shown(.actual))]
+    OtherAudience { actual: String, expected: String },
+    #[error("it is not valid now; if it is new, a clock is wrong")]
+    NotValidNow,
 }
 
-fn header(token: &SecretBytes) -> Result<Header, String> {
-    part(text_of(token)?.split('.').next().unwrap_or_default())
-}
-
-fn checked(issuer: &str, audience: &str, token: &SecretBytes, keys: &Keys, now: i64) -> Result<Claims, String> {
-    let header = header(token)?;
-    let (signed, signature) = text_of(token)?.rsplit_once('.').ok_or("it is no identity token")?;
-    let (_, payload) = signed.split_once('.').ok_or("it is no identity token")?;
-    let signature = decoded(signature)?;
-    if !keys.with_id(&header.kid).any(|key| key.has_signed(&header.alg, signed.as_bytes(), &signature)) {
-        return Err(format!("no key of {issuer} has signed it"));
+impl From<TokenError> for SourceError {
+    fn from(error: TokenError) -> Self {
+        Self::denied(error.to_string())
     }
-    let limits: Limits = part(payload)?;
+}
+
+fn header(token: &SecretBytes) -> Result<Header, TokenError> {
+    let header = jsonwebtoken::decode_header(token.expose().trim_ascii());
+    header.map_err(|_| TokenError::NotAToken)
+}
+
+/// The claims of a token that one of the keys has signed.
+fn signed_claims(issuer: &str, token: &SecretBytes, keys: &Keys) -> Result<Value, TokenError> {
+    let Header { alg, kid, .. } = header(token)?;
+    // The caller checks the claims: with the manager's clock, and with errors that say what the token has.
+    let mut validation = Validation::new(alg);
+    validation.required_spec_claims.clear();
+    validation.validate_exp = false;
+    validation.validate_aud = false;
+    let named = keys.with_id(kid.as_deref().unwrap_or_default()).filter(|_| ALGORITHMS.contains(&alg));
+    for key in named.filter_map(|key| DecodingKey::from_jwk(key).ok()) {
+        match jsonwebtoken::decode(token.expose().trim_ascii(), &key, &validation) {
+            Ok(decoded) => return Ok(decoded.claims),
+            Err(error) if matches!(error.kind(), JwtError::Base64(_) | JwtError::Json(_)) => {
+                return Err(TokenError::Damaged);
+            }
+            Err(_) => {}
+        }
+    }
+    Err(TokenError::NotSigned { issuer: issuer.to_owned() })
+}
+
+fn checked(issuer: &str, audience: &str, token: &SecretBytes, keys: &Keys, now: i64) -> Result<Claims, TokenError> {
+    let claims = signed_claims(issuer, token, keys)?;
+    let limits = Limits::deserialize(&claims).map_err(|_| TokenError::Damaged)?;
     let is_for_us = match &limits.aud {
         Value::Array(all) => all.iter().any(|one| one == audience),
         one => one == audience,
     };
     if limits.iss != issuer {
-        return Err(format!("it is from {}", shown(&limits.iss)));
+        return Err(TokenError::OtherIssuer(limits.iss));
     }
     if !is_for_us {
-        return Err(format!("its audience is {}, not {audience}", shown(&text(limits.aud))));
+        return Err(TokenError::OtherAudience { actual: text(limits.aud), expected: audience.to_owned() });
     }
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 need fewer than 53 bits")]
-    let (earliest, latest) = ((now - CLOCK_DIFFERENCE) as f64, (now + CLOCK_DIFFERENCE) as f64);
-    if limits.exp < earliest || limits.nbf > latest {
-        return Err("it is not valid now; if it is new, a clock is wrong".to_owned());
+    let accepted = (now - CLOCK_DIFFERENCE) as f64..(now + CLOCK_DIFFERENCE) as f64;
+    if limits.exp < accepted.start || limits.nbf > accepted.end {
+        return Err(TokenError::NotValidNow);
     }
-    let claims: BTreeMap<String, Value> = part(payload)?;
+    let Value::Object(claims) = claims else { return Err(TokenError::Damaged) };
     Ok(claims.into_iter().map(|(name, value)| (name, values(value))).collect())
 }
 
@@ -248,37 +276,9 @@ fn text(claim: Value) -> String {
 
 impl Keys {
     /// The keys with this id, or all if a token names none.
-    fn with_id(&self, id: &str) -> impl Iterator<Item = &Key> {
-        self.keys.iter().filter(move |key| id.is_empty() || key.kid == id)
+    fn with_id(&self, id: &str) -> impl Iterator<Item = &Jwk> {
+        self.keys.iter().filter(move |key| id.is_empty() || key.common.key_id.as_deref() == Some(id))
     }
-}
-
-impl Key {
-    /// Whether this key has made the signature. An algorithm belongs to one kind of key, so the token cannot choose a
-    /// weaker one.
-    fn has_signed(&self, algorithm: &str, signed: &[u8], signature: &[u8]) -> bool {
-        let verified = match (algorithm, self.kty.as_str()) {
-            ("RS256", "RSA") => decoded(&self.n).and_then(|n| {
-                let key = RsaPublicKeyComponents { n, e: decoded(&self.e)? };
-                key.verify(&RSA_PKCS1_2048_8192_SHA256, signed, signature).map_err(|_| String::new())
-            }),
-            ("ES256", "EC") if self.crv == "P-256" => decoded(&self.x).and_then(|x| {
-                let point = [&[4][..], &x, &decoded(&self.y)?].concat();
-                let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point);
-                key.verify(signed, signature).map_err(|_| String::new())
-            }),
-            _ => return false,
-        };
-        verified.is_ok()
-    }
-}
-
-fn part<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    serde_json::from_slice(&decoded(text)?).map_err(|_| "it is damaged".to_owned())
-}
-
-fn decoded(text: &str) -> Result<Vec<u8>, String> {
-    URL_SAFE_NO_PAD.decode(text).map_err(|_| "it is damaged".to_owned())
 }
 
 #[cfg(test)]
@@ -287,8 +287,11 @@ mod tests {
 
     use std::io::ErrorKind;
 
+    use aws_lc_rs::hmac;
     use aws_lc_rs::rand::SystemRandom;
     use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
+    use base64::Engine;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -309,9 +312,10 @@ mod tests {
 
         fn keys(&self) -> Keys {
             let point = &self.0.public_key().as_ref()[1..];
-            let (kty, crv) = ("EC".to_owned(), "P-256".to_owned());
-            let (x, y) = (encoded(&point[..32]), encoded(&point[32..]));
-            Keys { keys: vec![Key { kid: "k1".into(), kty, crv, x, y, ..Key::default() }] }
+            let x = encoded(&point[..32]);
+            let y = encoded(&point[32..]);
+            let key = serde_json::json!({ "kid": "k1", "kty": "EC", "crv": "P-256", "x": x, "y": y });
+            Keys { keys: vec![serde_json::from_value(key).unwrap()] }
         }
 
         fn token(&self, header: &str, payload: &str) -> SecretBytes {
@@ -323,7 +327,8 @@ mod tests {
 
     #[test]
     fn only_a_valid_token_of_the_issuer_for_this_audience_is_accepted() {
-        let (signer, header) = (Signer::new(), r#"{"alg":"ES256","kid":"k1"}"#);
+        let signer = Signer::new();
+        let header = r#"{"alg":"ES256","kid":"k1"}"#;
         let check = |token: &SecretBytes| checked(ISSUER, "wardroom", token, &signer.keys(), 1_000);
         let payload = |issuer: &str, audience: &str, exp: i64| {
             format!(r#"{{"iss":"{issuer}","aud":{audience},"exp":{exp},"repository":"org/app","run":7}}"#)
@@ -337,28 +342,39 @@ mod tests {
             (header, payload("https://other.example", r#""wardroom""#, 1_300), "it is from https://other.example"),
             (header, payload(ISSUER, r#""x""#, 1_300), "its audience is"),
             (header, payload(ISSUER, r#""wardroom""#, 900), "it is not valid now"),
-            (r#"{"alg":"none"}"#, good.clone(), "no key of"),
+            (r#"{"alg":"none"}"#, good.clone(), "it is not a signed"),
             (r#"{"alg":"RS256","kid":"k1"}"#, good.clone(), "no key of"),
             (r#"{"alg":"ES256","kid":"k2"}"#, good.clone(), "no key of"),
         ] {
             let refused = check(&signer.token(header, &payload)).unwrap_err();
-            assert!(refused.starts_with(reason), "{refused}");
+            assert!(refused.to_string().starts_with(reason), "{refused}");
         }
         let other = Signer::new().token(header, &good);
-        assert!(check(&other).unwrap_err().starts_with("no key of"));
+        assert!(check(&other).unwrap_err().to_string().starts_with("no key of"));
         assert!(check(&SecretBytes::new(b"a.b".to_vec())).is_err());
         assert!(is_issuer("https://gitlab.com") && is_issuer("http://127.0.0.1:80") && !is_issuer("http://gitlab.com"));
     }
+
+    #[test]
+    fn a_published_symmetric_key_signs_nothing() {
+        let key = serde_json::json!({ "kid": "k1", "kty": "oct", "k": encoded("known to everybody") });
+        let keys = Keys { keys: vec![serde_json::from_value(key).unwrap()] };
+        let claims = format!(r#"{{"iss":"{ISSUER}","aud":"wardroom","exp":2000}}"#);
+        let signed = format!("{}.{}", encoded(r#"{"alg":"HS256","kid":"k1"}"#), encoded(claims));
+        let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"known to everybody"), signed.as_bytes());
+        let token = SecretBytes::new(format!("{signed}.{}", encoded(tag)).into_bytes());
+        assert!(checked(ISSUER, "wardroom", &token, &keys, 1_000).unwrap_err().to_string().starts_with("no key of"));
+    }
+
     #[tokio::test]
     async fn an_issuer_is_not_asked_again_for_each_token() {
         let signer = Signer::new();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("http://{}", listener.local_addr().unwrap());
-        let Key { kid, kty, crv, x, y, .. } = signer.keys().keys.remove(0);
-        let key = serde_json::json!({ "kid": kid, "kty": kty, "crv": crv, "x": x, "y": y });
+        let key = signer.keys().keys.remove(0);
         let described = serde_json::json!({ "issuer": issuer, "jwks_uri": format!("{issuer}/keys") });
         let server = tokio::spawn(async move {
-            for body in [described, serde_json::json!({ "keys": [key] })] {
+            for body in [described, serde_json::json!({ "keys": [{ "kty": 7 }, key] })] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let body = body.to_string();
                 let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
@@ -367,12 +383,14 @@ mod tests {
             }
         });
         let payload = format!(r#"{{"iss":"{issuer}","aud":"wardroom","exp":2000}}"#);
-        let (good, unknown) = (
-            signer.token(r#"{"alg":"ES256","kid":"k1"}"#, &payload),
-            signer.token(r#"{"alg":"ES256","kid":"k2"}"#, &payload),
-        );
+        let good = signer.token(r#"{"alg":"ES256","kid":"k1"}"#, &payload);
+        let unknown = signer.token(r#"{"alg":"ES256","kid":"k2"}"#, &payload);
         let issuers = Issuers::default();
-        let claims = async |token| issuers.claims(&issuer, "wardroom", token, 1_000_000).await;
+        let claims = async |token| {
+            issuers
+                .claims(Issuer { url: issuer.clone(), extra_roots: String::new() }, "wardroom", token, 1_000_000)
+                .await
+        };
         let (one, other) = tokio::join!(claims(&good), claims(&good));
         assert!(one.is_ok() && other.is_ok(), "{one:?}");
         server.await.unwrap();

@@ -16,6 +16,7 @@ pub mod job_identity;
 mod mariadb;
 mod masking;
 mod postgres;
+mod proxy;
 #[cfg(test)]
 mod server_tests;
 mod service_ca;
@@ -28,7 +29,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use wardroom_keys::{SecretBytes, saved_text};
 
-pub use definition::{Definition, Key, Kind, has_login};
+pub use definition::{Definition, DefinitionError, Key, Kind, has_login};
 pub use error::SourceError;
 use http_client::Web;
 pub use service_ca::authority;
@@ -55,7 +56,7 @@ pub struct Sources {
     logins: TokenCache,
 }
 
-pub struct Found {
+pub struct SourceValue {
     pub value: SecretBytes,
     /// A problem at the source that needs action soon, such as a token that expires.
     pub remark: String,
@@ -79,7 +80,7 @@ struct SourceRequest<'a> {
 }
 
 impl Sources {
-    fn asking<'a>(&'a self, definition: &'a Definition) -> Result<SourceRequest<'a>, SourceError> {
+    fn request<'a>(&'a self, definition: &'a Definition) -> Result<SourceRequest<'a>, SourceError> {
         Ok(SourceRequest {
             definition,
             web: Web::with(
@@ -94,39 +95,49 @@ impl Sources {
 
     /// Reads the value at `path`, or one of its fields with `path#field`. An empty path only tests the login. For a
     /// source that creates values, only checks whether it could.
-    pub fn read<'a>(&'a self, definition: &'a Definition, path: &'a str) -> BoxFuture<'a, Result<Found, SourceError>> {
+    pub fn read<'a>(
+        &'a self,
+        definition: &'a Definition,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<SourceValue, SourceError>> {
         Box::pin(async move {
-            let asking = SourceRequest { is_test: path.is_empty(), ..self.asking(definition)? };
-            if asking.is_test {
+            let request = SourceRequest { is_test: path.is_empty(), ..self.request(definition)? };
+            if request.is_test {
                 // A cached token would not test the login.
                 self.logins.forget(definition);
             }
             let (place, field) = split(path);
             let value = match definition.kind {
-                Kind::Vault => vault::read(&asking, place, field).await?,
-                Kind::AwsSm | Kind::AwsSsm => aws::read(&asking, place, field).await?,
-                Kind::AzureKv => azure::read(&asking, place, field).await?,
-                Kind::Postgres | Kind::Mariadb => database_accounts::check(&asking, path).await?,
+                Kind::Vault => vault::read(&request, place, field).await?,
+                Kind::AwsSm | Kind::AwsSsm => aws::read(&request, place, field).await?,
+                Kind::AzureKv => azure::read(&request, place, field).await?,
+                Kind::Postgres | Kind::Mariadb => database_accounts::check(&request, path).await?,
                 Kind::Certificate => service_ca::check(path)?,
                 Kind::Exec => return Err("a program cannot be called over the network".into()),
             };
             if value.is_empty() && !path.is_empty() && !definition.kind.makes() {
                 return Err(SourceError::missing(format!("the value of {} is empty", shown(path))));
             }
-            Ok(Found { value, remark: self.logins.remark(definition) })
+            let remark = self.logins.end(definition).map(vault::expiry_warning).unwrap_or_default();
+            Ok(SourceValue { value, remark })
         })
     }
 
-    /// Renews the source's token if it expires soon. Returns after which time it has to be renewed again, because it may
-    /// expire before the next value is read.
+    /// Renews the source's token if it expires soon. Returns after which time it has to be renewed again, because it
+    /// may expire before the next value is read.
     pub fn renew<'a>(&'a self, definition: &'a Definition) -> BoxFuture<'a, Result<Option<Duration>, SourceError>> {
         Box::pin(async move {
             match definition.kind {
-                Kind::Vault => vault::renew(&self.asking(definition)?).await,
+                Kind::Vault => vault::renew(&self.request(definition)?).await,
                 // Other sources issue a new token for each login.
                 _ => Ok(None),
             }
         })
+    }
+
+    /// When the source's login ends, in Unix milliseconds, if its last use has shown that it does.
+    pub fn login_ends_at_ms(&self, definition: &Definition) -> Option<i64> {
+        self.logins.end(definition).map(jiff::Timestamp::as_millisecond)
     }
 
     /// The paths below a prefix, at most [`LISTED_MAX`].
@@ -136,11 +147,11 @@ impl Sources {
         prefix: &'a str,
     ) -> BoxFuture<'a, Result<Vec<String>, SourceError>> {
         Box::pin(async move {
-            let asking = self.asking(definition)?;
+            let request = self.request(definition)?;
             match definition.kind {
-                Kind::Vault => vault::list(&asking, prefix).await,
-                Kind::AwsSm | Kind::AwsSsm => aws::list(&asking, prefix).await,
-                Kind::AzureKv => azure::list(&asking, prefix).await,
+                Kind::Vault => vault::list(&request, prefix).await,
+                Kind::AwsSm | Kind::AwsSsm => aws::list(&request, prefix).await,
+                Kind::AzureKv => azure::list(&request, prefix).await,
                 _ => Err("this kind of source cannot list its values".into()),
             }
         })
@@ -154,9 +165,9 @@ impl Sources {
         order: &'a NewValueRequest<'a>,
     ) -> BoxFuture<'a, Result<SecretBytes, SourceError>> {
         Box::pin(async move {
-            let asking = self.asking(definition)?;
+            let request = self.request(definition)?;
             match definition.kind {
-                Kind::Postgres | Kind::Mariadb => database_accounts::make(&asking, path, order).await,
+                Kind::Postgres | Kind::Mariadb => database_accounts::make(&request, path, order).await,
                 Kind::Certificate => service_ca::issue(definition, path, order.max_age),
                 _ => Err("this kind of source does not create values".into()),
             }
@@ -173,7 +184,7 @@ impl Sources {
         Box::pin(async move {
             match definition.kind {
                 Kind::Postgres | Kind::Mariadb => {
-                    database_accounts::close(&self.asking(definition)?, path, current).await
+                    database_accounts::close(&self.request(definition)?, path, current).await
                 }
                 // A certificate expires by itself.
                 _ => Ok(()),

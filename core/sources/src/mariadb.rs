@@ -9,8 +9,8 @@ use zeroize::Zeroizing;
 use crate::database_accounts::{Server, cannot_log_in, missing_role};
 use crate::{Key, SourceError, SourceRequest, http_client, shown};
 
-pub(crate) async fn check(asking: &SourceRequest<'_>, role: Option<&str>) -> Result<(), SourceError> {
-    let mut session = own(asking).await?;
+pub(crate) async fn check(request: &SourceRequest<'_>, role: Option<&str>) -> Result<(), SourceError> {
+    let mut session = own(request).await?;
     match role {
         None => Ok(()),
         Some(role) => check_role(&mut session, role).await,
@@ -18,18 +18,18 @@ pub(crate) async fn check(asking: &SourceRequest<'_>, role: Option<&str>) -> Res
 }
 
 async fn check_role(session: &mut Conn, role: &str) -> Result<(), SourceError> {
-    let question = format!("SELECT is_role FROM mysql.user WHERE User = '{role}' AND is_role = 'Y'");
-    let found: Option<String> = session.query_first(question).await.map_err(|error| words(&error))?;
+    let query = format!("SELECT is_role FROM mysql.user WHERE User = '{role}' AND is_role = 'Y'");
+    let found: Option<String> = session.query_first(query).await.map_err(|error| words(&error))?;
     found.map(drop).ok_or_else(|| missing_role(role))
 }
 
 pub(crate) async fn open(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     role: &str,
     account: &str,
     password: &str,
 ) -> Result<(), SourceError> {
-    let mut session = own(asking).await?;
+    let mut session = own(request).await?;
     check_role(&mut session, role).await?;
     let by = format!("IDENTIFIED BY PASSWORD '{}'", hash(password));
     match default_role(&mut session, account).await? {
@@ -51,7 +51,7 @@ pub(crate) async fn open(
             }
         }
     }
-    let tried = log_in(asking, account, password).await;
+    let tried = log_in(request, account, password).await;
     tried.map(drop).map_err(|error| cannot_log_in(account, error))
 }
 
@@ -73,21 +73,22 @@ fn hash(password: &str) -> String {
 
 /// The first of these accounts that wardroom has created and that can log in.
 pub(crate) async fn first_open(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     role: &str,
     accounts: &[String],
 ) -> Result<Option<String>, SourceError> {
-    let mut session = own(asking).await?;
-    let question = format!(
+    let mut session = own(request).await?;
+    let query = format!(
         "SELECT User FROM mysql.global_priv WHERE User IN ('{}') AND Host = '%' \
-         AND JSON_VALUE(Priv, '$.default_role') = '{role}' AND JSON_VALUE(Priv, '$.account_locked') IS NOT TRUE ORDER BY User",
+         AND JSON_VALUE(Priv, '$.default_role') = '{role}' AND JSON_VALUE(Priv, '$.account_locked') IS NOT TRUE ORDER \
+         BY User",
         accounts.join("', '")
     );
-    session.query_first(question).await.map_err(|error| words(&error))
+    session.query_first(query).await.map_err(|error| words(&error))
 }
 
-pub(crate) async fn close(asking: &SourceRequest<'_>, account: &str) -> Result<(), SourceError> {
-    let mut session = own(asking).await?;
+pub(crate) async fn close(request: &SourceRequest<'_>, account: &str) -> Result<(), SourceError> {
+    let mut session = own(request).await?;
     if default_role(&mut session, account).await?.is_none() {
         return Ok(());
     }
@@ -96,23 +97,23 @@ pub(crate) async fn close(asking: &SourceRequest<'_>, account: &str) -> Result<(
 
 /// The default role of an account, if the account exists.
 async fn default_role(session: &mut Conn, account: &str) -> Result<Option<String>, SourceError> {
-    let question = format!("SELECT default_role FROM mysql.user WHERE User = '{account}' AND Host = '%'");
-    session.query_first(question).await.map_err(|error| words(&error))
+    let query = format!("SELECT default_role FROM mysql.user WHERE User = '{account}' AND Host = '%'");
+    session.query_first(query).await.map_err(|error| words(&error))
 }
 
-async fn own(asking: &SourceRequest<'_>) -> Result<Conn, SourceError> {
-    let definition = asking.definition;
-    log_in(asking, definition.need(Key::User)?, definition.need(Key::Password)?).await
+async fn own(request: &SourceRequest<'_>) -> Result<Conn, SourceError> {
+    let definition = request.definition;
+    log_in(request, definition.need(Key::User)?, definition.need(Key::Password)?).await
 }
 
-async fn log_in(asking: &SourceRequest<'_>, user: &str, password: &str) -> Result<Conn, SourceError> {
-    let server = Server::of(asking)?;
-    let roots = match asking.definition.get(Key::Roots) {
+async fn log_in(request: &SourceRequest<'_>, user: &str, password: &str) -> Result<Conn, SourceError> {
+    let server = Server::of(request)?;
+    let roots = match request.definition.get(Key::Roots) {
         Some(pem) => vec![pem.as_bytes().to_vec().into()],
         None => http_client::of_machine().iter().map(|root| root.to_vec().into()).collect(),
     };
     let tls = SslOpts::default()
-        .with_disable_built_in_roots(asking.definition.get(Key::Roots).is_some())
+        .with_disable_built_in_roots(request.definition.get(Key::Roots).is_some())
         .with_root_certs(roots);
     let options = OptsBuilder::default()
         .ip_or_hostname(server.host)
@@ -132,7 +133,7 @@ async fn log_in(asking: &SourceRequest<'_>, user: &str, password: &str) -> Resul
 
 fn words(error: &Error) -> SourceError {
     match error {
-        Error::Server(told) => shown(&told.message).into(),
+        Error::Server(server_error) => shown(&server_error.message).into(),
         Error::Io(_) => SourceError::unavailable(shown(&error.to_string())),
         error => shown(&error.to_string()).into(),
     }

@@ -1,4 +1,5 @@
-//! Removes a source's login from its error responses, because operators read these, and some servers repeat the request.
+//! Removes a source's login from its error responses, because operators read these, and some servers repeat the
+//! request.
 
 use http::HeaderMap;
 use serde_json::Value;

@@ -29,8 +29,8 @@ async fn listed(kind: Kind, with: &[(Key, &str)], prefix: &str, turns: &'static 
     paths.map_err(|error| error.text)
 }
 
-/// The response of the Parameter Store to a name with a slash that does not begin with one. `API_PutParameter.html` of its
-/// reference has the rule: "you must include a leading forward slash character (/) when you create or reference a
+/// The response of the Parameter Store to a name with a slash that does not begin with one. `API_PutParameter.html` of
+/// its reference has the rule: "you must include a leading forward slash character (/) when you create or reference a
 /// parameter".
 fn refusal_of_name(request: &str) -> Option<(u16, &'static str)> {
     let (_, name) = request.split_once("AmazonSSM.GetParameter")?.1.split_once(r#""Name":""#)?;
@@ -129,7 +129,8 @@ async fn an_invalid_token_of_openbao_is_not_a_missing_permission() {
 #[tokio::test]
 async fn a_server_that_is_not_the_expected_store_is_reported() {
     let role: &[(Key, &str)] = &[(Key::RoleId, "r"), (Key::SecretId, "s")];
-    let (page, missing) = (&[("", 200, "<h1>It works!</h1>")], &[("", 404, "<h1>Not Found</h1>")]);
+    let page = &[("", 200, "<h1>It works!</h1>")];
+    let missing = &[("", 404, "<h1>Not Found</h1>")];
     for (kind, with, store) in
         [(Kind::Vault, TOKEN, "Vault or OpenBao"), (Kind::Vault, role, "Vault or OpenBao"), (Kind::AwsSm, KEYS, "AWS")]
     {

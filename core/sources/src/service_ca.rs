@@ -31,12 +31,12 @@ fn params(name: &str, life: Duration) -> CertificateParams {
 }
 
 /// Creates a CA, and returns its certificate and key in PEM.
-pub fn authority(name: &str) -> Result<Zeroizing<String>, String> {
-    let key = KeyPair::generate().map_err(|error| error.to_string())?;
+pub fn authority(name: &str) -> Result<Zeroizing<String>, rcgen::Error> {
+    let key = KeyPair::generate()?;
     let mut params = params(&format!("{name} (services)"), AUTHORITY_LIFE);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let certificate = params.self_signed(&key).map_err(|error| error.to_string())?.pem();
+    let certificate = params.self_signed(&key)?.pem();
     let key = Zeroizing::new(key.serialize_pem());
     Ok(Zeroizing::new(format!("{certificate}{}", key.as_str())))
 }

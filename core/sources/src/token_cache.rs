@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -15,8 +16,8 @@ pub(crate) type Token = Zeroizing<String>;
 struct Known {
     token: Token,
     until: Instant,
-    /// A problem with the token, such as its expiry date.
-    remark: String,
+    /// When the token ends, if it cannot be renewed for ever.
+    end: Option<Timestamp>,
 }
 
 /// The key is the digest of the definition, so that another login gets another token.
@@ -43,14 +44,13 @@ impl TokenCache {
         known.get(&id(definition)).map(|known| known.until.saturating_duration_since(Instant::now()))
     }
 
-    pub(crate) fn remark(&self, definition: &Definition) -> String {
-        let known = self.known();
-        known.get(&id(definition)).map(|known| known.remark.clone()).unwrap_or_default()
+    pub(crate) fn end(&self, definition: &Definition) -> Option<Timestamp> {
+        self.known().get(&id(definition))?.end
     }
 
     /// Caches a token for its lifetime, less a reserve.
-    pub(crate) fn keep(&self, definition: &Definition, token: &Token, life: Duration, remark: String) {
-        let known = Known { token: token.clone(), until: Instant::now() + life / 4 * 3, remark };
+    pub(crate) fn keep(&self, definition: &Definition, token: &Token, life: Duration, end: Option<Timestamp>) {
+        let known = Known { token: token.clone(), until: Instant::now() + life / 4 * 3, end };
         self.known().insert(id(definition), known);
     }
 

@@ -14,7 +14,7 @@ use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
 use crate::field::pick;
-use crate::http_client::{Answer, encoded};
+use crate::http_client::{HttpResponse, encoded};
 use crate::token_cache::Token;
 use crate::{Key, LISTED_MAX, SourceError, SourceRequest, shown};
 
@@ -87,55 +87,64 @@ struct OwnToken {
 }
 
 pub(crate) async fn read(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let was_known = asking.logins.get(asking.definition).is_some();
-    let token = log_in(asking).await?;
-    if asking.is_test {
-        if asking.definition.get(Key::RoleId).is_some() {
+    let was_known = request.logins.get(request.definition).is_some();
+    let token = log_in(request).await?;
+    if request.is_test {
+        if request.definition.get(Key::RoleId).is_some() {
             // A secret ID that works only once would fail when its first token expires.
-            asking.logins.forget(asking.definition);
-            let again = log_in(asking).await;
+            request.logins.forget(request.definition);
+            let again = log_in(request).await;
             again.map_err(|error| error.within(|why| format!("the source can log in only once: {why}")))?;
         }
         return Ok(SecretBytes::default());
     }
-    match value(asking, &token, path, field).await {
+    match value(request, &token, path, field).await {
         Err(error) if was_known && error.kind == ErrorKind::PermissionDenied => {
-            if is_good(asking, &token).await {
+            if is_good(request, &token).await {
                 // A token keeps the permissions that it had when it was issued.
-                asking.logins.shorten(asking.definition, REFUSED_TOKEN_LIFETIME);
+                request.logins.shorten(request.definition, REFUSED_TOKEN_LIFETIME);
                 return Err(error);
             }
             // The token may have been revoked, so log in again.
-            asking.logins.forget(asking.definition);
-            let token = log_in(asking).await?;
-            value(asking, &token, path, field).await
+            request.logins.forget(request.definition);
+            let token = log_in(request).await?;
+            value(request, &token, path, field).await
         }
         read => read,
     }
 }
 
+/// The warning about a token that ends at this time. Empty if that is not soon.
+pub(crate) fn expiry_warning(end: Timestamp) -> String {
+    if end > Timestamp::now() + EXPIRY_WARNING {
+        return String::new();
+    }
+    let day = end.strftime("%Y-%m-%d");
+    format!("its token expires on {day} and cannot be renewed; add the source again with a new one (--replace)")
+}
+
 /// Renews the source's own token. Other logins get a new token when theirs expires.
-pub(crate) async fn renew(asking: &SourceRequest<'_>) -> Result<Option<Duration>, SourceError> {
-    if asking.definition.get(Key::Token).is_none() {
+pub(crate) async fn renew(request: &SourceRequest<'_>) -> Result<Option<Duration>, SourceError> {
+    if request.definition.get(Key::Token).is_none() {
         return Ok(None);
     }
-    log_in(asking).await?;
-    Ok(asking.logins.time_left(asking.definition))
+    log_in(request).await?;
+    Ok(request.logins.time_left(request.definition))
 }
 
 async fn value(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     token: &Token,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let (place, version) = place(asking, token, path, "data").await?;
+    let (place, version) = place(request, token, path, "data").await?;
     let is_versioned = version != Some(1);
-    let answer = call(asking, Some(token), Method::GET, &place, None).await?;
+    let answer = call(request, Some(token), Method::GET, &place, None).await?;
     match answer.status {
         200 if is_versioned => {
             let Data { data }: Data<Versioned> = parse(&answer)?;
@@ -165,13 +174,13 @@ async fn value(
 
 /// The path of a value in the API, and the version of its store.
 async fn place(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     token: &Token,
     path: &str,
     part: &str,
 ) -> Result<(String, Option<u8>), SourceError> {
     let path = path.trim_matches('/');
-    let (mount, version) = mount(asking, token, path).await?;
+    let (mount, version) = mount(request, token, path).await?;
     let below = path[mount.len()..].trim_start_matches('/');
     if version == Some(1) {
         return Ok((format!("{mount}/{below}"), version));
@@ -182,23 +191,23 @@ async fn place(
 }
 
 /// Lists the paths below a folder and its subfolders. A name can be both a value and a folder.
-pub(crate) async fn list(asking: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
+pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
     #[derive(Deserialize)]
     struct Keys {
         keys: Vec<String>,
     }
-    let token = log_in(asking).await?;
-    let (top, _) = place(asking, &token, prefix, "metadata").await?;
+    let token = log_in(request).await?;
+    let (top, _) = place(request, &token, prefix, "metadata").await?;
     let mut folders = vec![String::new()];
     let mut paths = Vec::new();
     while let Some(folder) = folders.pop() {
-        let question = format!("{}/{folder}", top.trim_end_matches('/'));
+        let query = format!("{}/{folder}", top.trim_end_matches('/'));
         let answer =
-            call(asking, Some(&token), Method::from_bytes(b"LIST").unwrap_or(Method::GET), &question, None).await?;
+            call(request, Some(&token), Method::from_bytes(b"LIST").unwrap_or(Method::GET), &query, None).await?;
         match answer.status {
             200 => {}
             404 => continue,
-            403 => return Err(SourceError::denied(format!("the login may not list {}", shown(&question)))),
+            403 => return Err(SourceError::denied(format!("the login may not list {}", shown(&query)))),
             _ => return Err(words(&answer)),
         }
         let Data { data }: Data<Keys> = parse(&answer)?;
@@ -234,14 +243,14 @@ fn deleted(place: &str, metadata: &Metadata) -> SourceError {
 /// The mount of the path's KV store, and the store's version. If the login may not read them, the first part of the
 /// path is the mount. That guess is not cached.
 async fn mount<'p>(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     token: &Token,
     path: &'p str,
 ) -> Result<(&'p str, Option<u8>), SourceError> {
-    let given = asking.definition.get(Key::KvVersion).and_then(|version| version.parse().ok());
+    let given = request.definition.get(Key::KvVersion).and_then(|version| version.parse().ok());
     let first = path.split('/').next().unwrap_or(path);
-    let question = format!("sys/internal/ui/mounts/{path}");
-    let Ok(answer) = call(asking, Some(token), Method::GET, &question, None).await else {
+    let query = format!("sys/internal/ui/mounts/{path}");
+    let Ok(answer) = call(request, Some(token), Method::GET, &query, None).await else {
         return Ok((first, given));
     };
     let Ok(Data { data: found }) = parse::<Data<Mount>>(&answer) else {
@@ -251,23 +260,23 @@ async fn mount<'p>(
     let is_static = path.split('/').any(|part| matches!(part, "static-creds" | "static-cred"));
     if !is_static && !["", "kv", "generic", "cubbyhole"].contains(&found.kind.as_str()) {
         return Err(format!(
-            "{} is not a KV store but of type {}, which may create another value for each request; for the login to a database add the \
-             database itself as a source",
+            "{} is not a KV store but of type {}, which may create another value for each request; for the login to a \
+             database add the database itself as a source",
             shown(&found.path),
             shown(&found.kind)
         )
         .into());
     }
     let mount = path.get(..found.path.trim_end_matches('/').len());
-    let told = found.options.and_then(|options| options.version);
+    let mount_version = found.options.and_then(|options| options.version);
     // A store without options has version 1.
-    let told = told.map_or(Some(1), |version| version.parse().ok());
-    Ok((mount.unwrap_or(first), given.or(told)))
+    let mount_version = mount_version.map_or(Some(1), |version| version.parse().ok());
+    Ok((mount.unwrap_or(first), given.or(mount_version)))
 }
 
-async fn log_in(asking: &SourceRequest<'_>) -> Result<Token, SourceError> {
-    let definition = asking.definition;
-    if let Some(known) = asking.logins.get(definition) {
+async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
+    let definition = request.definition;
+    if let Some(known) = request.logins.get(definition) {
         return Ok(known);
     }
     let (place, body) = if let Some(role) = definition.get(Key::RoleId) {
@@ -277,9 +286,9 @@ async fn log_in(asking: &SourceRequest<'_>) -> Result<Token, SourceError> {
     } else if definition.get(Key::Certificate).is_some() {
         ("auth/cert/login", "{}".to_owned())
     } else {
-        return own_token(asking).await;
+        return own_token(request).await;
     };
-    let answer = call(asking, None, Method::POST, place, Some(body)).await?;
+    let answer = call(request, None, Method::POST, place, Some(body)).await?;
     if answer.status != 200 {
         let words = words(&answer);
         if parse::<Errors>(&answer).is_err() {
@@ -298,48 +307,45 @@ async fn log_in(asking: &SourceRequest<'_>) -> Result<Token, SourceError> {
     }
     let LoggedIn { auth } = parse(&answer)?;
     let life = Duration::from_secs(auth.lease_duration);
-    asking.logins.keep(definition, &auth.client_token, life, String::new());
+    request.logins.keep(definition, &auth.client_token, life, None);
     Ok(auth.client_token)
 }
 
-async fn is_good(asking: &SourceRequest<'_>, token: &Token) -> bool {
-    let answer = call(asking, Some(token), Method::GET, "auth/token/lookup-self", None).await;
+async fn is_good(request: &SourceRequest<'_>, token: &Token) -> bool {
+    let answer = call(request, Some(token), Method::GET, "auth/token/lookup-self", None).await;
     answer.is_ok_and(|answer| answer.status == 200)
 }
 
 /// Checks the source's own token, and renews it if Vault allows that.
-async fn own_token(asking: &SourceRequest<'_>) -> Result<Token, SourceError> {
-    let token = Zeroizing::new(asking.definition.need(Key::Token)?.to_owned());
-    let answer = call(asking, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
-    let (mut life, mut remark) = (TOKEN_CHECK_INTERVAL, String::new());
+async fn own_token(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
+    let token = Zeroizing::new(request.definition.need(Key::Token)?.to_owned());
+    let answer = call(request, Some(&token), Method::GET, "auth/token/lookup-self", None).await?;
+    let mut life = TOKEN_CHECK_INTERVAL;
+    let mut end = None;
     // A token without the right to read its own data is used as it is, and may fail later.
     if let Ok(Data { data: own }) = parse::<Data<OwnToken>>(&answer) {
         life = Duration::from_secs(own.ttl);
         let mut goes_on = own.ttl == 0;
         if own.renewable {
-            let renewed = call(asking, Some(&token), Method::POST, "auth/token/renew-self", None).await?;
+            let renewed = call(request, Some(&token), Method::POST, "auth/token/renew-self", None).await?;
             if let Ok(LoggedIn { auth }) = parse(&renewed) {
                 life = Duration::from_secs(auth.lease_duration);
                 // Close to a token's maximum lifetime, each renewal succeeds but grants less time.
                 goes_on = auth.lease_duration >= own.creation_ttl;
             }
         }
-        if !goes_on && life < EXPIRY_WARNING {
-            let day = Timestamp::now() + life;
-            remark = format!(
-                "its token expires on {} and cannot be renewed; add the source again with a new one (--replace)",
-                day.strftime("%Y-%m-%d")
-            );
+        if !goes_on {
+            end = Timestamp::now().checked_add(life).ok();
         }
     } else if answer.status != 403 {
         return Err(words(&answer));
     } else {
-        match is_valid(asking, &token, &answer).await {
+        match is_valid(request, &token, &answer).await {
             Ok(false) => {
                 let words = "its token is no longer valid; add the source again with a new one (--replace)";
                 return Err(SourceError::denied(words.to_owned()));
             }
-            Err(error) if asking.is_test => {
+            Err(error) if request.is_test => {
                 return Err(error.within(|why| format!("cannot check whether its token is valid: {why}")));
             }
             // After an error, the token may still read values.
@@ -349,17 +355,17 @@ async fn own_token(asking: &SourceRequest<'_>) -> Result<Token, SourceError> {
     // A token that never expires has a lifetime of 0.
     let life = if life.is_zero() { TOKEN_CHECK_INTERVAL } else { life };
     let known = life.min(TOKEN_CHECK_INTERVAL);
-    asking.logins.keep(asking.definition, &token, known, remark);
+    request.logins.keep(request.definition, &token, known, end);
     Ok(token)
 }
 
 /// Whether a token that may not read its own data is valid. Vault's refusal says so. `OpenBao` refuses an invalid token
 /// like a missing permission, but lists the mounts only for a valid one.
-async fn is_valid(asking: &SourceRequest<'_>, token: &Token, refusal: &Answer) -> Result<bool, SourceError> {
+async fn is_valid(request: &SourceRequest<'_>, token: &Token, refusal: &HttpResponse) -> Result<bool, SourceError> {
     if words(refusal).text.contains("invalid token") {
         return Ok(false);
     }
-    let answer = call(asking, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
+    let answer = call(request, Some(token), Method::GET, "sys/internal/ui/mounts", None).await?;
     match answer.status {
         200 => Ok(true),
         // A proxy that blocks this path responds in another format.
@@ -369,34 +375,34 @@ async fn is_valid(asking: &SourceRequest<'_>, token: &Token, refusal: &Answer) -
 }
 
 async fn call(
-    asking: &SourceRequest<'_>,
+    request: &SourceRequest<'_>,
     token: Option<&Token>,
     method: Method,
     place: &str,
     body: Option<String>,
-) -> Result<Answer, SourceError> {
-    let endpoint = asking.definition.need(Key::Endpoint)?.trim_end_matches('/');
-    let mut request = Request::builder()
+) -> Result<HttpResponse, SourceError> {
+    let endpoint = request.definition.need(Key::Endpoint)?.trim_end_matches('/');
+    let mut builder = Request::builder()
         .method(method)
         .uri(format!("{endpoint}/v1/{}", encoded(place)))
         // Vault can be configured to refuse requests without this header.
         .header("X-Vault-Request", "true");
     if let Some(token) = token {
-        request = request.header("X-Vault-Token", token.as_str());
+        builder = builder.header("X-Vault-Token", token.as_str());
     }
-    if let Some(namespace) = asking.definition.get(Key::Namespace) {
-        request = request.header("X-Vault-Namespace", namespace);
+    if let Some(namespace) = request.definition.get(Key::Namespace) {
+        builder = builder.header("X-Vault-Namespace", namespace);
     }
-    asking.web.ask(request.body(Bytes::from(body.unwrap_or_default()))).await
+    request.web.ask(builder.body(Bytes::from(body.unwrap_or_default()))).await
 }
 
-fn parse<T: DeserializeOwned>(answer: &Answer) -> Result<T, SourceError> {
+fn parse<T: DeserializeOwned>(answer: &HttpResponse) -> Result<T, SourceError> {
     // Omits the parser's error, which could show a part of the response.
     serde_json::from_slice(answer.body.expose()).map_err(|_| SourceError::foreign(answer.status, "Vault or OpenBao"))
 }
 
 /// Describes an error status that does not concern a single path.
-fn words(answer: &Answer) -> SourceError {
+fn words(answer: &HttpResponse) -> SourceError {
     let (said, plain) = match parse::<Errors>(answer) {
         Ok(said) => (shown(&said.errors.join(", ")), SourceError::status(answer.status)),
         Err(foreign) => (String::new(), foreign),

@@ -10,15 +10,19 @@ use hmac::{Hmac, KeyInit, Mac};
 use http::Request;
 use hyper::body::Bytes;
 use jiff::Timestamp;
+use percent_encoding::percent_decode_str;
 use sha2::Sha256;
 use wardroom_keys::SecretBytes;
+use zeroize::Zeroizing;
 
 use crate::SourceError;
 use crate::http_client::Web;
 
 pub struct Webhook {
     web: Web,
-    url: String,
+    url: Zeroizing<String>,
+    /// The header for the login that the address had.
+    login: Option<Zeroizing<String>>,
     key: Option<SecretBytes>,
 }
 
@@ -30,19 +34,23 @@ impl Webhook {
             Some(encoded) => STANDARD.decode(encoded).map_err(|_| "the key is not base64 after whsec_".to_owned()),
             None => Ok(key.as_bytes().to_vec()),
         });
-        Ok(Self { web: Web::with(roots, None)?, url: url.to_owned(), key: key.transpose()?.map(SecretBytes::new) })
+        let (url, login) = split_login(url);
+        Ok(Self { web: Web::with(roots, None)?, url, login, key: key.transpose()?.map(SecretBytes::new) })
     }
 
     /// Sends a message. The error's kind is `InvalidData` if the receiver will never accept this message, and
-    /// `PermissionDenied` if it refuses all messages until its address or the key is corrected. After any other error the
-    /// message can be sent again.
+    /// `PermissionDenied` if it refuses all messages until its address or the key is corrected. After any other error
+    /// the message can be sent again.
     pub fn send<'a>(&'a self, id: &'a str, body: &'a str) -> BoxFuture<'a, Result<(), SourceError>> {
         Box::pin(async move {
             let at = Timestamp::now().as_second().to_string();
-            let mut request = Request::post(&self.url)
+            let mut request = Request::post(self.url.as_str())
                 .header("content-type", "application/json")
                 .header("webhook-id", id)
                 .header("webhook-timestamp", &at);
+            if let Some(login) = &self.login {
+                request = request.header("authorization", login.as_str());
+            }
             if let Some(key) = &self.key {
                 request = request.header("webhook-signature", signature(key, id, &at, body));
             }
@@ -56,6 +64,17 @@ impl Webhook {
             Err(SourceError { kind, text: format!("the server responds with status {status}") })
         })
     }
+}
+
+/// Takes `USER:PASSWORD@` out of an address, as the value of a header.
+fn split_login(url: &str) -> (Zeroizing<String>, Option<Zeroizing<String>>) {
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+    let Some((login, _)) = authority.rsplit_once('@') else { return (Zeroizing::new(url.to_owned()), None) };
+    let plain: Zeroizing<Vec<u8>> = Zeroizing::new(percent_decode_str(login).collect());
+    let encoded = Zeroizing::new(STANDARD.encode(&*plain));
+    let bare = [scheme, "://", &rest[login.len() + 1..]].concat();
+    (Zeroizing::new(bare), Some(Zeroizing::new(["Basic ", &encoded].concat())))
 }
 
 fn signature(key: &SecretBytes, id: &str, at: &str, body: &str) -> String {

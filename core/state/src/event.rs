@@ -1,8 +1,8 @@
 //! Defines events, which name the objects that a command has changed. Subscribers read the objects' content from the
 //! state at that index.
 
-use crate::holding::HoldingKey;
-use crate::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
+use crate::model::holding::HoldingKey;
+use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -28,6 +28,8 @@ pub enum ObjectKey {
     Task(TaskId),
     Rotation(RotationId),
     Holding(HoldingKey),
+    Monitoring,
+    Teams,
     /// By sequence.
     Audit(u64),
 }

@@ -2,52 +2,41 @@
 //!
 //! Every manager applies the same log and must reach the same state. This crate therefore uses no clock, no random
 //! numbers and no I/O, and only collections with a fixed order.
+//!
+//! A part imports only parts that are listed after it.
+//!
+//! | part | what it does |
+//! |---|---|
+//! | `apply/` | changes the state: one file for each kind of object |
+//! | `invariants/` | checks that a state is consistent |
+//! | `snapshot/` | encodes, decodes and hashes a whole state |
+//! | `query/` | derives answers from the state |
+//! | `store/` | holds the [`State`]: objects, indexes and their hash |
+//! | [`command`], [`event`] | what goes in, and what comes out |
+//! | [`validate`] | checks input that must not get into the log |
+//! | [`refusal`] | every reason for which a command is refused |
+//! | [`model`] | the types of the objects |
+//! | `encoding/` | format numbers, and what all encodings share |
 
 mod apply;
-pub mod audit;
-mod audit_records;
-mod bytes;
-pub mod cluster;
 pub mod command;
-pub mod constraint;
-mod digest;
 mod encoding;
 pub mod event;
-mod grant_resolution;
-pub mod holding;
-pub mod ids;
-mod indexes;
 mod invariants;
-pub mod keys;
-mod lookup;
-mod names;
-pub mod network;
-pub mod node;
-mod objects;
-pub mod operator;
-mod outside;
-mod paged_map;
-mod pieces;
+pub mod model;
+mod query;
 pub mod refusal;
-pub mod rotation;
-pub mod runner;
-pub mod secret;
-mod secret_summary;
-pub mod service;
-mod set_hash;
 mod snapshot;
-mod state;
-pub mod task;
+mod store;
 #[cfg(test)]
 mod testing;
-mod text;
 pub mod validate;
-mod versions;
 
-pub use encoding::{DecodeError, FORMAT, OLDEST_FORMAT, decode_proposal, encode_proposal};
+pub use command::{decode_proposal, encode_proposal};
+pub use encoding::{Damage, DecodeError, FORMAT, OLDEST_FORMAT};
 pub use invariants::verify_chain;
-pub use objects::Objects;
+pub use query::secret_summary::SecretSummary;
 pub use refusal::{Noun, Refusal, RefusalKind};
-pub use secret_summary::SecretSummary;
 pub use snapshot::StateSnapshot;
-pub use state::State;
+pub use store::State;
+pub use store::objects::Objects;

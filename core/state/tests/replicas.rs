@@ -42,7 +42,8 @@ impl Gone {
 }
 
 fn play(ops: &[(Op, bool)]) -> Result<State, TestCaseError> {
-    let (mut one, mut other) = (State::default(), State::default());
+    let mut one = State::default();
+    let mut other = State::default();
     let begin = Proposal { at_ms: 1_000, actor: actor(), command: bootstrap() };
     for state in [&mut one, &mut other] {
         state.apply(1, &begin).unwrap();

@@ -1,10 +1,10 @@
-//! I1: checks that no acknowledged write is lost. A confirmed change must be in every manager's state, and a refused
-//! one must have changed nothing. A call with an unknown outcome may have taken effect, so any loss that it could have
-//! caused is accepted.
+//! I1: checks that no acknowledged write is lost. A confirmed change must be in every manager's state. A call with
+//! an unknown outcome may have taken effect, so any loss that it could have caused is accepted. A refused call that has
+//! changed something, and confirmed calls in the wrong order, are findings of L.
 
 use wardroom_state::State;
-use wardroom_state::ids::{SecretId, ServiceId};
-use wardroom_state::secret::{Secret, VersionState};
+use wardroom_state::model::ids::{SecretId, ServiceId};
+use wardroom_state::model::secret::{Secret, VersionState};
 
 use super::Findings;
 use super::values::open;
@@ -14,12 +14,12 @@ use crate::world::World;
 pub(crate) fn check(who: &str, history: &History, state: &State, world: &World) -> Findings {
     let case = Case { history, state, world };
     let lost = history.calls.iter().filter_map(|call| {
-        let lost = match &call.outcome {
-            Outcome::Ok(answer) => case.confirmed(call, answer),
-            Outcome::Refused(_) => case.refused(call),
-            Outcome::Unknown(_) => None,
+        let (finding, why) = match &call.outcome {
+            Outcome::Ok(answer) => ("I1", case.confirmed(call, answer)),
+            Outcome::Refused(_) => ("L", case.refused(call)),
+            Outcome::Unknown(_) => return None,
         };
-        lost.map(|why| format!("I1 {who} at {}: {why}; {call}", state.index()))
+        why.map(|why| format!("{finding} {who} at {}: {why}; {call}", state.index()))
     });
     lost.collect()
 }
@@ -124,7 +124,7 @@ pub(crate) fn order(history: &History) -> Findings {
             };
             let before = earlier.answered_ms.is_some_and(|answered| answered < later.asked_ms);
             if before && earlier_answer.index >= later_answer.index {
-                findings.push(format!("I1 order: {earlier} came before {later}"));
+                findings.push(format!("L order: {earlier} came before {later}"));
             }
         }
     }

@@ -8,7 +8,7 @@ use wardroom_keys::{Random, SeededRandom};
 use wardroom_log::{Disk, Identity, Log, LogOptions};
 
 use super::Findings;
-use crate::node_setup::ManagerSeat;
+use crate::node_setup::ManagerMachine;
 use crate::world::World;
 
 /// The log on one disk.
@@ -24,11 +24,11 @@ struct Scan {
 pub(crate) fn check(world: &World) -> Findings {
     let mut findings = Findings::new();
     let mut scans = Vec::new();
-    let voters = || world.cluster.managers.iter().filter(|seat| seat.votes.get());
-    for seat in voters() {
-        match scan(seat, world.seed) {
+    let voters = || world.cluster.managers.iter().filter(|machine| machine.votes.get());
+    for machine in voters() {
+        match scan(machine, world.seed) {
             Ok(scan) => scans.push(scan),
-            Err(error) => findings.push(format!("I1 the log of {} does not open: {error}", seat.name)),
+            Err(error) => findings.push(format!("I1 the log of {} does not open: {error}", machine.name)),
         }
     }
     let acknowledged =
@@ -62,15 +62,15 @@ fn disagreements(scans: &[Scan], committed: u64) -> Findings {
     findings
 }
 
-fn scan(seat: &ManagerSeat, seed: u64) -> Result<Scan, Box<dyn std::error::Error>> {
-    let disk: Arc<dyn Disk> = Arc::new(seat.disk.memory.clone());
-    let random: Arc<dyn Random> = Arc::new(SeededRandom::new(seed).derive(&format!("scan {}", seat.name)));
-    let identity = Identity { cluster: seat.cluster_id.clone(), node: seat.node_id.clone() };
-    let (log, _) = Log::open(disk, identity, seat.keyring(), random, LogOptions::default())?;
+fn scan(machine: &ManagerMachine, seed: u64) -> Result<Scan, Box<dyn std::error::Error>> {
+    let disk: Arc<dyn Disk> = Arc::new(machine.disk.memory.clone());
+    let random: Arc<dyn Random> = Arc::new(SeededRandom::new(seed).derive(&format!("scan {}", machine.name)));
+    let identity = Identity { cluster: machine.cluster_id.clone(), node: machine.node_id.clone() };
+    let (log, _) = Log::open(disk, identity, machine.keyring(), random, LogOptions::default())?;
     let entries = log.reader().read(..)?;
     let purged = log.reader().purged().map_or(0, |purged| purged.index);
     Ok(Scan {
-        who: seat.name.clone(),
+        who: machine.name.clone(),
         purged,
         last: entries.last().map_or(purged, |entry| entry.index),
         entries: entries.into_iter().map(|entry| (entry.index, (entry.term, entry.payload))).collect(),

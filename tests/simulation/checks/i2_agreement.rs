@@ -32,7 +32,8 @@ impl Agreement {
 
     /// Compares the whole state. That takes much longer than applying an entry, so it is not done for each.
     pub(crate) fn compare(&mut self, who: &str, state: &State) -> Findings {
-        let (index, digest) = (state.index(), state.digest());
+        let index = state.index();
+        let digest = state.digest();
         let (first, known) = self.digests.entry(index).or_insert_with(|| (who.to_owned(), digest));
         let differs = *known != digest;
         differs.then(|| format!("I2 {who} and {first} have different states at {index}")).into_iter().collect()

@@ -13,10 +13,10 @@ pub(crate) fn check(world: &World) -> Findings {
     let text = canary(world.seed);
     let texts = AhoCorasick::new([text.as_bytes(), hex(text.as_bytes()).as_bytes()]).expect("two short texts fit");
     let mut findings = Findings::new();
-    for seat in &world.cluster.managers {
-        let files = seat.disk.memory.dump();
+    for machine in &world.cluster.managers {
+        let files = machine.disk.memory.dump();
         let plain = files.iter().filter(|(_, bytes)| texts.is_match(bytes));
-        findings.extend(plain.map(|(path, _)| format!("I3 {}: {path} contains a plaintext value", seat.name)));
+        findings.extend(plain.map(|(path, _)| format!("I3 {}: {path} contains a plaintext value", machine.name)));
     }
     findings
 }

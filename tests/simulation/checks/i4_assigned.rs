@@ -7,7 +7,7 @@ use std::sync::Arc;
 use wardroom_manager::Applied;
 use wardroom_state::State;
 use wardroom_state::event::{Event, ObjectKey};
-use wardroom_state::ids::SecretId;
+use wardroom_state::model::ids::SecretId;
 
 use super::Findings;
 use super::values::Held;

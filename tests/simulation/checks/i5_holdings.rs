@@ -1,28 +1,29 @@
-//! I5: checks that receipts are true. In a stable cluster, each file with a receipt exists with its value, and a worker
-//! has no other files.
+//! I5: checks that each task has all of its files, and that no file stays after its task. In a stable cluster each file
+//! of a task has a receipt, so it must exist with its value, and a worker has no other files.
 
 use std::collections::BTreeSet;
 
 use wardroom_agent::TaskId;
 use wardroom_agent::files::Target;
 use wardroom_state::State;
-use wardroom_state::holding::{Holding, HoldingKey, HoldingState};
+use wardroom_state::model::holding::{Holding, HoldingKey, HoldingState};
 
 use super::Findings;
 use super::values::open;
-use crate::node_setup::WorkerSeat;
+use crate::node_setup::WorkerMachine;
 use crate::world::World;
 
 pub(crate) fn check(who: &str, state: &State, world: &World) -> Findings {
     let mut findings = Findings::new();
-    for seat in &world.cluster.workers {
-        let here = state.holdings().iter().filter(|(key, _)| key.node.as_str() == seat.node_id);
+    for machine in &world.cluster.workers {
+        let here = state.holdings().iter().filter(|(key, _)| key.node.as_str() == machine.node_id);
         for (key, _) in here.filter(|(_, holding)| is_proven(holding)) {
-            if let Some(why) = missing(state, world, seat, key) {
+            if let Some(why) = missing(state, world, machine, key) {
                 findings.push(format!("I5 {who}: {why} although a receipt confirms it: {key:?}"));
             }
         }
-        findings.extend(beyond(state, seat).into_iter().map(|file| format!("I5 {who}: {} holds {file}", seat.name)));
+        findings
+            .extend(beyond(state, machine).into_iter().map(|file| format!("I5 {who}: {} holds {file}", machine.name)));
     }
     findings
 }
@@ -31,9 +32,9 @@ fn is_proven(holding: &Holding) -> bool {
     holding.state == HoldingState::Present && holding.proven
 }
 
-fn missing(state: &State, world: &World, seat: &WorkerSeat, key: &HoldingKey) -> Option<String> {
+fn missing(state: &State, world: &World, machine: &WorkerMachine, key: &HoldingKey) -> Option<String> {
     let target = Target::parse(&key.target).expect("the state accepts only valid targets");
-    let read = match seat.files.read(&TaskId::new(key.task.as_str()), &target) {
+    let read = match machine.files.read(&TaskId::new(key.task.as_str()), &target) {
         Ok(read) => read,
         Err(error) => return Some(format!("the file cannot be read ({error})")),
     };
@@ -43,8 +44,8 @@ fn missing(state: &State, world: &World, seat: &WorkerSeat, key: &HoldingKey) ->
 }
 
 /// Visible files, of any task that ever ran on the worker, that are not recorded as holdings.
-fn beyond(state: &State, seat: &WorkerSeat) -> Vec<String> {
-    let on_it = |key: &&HoldingKey| key.node.as_str() == seat.node_id;
+fn beyond(state: &State, machine: &WorkerMachine) -> Vec<String> {
+    let on_it = |key: &&HoldingKey| key.node.as_str() == machine.node_id;
     let live: BTreeSet<(&str, &str)> = state
         .holdings()
         .iter()
@@ -56,7 +57,7 @@ fn beyond(state: &State, seat: &WorkerSeat) -> Vec<String> {
     let tasks: BTreeSet<&str> = state.holdings().keys().filter(on_it).map(|key| key.task.as_str()).collect();
     let mut beyond = Vec::new();
     for task in tasks {
-        let visible = seat.files.targets(&TaskId::new(task));
+        let visible = machine.files.targets(&TaskId::new(task));
         let unknown = visible.into_iter().filter(|target| !live.contains(&(task, target.as_str())));
         beyond.extend(unknown.map(|target| format!("{target} of task {task}")));
     }

@@ -10,9 +10,13 @@ use wardroom_manager::Leadership;
 use super::Findings;
 use crate::world::World;
 
-/// The term and Raft id of the leader that each manager follows, by the manager's name.
 #[derive(Default)]
-pub(crate) struct Leaders(BTreeMap<String, (u64, u64)>);
+pub(crate) struct Leaders {
+    /// The term and Raft id of the leader that each manager follows, by the manager's name.
+    followed: BTreeMap<String, (u64, u64)>,
+    /// The Raft id with which a node has led, by term and node id. The node may have another one by now.
+    raft_ids: BTreeMap<(u64, String), u64>,
+}
 
 impl Leaders {
     pub(crate) fn observe(
@@ -22,15 +26,15 @@ impl Leaders {
         status: &ManagerStatus,
         world: &World,
     ) -> Findings {
-        let told = status.elections.iter().filter(|election| !election.leader.is_empty());
-        let told: Vec<_> = told.map(|election| (election.term, world.raft_id(&election.leader))).collect();
+        let recorded = status.elections.iter().filter(|election| !election.leader.is_empty());
+        let recorded: Vec<_> = recorded.map(|election| self.leader(election.term, &election.leader, world)).collect();
         let mut findings = Findings::new();
-        if !told.is_sorted() {
-            findings.push(format!("O {who} recorded leaders out of order: {told:?} (term, raft id)"));
+        if !recorded.is_sorted() {
+            findings.push(format!("O {who} recorded leaders out of order: {recorded:?} (term, raft id)"));
         }
         if let Some(leader) = &leadership.leader {
-            let now = (leadership.term, world.raft_id(&leader.node_id));
-            let before = self.0.insert(who.to_owned(), now).unwrap_or_default();
+            let now = self.leader(leadership.term, &leader.node_id, world);
+            let before = self.followed.insert(who.to_owned(), now).unwrap_or_default();
             if now < before {
                 findings.push(format!("O {who} followed {before:?} and now follows {now:?} (term, raft id)"));
             }
@@ -38,8 +42,13 @@ impl Leaders {
         findings
     }
 
+    /// The term and Raft id of a leader.
+    fn leader(&mut self, term: u64, node_id: &str, world: &World) -> (u64, u64) {
+        (term, *self.raft_ids.entry((term, node_id.to_owned())).or_insert_with(|| world.raft_id(node_id)))
+    }
+
     /// Forgets the manager's leader, because a restart may begin with a state from before the crash.
     pub(crate) fn forget(&mut self, who: &str) {
-        self.0.remove(who);
+        self.followed.remove(who);
     }
 }

@@ -11,6 +11,7 @@ mod i5_holdings;
 mod i6_erased;
 mod i9_audit;
 mod leaders;
+mod said_erased;
 mod secret_calls;
 mod settled;
 mod time;
@@ -42,6 +43,7 @@ pub(crate) struct Checks {
     votes: votes::Votes,
     clocks: time::ClocksAhead,
     assigned: i4_assigned::Assigned,
+    said_erased: said_erased::SaidErased,
     values: Values,
     /// The index at which each manager's state was last checked, by the manager's number.
     looked_at: BTreeMap<usize, u64>,
@@ -71,8 +73,8 @@ impl Checks {
 
     /// Runs after each step, on a manager's status if it has changed.
     pub(crate) fn status(&mut self, place: usize, world: &World) -> Findings {
-        let news = world.lives.borrow_mut().get_mut(&place).and_then(RunningManager::news);
-        let Some((leadership, status)) = news else {
+        let changes = world.lives.borrow_mut().get_mut(&place).and_then(RunningManager::changes);
+        let Some((leadership, status)) = changes else {
             return Vec::new();
         };
         let who = &world.cluster.managers[place].name;
@@ -88,6 +90,16 @@ impl Checks {
         self.committed.forget(who);
         self.leaders.forget(who);
         self.looked_at.remove(&place);
+    }
+
+    /// Runs when a manager's disk was put back to an earlier copy, which has an earlier vote.
+    pub(crate) fn restored(&mut self, place: usize, world: &World) {
+        self.votes.forget(world.cluster.managers[place].raft_id.get());
+    }
+
+    /// Runs after each step. Searches the files at once if an answer has said "erased" in it.
+    pub(crate) fn answers(&mut self, world: &World) -> Findings {
+        if self.said_erased.learn(world) { self.files(world) } else { Findings::new() }
     }
 
     /// Checks and compares the managers' whole states, at intervals.
@@ -115,6 +127,7 @@ impl Checks {
         if let Some(life) = newest {
             findings.extend(life.manager.replica().read(|state| i6_erased::check(state, &held)));
         }
+        findings.extend(self.said_erased.check(&held));
         findings
     }
 

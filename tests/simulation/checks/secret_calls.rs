@@ -73,7 +73,8 @@ pub(crate) fn check(history: &History) -> Findings {
 fn check_secret(history: &History, created: &Call) -> Option<String> {
     let ClientRequest::CreateSecret { name, .. } = &created.ask else { return None };
     let id = created.answer().map(|answer| answer.id.as_str());
-    let (mut operations, mut sources) = (Vec::new(), Vec::new());
+    let mut operations = Vec::new();
+    let mut sources = Vec::new();
     for call in &history.calls {
         let is_this = call.number == created.number || call.ask.secret().is_some_and(|secret| Some(secret) == id);
         if is_this && may_be_a_lost_rotation(call) {

@@ -2,12 +2,14 @@
 //! rotation is in progress.
 
 use wardroom_state::State;
-use wardroom_state::holding::HoldingState;
-use wardroom_state::node::NodeState;
-use wardroom_state::rotation::Rotation;
-use wardroom_state::service::Mode;
-use wardroom_state::task::TaskState;
+use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::NodeState;
+use wardroom_state::model::rotation::Rotation;
+use wardroom_state::model::service::Mode;
+use wardroom_state::model::task::TaskState;
 
+use crate::workload::canary;
 use crate::world::{RunningManager, World};
 use crate::{key_changes, service_changes, spare_node};
 
@@ -28,23 +30,38 @@ pub(crate) fn unsettled(world: &World) -> Option<String> {
     if !lives.values().any(|life| life.leadership().mine) {
         return Some(format!("nobody leads: {}", describe(world)));
     }
-    // Until a worker that has started again has a session, the managers do not know that its files are gone.
-    let served_by = world.served_by.borrow();
-    if let Some((worker, _)) = served_by.iter().find(|(_, manager)| manager.borrow().is_none()) {
-        return Some(format!("worker {worker} has no session"));
-    }
-    lives.values().find_map(|life| life.manager.replica().read(moving))
+    lives.values().find_map(|life| life.manager.replica().read(|state| workers(world, state).or_else(|| moving(state))))
+}
+
+/// Each worker needs a session, unless it was removed. Then it must know that, and have erased all values.
+fn workers(world: &World, state: &State) -> Option<String> {
+    world.workers.borrow().iter().find_map(|(place, process)| {
+        let machine = &world.cluster.workers[*place];
+        let why = if state.nodes().contains_key(&NodeId::new(&machine.node_id)) {
+            // Until a worker that has started again has a session, the managers do not know that its files are gone.
+            process.served_by.borrow().is_none().then_some("has no session")
+        } else if process.instructions.borrow().removed.is_none() {
+            Some("does not know that it was removed")
+        } else {
+            machine.files.contains(canary(world.seed).as_bytes()).then_some("was removed, and still has a value")
+        };
+        why.map(|why| format!("worker {} {why}", machine.name))
+    })
 }
 
 /// Describes the Raft status of all running managers.
 pub(crate) fn describe(world: &World) -> String {
-    world.lives.borrow().values().map(told).collect::<Vec<_>>().join("; ")
+    world.lives.borrow().values().map(describe_manager).collect::<Vec<_>>().join("; ")
 }
 
-fn told(life: &RunningManager) -> String {
+fn describe_manager(life: &RunningManager) -> String {
     let status = life.status();
-    let (who, role, term, last) = (status.hostname, status.role, status.term, status.last_index);
-    let (first, snapshot) = (status.first_index, status.snapshot_index);
+    let who = status.hostname;
+    let role = status.role;
+    let term = status.term;
+    let last = status.last_index;
+    let first = status.first_index;
+    let snapshot = status.snapshot_index;
     format!(
         "{who} is {role} in term {term}, voted for {:?}, log {first} to {last}, snapshot {snapshot}, applied {}, \
          followers {:?}",

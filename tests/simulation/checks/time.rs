@@ -17,7 +17,7 @@ pub(crate) struct ClocksAhead(i64);
 impl ClocksAhead {
     /// Runs after each step, because the clocks may be set right later.
     pub(crate) fn observe(&mut self, world: &World) {
-        let mut ahead: Vec<i64> = world.cluster.managers.iter().map(|seat| seat.clock.ahead_ms()).collect();
+        let mut ahead: Vec<i64> = world.cluster.managers.iter().map(|machine| machine.clock.ahead_ms()).collect();
         ahead.sort_unstable();
         let second = ahead.iter().rev().nth(1).copied().unwrap_or_default();
         self.0 = self.0.max(second);
@@ -26,7 +26,7 @@ impl ClocksAhead {
     pub(crate) fn check(&self, who: &str, state: &State, now_ms: u64) -> Findings {
         let ahead_ms = state.at_ms() - BEGIN_MS - i64::try_from(now_ms).expect("a simulation lasts seconds");
         let wrong = ahead_ms > self.0 + TOLERANCE_MS;
-        let told = || format!("T {who}: the cluster's time is {ahead_ms} ms ahead, and only one clock ever was");
-        wrong.then(told).into_iter().collect()
+        let finding = || format!("T {who}: the cluster's time is {ahead_ms} ms ahead, and only one clock ever was");
+        wrong.then(finding).into_iter().collect()
     }
 }

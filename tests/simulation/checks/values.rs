@@ -8,7 +8,7 @@ use wardroom_keys::SealContext;
 use wardroom_manager::Applied;
 use wardroom_state::State;
 use wardroom_state::event::{Event, ObjectKey};
-use wardroom_state::secret::{Secret, Version};
+use wardroom_state::model::secret::{Secret, Version};
 
 use crate::world::World;
 
@@ -38,11 +38,11 @@ impl Values {
 
     /// Finds the versions whose plaintext is in each worker's files.
     pub(crate) fn held(&self, world: &World) -> Held {
-        let on = |seat: &crate::node_setup::WorkerSeat| {
-            let found = self.0.iter().filter(|(_, value)| seat.files.contains(value));
+        let on = |machine: &crate::node_setup::WorkerMachine| {
+            let found = self.0.iter().filter(|(_, value)| machine.files.contains(value));
             found.map(|(version, _)| version.clone()).collect()
         };
-        world.cluster.workers.iter().map(|seat| (seat.node_id.clone(), on(seat))).collect()
+        world.cluster.workers.iter().map(|machine| (machine.node_id.clone(), on(machine))).collect()
     }
 }
 

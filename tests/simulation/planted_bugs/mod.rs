@@ -1,5 +1,5 @@
-//! Plants a known bug in a simulated cluster, to test that the checks detect it. A normal run has none. Most bugs are in
-//! wrappers around disk, files and calls. The others are at points of the product, four of which once had that bug.
+//! Plants a known bug in a simulated cluster, to test that the checks detect it. A normal run has none. Most bugs are
+//! in wrappers around disk, files and calls. The others are at points of the product, most of which once had that bug.
 
 mod files;
 mod off_line;
@@ -8,6 +8,7 @@ mod off_line;
 use wardroom_keys::failpoint::{Armed, arm};
 
 use crate::drill::Drill;
+use crate::scenario::Scenario;
 
 pub(crate) use files::PlantedFiles;
 pub(crate) use off_line::change_disk;
@@ -43,11 +44,23 @@ pub(crate) enum PlantedBug {
     FullLeaderStays,
     /// A leader counts itself for an entry that its disk does not have yet.
     UnsyncedLeader,
+    /// A manager whose Raft has stopped after a failed read goes on, and reports no failure.
+    HiddenFailure,
+    /// A leader without a quorum goes on with its heartbeats, so that the others elect no other one.
+    NoQuorumCheck,
+    /// A leader does not notice that a manager has lost entries.
+    UnnoticedLoss,
+    /// A manager keeps a certificate of its own that is not valid yet.
+    FutureCertificate,
+    /// A worker keeps its files when it hears that it was removed.
+    RemovedWorkerKeeps,
+    /// Answers leave out the copies on a node that was removed before it confirmed their erasure.
+    FalseErasure,
 }
 
 impl PlantedBug {
     /// Every bug with its name, and the beginnings of the findings that it should cause.
-    pub(crate) const ALL: [(Self, &'static str, &'static [&'static str]); 14] = [
+    pub(crate) const ALL: [(Self, &'static str, &'static [&'static str]); 20] = [
         (Self::LyingDisk, "lying-disk", &["I1", "I2"]),
         (Self::UnsyncedNames, "unsynced-names", &["I1", "I2"]),
         (Self::ForgottenVote, "forgotten-vote", &["O"]),
@@ -62,11 +75,40 @@ impl PlantedBug {
         (Self::FixedTimeouts, "fixed-timeouts", &["P"]),
         (Self::FullLeaderStays, "full-leader-stays", &["P"]),
         (Self::UnsyncedLeader, "unsynced-leader", &["I1", "I2"]),
+        (Self::HiddenFailure, "hidden-failure", &["C"]),
+        (Self::NoQuorumCheck, "no-quorum-check", &["P"]),
+        // openraft then computes a negative position. That panics in a debug build, and wraps around in others.
+        (Self::UnnoticedLoss, "unnoticed-loss", &["P", "N"]),
+        (Self::FutureCertificate, "future-certificate", &["C"]),
+        (Self::RemovedWorkerKeeps, "removed-worker-keeps", &["C"]),
+        (Self::FalseErasure, "false-erasure", &["E"]),
     ];
 
     /// Parses the bug's name. Returns `None` for an unknown one.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|(_, known, _)| *known == name).map(|(bug, ..)| *bug)
+    }
+
+    /// The seed that showed the bug when this was written. A change of the product may change that.
+    pub(crate) fn known_seed(self) -> u64 {
+        match self {
+            Self::KeepingWorker | Self::UnsyncedLeader | Self::HiddenFailure | Self::FutureCertificate => 2,
+            Self::UnnoticedLoss => 7,
+            Self::ReturningValue => 3,
+            _ => 1,
+        }
+    }
+
+    /// The scenario in which the bug shows.
+    pub(crate) fn scenario(self) -> Scenario {
+        match self {
+            Self::HiddenFailure => Scenario::FailedReads,
+            Self::NoQuorumCheck => Scenario::FiveManagers,
+            Self::UnnoticedLoss => Scenario::RestoredDisk,
+            Self::FutureCertificate => Scenario::ClockAhead,
+            Self::RemovedWorkerKeeps | Self::FalseErasure => Scenario::ForcedRemoval,
+            _ => Scenario::Plain,
+        }
     }
 
     /// The drill that shows the bug, if the faults of the schedule do not.
@@ -89,6 +131,11 @@ impl PlantedBug {
             Self::FixedTimeouts => "raft.fixed-timeouts",
             Self::FullLeaderStays => "membership.full-leader-stays",
             Self::UnsyncedLeader => "raft.unsynced-leader",
+            Self::HiddenFailure => "manager.hidden-failure",
+            Self::NoQuorumCheck => "raft.no-quorum-check",
+            Self::UnnoticedLoss => "raft.unnoticed-loss",
+            Self::FutureCertificate => "issuer.only-expired",
+            Self::RemovedWorkerKeeps => "agent.removed-keeps-files",
             _ => return None,
         };
         Some(arm(point, || {}))

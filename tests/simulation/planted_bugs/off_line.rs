@@ -9,30 +9,30 @@ use wardroom_state::State;
 use wardroom_state::command::{Actor, Command, Proposal};
 
 use super::PlantedBug;
-use crate::node_setup::ManagerSeat;
+use crate::node_setup::ManagerMachine;
 
 type Changed = Result<(), Box<dyn Error>>;
 
 /// Plants a bug that shows after a restart. Does nothing for other bugs.
-pub(crate) fn change_disk(bug: PlantedBug, seat: &ManagerSeat, seed: u64) {
+pub(crate) fn change_disk(bug: PlantedBug, machine: &ManagerMachine, seed: u64) {
     // A disk without log or snapshot has nothing to forget.
     let _: Changed = match bug {
-        PlantedBug::ForgottenVote => forget_vote(seat, seed),
-        PlantedBug::ForgetfulSnapshot => forget_secret(seat, seed),
+        PlantedBug::ForgottenVote => forget_vote(machine, seed),
+        PlantedBug::ForgetfulSnapshot => forget_secret(machine, seed),
         _ => Ok(()),
     };
 }
 
-fn disk(seat: &ManagerSeat, seed: u64) -> (Arc<dyn Disk>, Identity, Arc<dyn Random>) {
-    let identity = Identity { cluster: seat.cluster_id.clone(), node: seat.node_id.clone() };
+fn disk(machine: &ManagerMachine, seed: u64) -> (Arc<dyn Disk>, Identity, Arc<dyn Random>) {
+    let identity = Identity { cluster: machine.cluster_id.clone(), node: machine.node_id.clone() };
     let random = SeededRandom::new(seed).derive("planted bug");
-    (Arc::new(seat.disk.memory.clone()), identity, Arc::new(random))
+    (Arc::new(machine.disk.memory.clone()), identity, Arc::new(random))
 }
 
 /// Replaces the vote by one of the term before.
-fn forget_vote(seat: &ManagerSeat, seed: u64) -> Changed {
-    let (disk, identity, random) = disk(seat, seed);
-    let (mut log, _) = Log::open(disk, identity, seat.keyring(), random, LogOptions::default())?;
+fn forget_vote(machine: &ManagerMachine, seed: u64) -> Changed {
+    let (disk, identity, random) = disk(machine, seed);
+    let (mut log, _) = Log::open(disk, identity, machine.keyring(), random, LogOptions::default())?;
     // A vote is a version byte, the term, the candidate's Raft id, and whether a quorum has granted it.
     let mut vote = log.reader().vote().ok_or("the manager has not voted")?;
     let term = u64::from_le_bytes(vote[1..9].try_into()?);
@@ -41,9 +41,9 @@ fn forget_vote(seat: &ManagerSeat, seed: u64) -> Changed {
 }
 
 /// Removes a secret from the snapshot.
-fn forget_secret(seat: &ManagerSeat, seed: u64) -> Changed {
-    let (disk, identity, random) = disk(seat, seed);
-    let snapshots = Snapshots::open(disk, identity, seat.keyring(), random)?;
+fn forget_secret(machine: &ManagerMachine, seed: u64) -> Changed {
+    let (disk, identity, random) = disk(machine, seed);
+    let snapshots = Snapshots::open(disk, identity, machine.keyring(), random)?;
     let newest = snapshots.newest()?.ok_or("there is no snapshot")?;
     let meta = newest.meta.clone();
     let mut state = State::decode(&newest.read_all()?)?;

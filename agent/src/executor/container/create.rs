@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::{Value, json};
 use wardroom_api::Word;
 use wardroom_api::v1::{Mount, MountKind};
-use wardroom_docker::settings::{self, MOUNT, without_empty};
+use wardroom_engine::settings::{self, MOUNT, without_empty};
 
 use super::networks::endpoint;
 use crate::executor::Job;
@@ -116,11 +116,14 @@ pub(crate) fn attached_body(job: &Job, tty: bool) -> Value {
 /// The mounts, also that of the secrets. Only binds can tell the engine to label a directory for `SELinux`.
 fn mounts(job: &Job, relabels: bool) -> (Vec<Value>, Vec<String>) {
     let dir = job.secrets_dir.display().to_string();
+    // Only a service without secrets can have a mount of its own there, for example to share files with another one.
+    let is_replaced = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(SEEN_AT));
     // With SELinux, containers may only read a labelled directory.
-    let marked = relabels.then(|| format!("{dir}:{SEEN_AT}:ro,z"));
+    let marked = (relabels && !is_replaced).then(|| format!("{dir}:{SEEN_AT}:ro,z"));
     let secrets = json!({ "Type": "bind", "Source": dir, "Target": SEEN_AT, "ReadOnly": true });
+    let secrets = (!relabels && !is_replaced).then_some(secrets);
     let (plain, binds): (Vec<&Mount>, Vec<&Mount>) = job.run.mounts.iter().partition(|mount| mount.relabel.is_empty());
-    let mounts = marked.is_none().then_some(secrets).into_iter().chain(plain.into_iter().map(mount));
+    let mounts = secrets.into_iter().chain(plain.into_iter().map(mount));
     (mounts.collect(), binds.into_iter().map(bind).chain(marked).collect())
 }
 
@@ -148,10 +151,11 @@ mod tests {
     use wardroom_api::v1::{self, ContainerOptions, HealthCheck, Port, Protocol, RunSpec};
 
     use super::*;
-    use crate::executor::ServiceInfo;
+    use crate::assignments::ServiceInfo;
 
     fn job(run: RunSpec) -> Job {
-        let (secrets_dir, hidden) = ("/run/x/t1/secrets".into(), Some("/run/x".into()));
+        let secrets_dir = "/run/x/t1/secrets".into();
+        let hidden = Some("/run/x".into());
         Job { run: Arc::new(run), secrets_dir, hidden, ..Job::default() }
     }
 
@@ -217,5 +221,17 @@ mod tests {
         assert_eq!(host["LogConfig"]["Type"], "syslog");
         assert_eq!(host["Binds"], json!(["/run/x/t1/secrets:/run/secrets:ro,z"]));
         assert_eq!(host.get("Mounts"), None, "bound once");
+    }
+
+    #[test]
+    fn a_mount_in_the_place_of_the_secrets_replaces_their_bind() {
+        for (target, count) in [("/run//secrets/", 1), ("/run/secrets/db", 1), ("/run/secrets2", 2), ("/run", 2)] {
+            let own = Mount { kind: MountKind::Volume.into(), target: target.into(), ..Mount::default() };
+            let job = job(RunSpec { mounts: vec![own], ..RunSpec::default() });
+            for relabels in [false, true] {
+                let (mounts, binds) = mounts(&job, relabels);
+                assert_eq!(mounts.len() + binds.len(), count, "{target}");
+            }
+        }
     }
 }

@@ -6,103 +6,122 @@ use std::sync::Arc;
 use rustix::fs::{Access, access};
 use serde_json::Value;
 use tokio::time::{Duration, timeout};
-use wardroom_docker::{Engine as Docker, EngineError};
+use wardroom_engine::{Engine as Docker, EngineError};
 
-const USUAL_SOCKET: &str = "/var/run/docker.sock";
+const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 /// Docker 20.10, the first version with all features of Swarm that services here can use.
 const API_MIN: (u32, u32) = (1, 41);
-const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether a network that the request needs no longer exists.
-pub(super) fn is_for_a_network(error: &EngineError) -> bool {
-    error.status == 404 && error.message.contains("network")
+/// An error of this host's engine, in one line and with the next step.
+#[derive(Debug, thiserror::Error)]
+pub enum LocalEngineError {
+    #[error(
+        "DOCKER_HOST is {}, which is not a socket of this host; secrets are mounted from this host's memory, so use \
+         unix:// and a path",
+        host.escape_default()
+    )]
+    NotASocket { host: String },
+    #[error("no container engine at {path}: there is no such socket; start it or set DOCKER_HOST")]
+    NoSocket { path: String, source: EngineError },
+    #[error("no container engine at {path}: {}; start it or set DOCKER_HOST", without_address(source))]
+    Unreachable { path: String, source: EngineError },
+    #[error("no container engine at {path}: it does not answer; start it or set DOCKER_HOST")]
+    Timeout { path: String },
+    #[error(
+        "the container engine at {path} supports API {}, but {}.{} is required; update it to Docker 20.10 or later",
+        version.escape_default(),
+        API_MIN.0,
+        API_MIN.1
+    )]
+    TooOld { path: String, version: String },
+    #[error("{}", .0.to_string().split_whitespace().collect::<Vec<_>>().join(" "))]
+    Response(#[source] EngineError),
 }
 
+/// For a message that names the address already.
+fn without_address(error: &EngineError) -> String {
+    match error {
+        EngineError::Connect { source, .. } => source.to_string(),
+        other => other.to_string(),
+    }
+}
+
+/// The address of this host's engine, which may not exist.
 #[derive(Clone, Debug)]
-pub struct Engine(Arc<Result<String, String>>);
+pub struct Engine(Address);
+
+#[derive(Clone, Debug)]
+enum Address {
+    Socket(Arc<str>),
+    /// Any other value of `DOCKER_HOST`.
+    Remote(Arc<str>),
+}
 
 impl Engine {
     /// The engine in `DOCKER_HOST`, or the default socket.
     pub fn from_environment() -> Self {
         match std::env::var("DOCKER_HOST") {
             Ok(host) if !host.is_empty() => Self::at(&host),
-            _ => Self::at(USUAL_SOCKET),
+            _ => Self::at(DEFAULT_SOCKET),
         }
     }
 
     /// The path of the socket, for callers that send their own requests.
     pub fn socket(&self) -> Option<PathBuf> {
-        self.0.as_ref().as_ref().ok().map(PathBuf::from)
+        self.path().ok().map(PathBuf::from)
     }
 
     /// The engine behind a socket, given as a path or as `unix://` and a path.
     pub fn at(host: &str) -> Self {
         let path = host.strip_prefix("unix://").unwrap_or(host);
-        Self(Arc::new(if path.starts_with('/') {
-            Ok(path.to_owned())
-        } else {
-            Err(format!(
-                "DOCKER_HOST is {}, which is not a socket of this host; secrets are mounted from this host's memory, so use \
-                 unix:// and a path",
-                host.escape_default()
-            ))
-        }))
+        Self(if path.starts_with('/') { Address::Socket(path.into()) } else { Address::Remote(host.into()) })
     }
 
     /// A client of an engine that may not answer. `None` if the address is no socket.
     pub(super) fn client(&self) -> Option<Docker> {
-        self.0.as_ref().as_ref().ok().map(|path| Docker::for_containers(path))
+        self.path().ok().map(Docker::for_containers)
     }
 
     /// Connects to the engine, and checks that it answers and is not too old.
-    pub(crate) async fn connect(&self) -> Result<Docker, String> {
-        let path = self.0.as_ref().as_ref().map_err(Clone::clone)?;
+    pub(crate) async fn connect(&self) -> Result<Docker, LocalEngineError> {
+        let path = self.path()?;
         let docker = Docker::for_containers(path);
-        let version = timeout(ANSWER_DEADLINE, docker.version()).await;
-        let version = version.map_err(|_elapsed| self.absent("it does not answer"))?;
-        let version = version.map_err(|error| self.words(&error))?;
+        let version = timeout(CONNECT_TIMEOUT, docker.version()).await;
+        let version = version.map_err(|_elapsed| LocalEngineError::Timeout { path: path.to_owned() })?;
+        let version = version.map_err(|error| self.explain(error))?;
         let number =
             version.split_once('.').and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
         if number.is_none_or(|number| number < API_MIN) {
-            return Err(format!(
-                "the container engine at {path} supports API {}, but {}.{} is required; update it to Docker 20.10 or later",
-                version.escape_default(),
-                API_MIN.0,
-                API_MIN.1
-            ));
+            return Err(LocalEngineError::TooOld { path: path.to_owned(), version: version.to_owned() });
         }
         Ok(docker)
     }
 
-    /// What the engine tells about itself. `None` if there is none, or this user may not use it.
-    pub async fn info(&self) -> Result<Option<Value>, String> {
+    /// The engine's whole answer to `GET /info`. `None` if there is none, or this user may not use it.
+    pub async fn info(&self) -> Result<Option<Value>, LocalEngineError> {
         let is_closed = |socket: PathBuf| access(&socket, Access::WRITE_OK).is_err();
         if self.socket().is_some_and(is_closed) {
             return Ok(None);
         }
-        self.connect().await?.get("/info").await.map(Some).map_err(|error| self.words(&error))
+        self.connect().await?.get("/info").await.map(Some).map_err(|error| self.explain(error))
     }
 
-    /// Describes the error in one line.
-    pub(crate) fn words(&self, error: &EngineError) -> String {
-        let EngineError { status, message } = error;
-        if *status > 0 {
-            return message.split_whitespace().collect::<Vec<_>>().join(" ");
+    /// Adds what is known about the socket to an error without a response.
+    pub(crate) fn explain(&self, source: EngineError) -> LocalEngineError {
+        match self.path() {
+            _ if source.status().is_some() => LocalEngineError::Response(source),
+            Ok(path) if Path::new(path).exists() => LocalEngineError::Unreachable { path: path.to_owned(), source },
+            Ok(path) => LocalEngineError::NoSocket { path: path.to_owned(), source },
+            Err(error) => error,
         }
-        let path = self.path();
-        if !Path::new(path).exists() {
-            return self.absent("there is no such socket");
+    }
+
+    fn path(&self) -> Result<&str, LocalEngineError> {
+        match &self.0 {
+            Address::Socket(path) => Ok(path),
+            Address::Remote(host) => Err(LocalEngineError::NotASocket { host: host.to_string() }),
         }
-        // The description names the path, too.
-        self.absent(message.strip_prefix(&format!("cannot connect to the engine at {path}: ")).unwrap_or(message))
-    }
-
-    fn absent(&self, reason: &str) -> String {
-        format!("no container engine at {}: {reason}; start it or set DOCKER_HOST", self.path())
-    }
-
-    fn path(&self) -> &str {
-        self.0.as_ref().as_ref().map_or("nowhere", String::as_str)
     }
 }
 
@@ -114,13 +133,13 @@ mod tests {
 
     #[tokio::test]
     async fn the_error_names_the_socket_of_a_missing_engine() {
-        let words = Engine::at("/no/such/socket").connect().await.err().unwrap();
+        let error = Engine::at("/no/such/socket").connect().await.err().unwrap().to_string();
         assert_eq!(
-            words,
+            error,
             "no container engine at /no/such/socket: there is no such socket; start it or set DOCKER_HOST"
         );
-        let words = Engine::at("tcp://10.0.0.1:2375").connect().await.err().unwrap();
-        assert!(words.contains("DOCKER_HOST is tcp://10.0.0.1:2375"), "{words}");
+        let error = Engine::at("tcp://10.0.0.1:2375").connect().await.err().unwrap().to_string();
+        assert!(error.contains("DOCKER_HOST is tcp://10.0.0.1:2375"), "{error}");
     }
 
     #[tokio::test]
@@ -128,7 +147,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("docker.sock");
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
-        let words = Engine::at(path.to_str().unwrap()).connect().await.err().unwrap();
-        assert!(words.contains("refused") && words.contains("set DOCKER_HOST"), "{words}");
+        let error = Engine::at(path.to_str().unwrap()).connect().await.err().unwrap().to_string();
+        assert!(error.contains("refused") && error.contains("set DOCKER_HOST"), "{error}");
     }
 }

@@ -8,38 +8,38 @@ use base64::engine::general_purpose::URL_SAFE;
 use futures_util::StreamExt;
 use serde_json::Value;
 use tokio::time::{Duration, Instant};
-use wardroom_docker::{Engine as Docker, EngineError, Headers, Method, escaped, text, texts};
+use wardroom_engine::{Engine as Docker, EngineError, Headers, Method, escaped, json};
 
 use super::engine::Engine;
+use super::error::{ContainerError, PullError, RegistryError};
+use super::objects::{Distribution, InspectedImage, Progress, PullMessage};
 use crate::executor::Job;
 
 /// How long to wait for a registry to resolve a tag.
-const ANSWER: Duration = Duration::from_secs(10);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two progress reports for an image. It is long, because each goes into the cluster's log.
-const WORDS_EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<Value, EngineError> {
-    docker.get(&format!("/images/{}/json", escaped(image))).await
+pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<InspectedImage, EngineError> {
+    docker.read(&format!("/images/{}/json", escaped(image))).await
 }
 
 /// Pulls a missing image. An existing one is never updated, because services name the digests of their images.
-pub(crate) async fn fetch(job: &Job, docker: &Docker, engine: &Engine, say: impl Fn(String)) -> Result<(), String> {
+pub(crate) async fn fetch(
+    job: &Job,
+    docker: &Docker,
+    engine: &Engine,
+    report: impl Fn(String),
+) -> Result<(), ContainerError> {
     match inspect(docker, &job.run.image).await {
         Ok(_image) => return Ok(()),
-        Err(EngineError { status: 404, .. }) => {}
-        Err(error) => return Err(engine.words(&error)),
+        Err(error) if error.is_not_found() => {}
+        Err(error) => return Err(engine.explain(error).into()),
     }
-    pull(job, docker, engine, say).await.map_err(|reason| {
-        let mut words = ["unauthorized", "denied", "no basic auth"].iter();
-        let hint = match (words.any(|word| reason.contains(word)), job.login.0.is_some()) {
-            (true, true) => "; the registry refuses the service's login; provide another one with --with-registry-auth",
-            (true, false) => {
-                "; if the registry needs a login, run `docker login`, then update the service with --with-registry-auth"
-            }
-            (false, _) => "",
-        };
-        let image = job.run.image.escape_default();
-        format!("image {image} is not on this node and cannot be pulled: {reason}{hint}")
+    pull(job, docker, engine, report).await.map_err(|source| ContainerError::Pull {
+        image: job.run.image.clone(),
+        has_login: job.login.0.is_some(),
+        source: Box::new(source),
     })
 }
 
@@ -49,24 +49,23 @@ fn header(login: &[u8]) -> Option<Headers> {
     is_login.then(|| vec![("x-registry-auth", URL_SAFE.encode(login))])
 }
 
-async fn pull(job: &Job, docker: &Docker, engine: &Engine, say: impl Fn(String)) -> Result<(), String> {
+async fn pull(job: &Job, docker: &Docker, engine: &Engine, report: impl Fn(String)) -> Result<(), PullError> {
     let platform = job.run.options.as_ref().map_or("", |options| &options.platform);
     let path = format!("/images/create?fromImage={}&platform={}", escaped(&tagged(&job.run.image)), escaped(platform));
     let login = job.login.0.as_ref();
-    let login = login.map(|login| header(login.bytes.expose()).ok_or("the registry login is invalid")).transpose()?;
+    let login = login.map(|login| header(login.bytes.expose()).ok_or(PullError::InvalidLogin)).transpose()?;
     let mut pulling = docker.objects(Method::POST, path, login.unwrap_or_default());
     let mut layers = Layers::default();
-    let mut say_at = Instant::now();
-    while let Some(told) = pulling.next().await {
-        let told = told.map_err(|error| engine.words(&error))?;
-        if let Some(error) = told["errorDetail"].as_object() {
-            let reason = error.get("message").and_then(Value::as_str);
-            return Err(reason.unwrap_or("the engine gave no reason").to_owned());
+    let mut report_at = Instant::now();
+    while let Some(line) = pulling.next().await {
+        let message: PullMessage = json::read(&line.map_err(|error| PullError::Engine(engine.explain(error)))?);
+        if let Some(error) = message.error_detail {
+            return Err(PullError::Aborted { message: error.message });
         }
-        layers.take(&told);
-        if Instant::now() >= say_at {
-            say_at = Instant::now() + WORDS_EVERY;
-            say(layers.words(&job.run.image));
+        layers.update(message);
+        if Instant::now() >= report_at {
+            report_at = Instant::now() + PROGRESS_INTERVAL;
+            report(layers.describe(&job.run.image));
         }
     }
     Ok(())
@@ -74,22 +73,78 @@ async fn pull(job: &Job, docker: &Docker, engine: &Engine, say: impl Fn(String))
 
 /// Returns the image with the digest that its registry currently has for the tag, so that every node runs the same.
 /// `None` if the image already has a digest, or was built on this engine and never came from a registry.
-pub(crate) async fn resolve(docker: &Docker, image: &str, login: Option<&[u8]>) -> Result<Option<String>, String> {
-    let is_own = || async {
-        let found = inspect(docker, image).await;
-        let came = |digest: &String| digest.split('@').next() == Some(repository(image));
-        found.is_ok_and(|found| !texts(&found["RepoDigests"]).iter().any(came))
-    };
-    if image.contains('@') || is_own().await {
+pub(crate) async fn resolve(
+    docker: &Docker,
+    image: &str,
+    login: Option<&[u8]>,
+) -> Result<Option<String>, RegistryError> {
+    if image.contains('@') {
         return Ok(None);
     }
+    let origin = inspect(&docker.with_newest_api(), image).await.ok().map(|found| Origin::of(&found, image));
+    let own_digest = match origin {
+        Some(Origin::ThisEngine) => return Ok(None),
+        Some(Origin::Unknown { digest }) => Some(digest),
+        Some(Origin::Registry) | None => None,
+    };
     let login = login.and_then(header).unwrap_or_default();
     let image = tagged(image);
-    let path = format!("/distribution/{}/json", escaped(&image));
-    let answer = tokio::time::timeout(ANSWER, docker.call(Method::GET, &path, login, Vec::new())).await;
-    let answer = answer.map_err(|_elapsed| "the registry does not answer".to_owned())?;
-    let found = answer.map_err(|error| error.message)?;
-    Ok(found["Descriptor"]["digest"].as_str().map(|digest| format!("{image}@{digest}")))
+    let digest = match digest_in_registry(docker, &image, login.clone()).await {
+        Err(error) if own_digest.is_some() && is_missing(&error, &image) => return Ok(None),
+        found => found?,
+    };
+    // An image that was pulled before its tag moved is still in the registry. One that was built here is not.
+    if let Some(own) = own_digest.filter(|own| Some(own) != digest.as_ref()) {
+        let own = format!("{}@{own}", repository(&image));
+        if digest_in_registry(docker, &own, login).await.is_err_and(|error| is_missing(&error, &own)) {
+            return Ok(None);
+        }
+    }
+    Ok(digest.map(|digest| format!("{image}@{digest}")))
+}
+
+/// Where an image of this engine came from.
+#[derive(Debug, PartialEq, Eq)]
+enum Origin {
+    Registry,
+    ThisEngine,
+    /// The containerd store gives every image a digest, and older engines do not record a pull.
+    Unknown {
+        digest: String,
+    },
+}
+
+impl Origin {
+    fn of(inspected: &InspectedImage, image: &str) -> Self {
+        let prefix = format!("{}@", repository(image));
+        let Some(digest) = inspected.repo_digests.iter().find_map(|digest| digest.strip_prefix(&prefix)) else {
+            return Self::ThisEngine;
+        };
+        let identity = &inspected.identity;
+        // Only in the containerd store, the digest is also the id.
+        if inspected.id != digest || identity.pull.is_some() {
+            Self::Registry
+        } else if identity.build.is_some() {
+            Self::ThisEngine
+        } else {
+            Self::Unknown { digest: digest.to_owned() }
+        }
+    }
+}
+
+async fn digest_in_registry(docker: &Docker, image: &str, login: Headers) -> Result<Option<String>, RegistryError> {
+    let path = format!("/distribution/{}/json", escaped(image));
+    let response = tokio::time::timeout(REGISTRY_TIMEOUT, docker.call(Method::GET, &path, login, Vec::new())).await;
+    let found: Distribution = json::read(&response.map_err(|_elapsed| RegistryError::Timeout)??);
+    Ok(found.descriptor.digest)
+}
+
+/// Whether the registry has answered that it lacks the image. Docker Hub denies access to unknown names, but a name
+/// without an owner cannot be a private image.
+fn is_missing(error: &RegistryError, image: &str) -> bool {
+    let RegistryError::Engine(error) = error else { return false };
+    let is_denied = matches!(error.status(), Some(401 | 403)) && !repository(image).contains('/');
+    error.is_not_found() || error.mentions("manifest unknown") || is_denied
 }
 
 /// The image's name without tag and digest, shortened as the engine does it.
@@ -109,23 +164,22 @@ fn tagged(image: &str) -> String {
     if name.contains([':', '@']) { image.to_owned() } else { format!("{image}:latest") }
 }
 
-/// The received and total bytes of each layer.
+/// The progress of each layer.
 #[derive(Default)]
-struct Layers(BTreeMap<String, (i64, i64)>);
+struct Layers(BTreeMap<String, Progress>);
 
 impl Layers {
-    fn take(&mut self, told: &Value) {
-        let bytes = |field: &str| told["progressDetail"][field].as_i64().unwrap_or(0);
-        if told["status"] == "Downloading" {
-            self.0.insert(text(&told["id"]), (bytes("current"), bytes("total")));
+    fn update(&mut self, message: PullMessage) {
+        if message.status == "Downloading" {
+            self.0.insert(message.id, message.progress_detail);
         }
     }
 
-    fn words(&self, image: &str) -> String {
-        let sum = |part: fn(&(i64, i64)) -> i64| self.0.values().map(part).sum::<i64>();
-        match (sum(|layer| layer.0), sum(|layer| layer.1)) {
-            (_, 0) => format!("pulling image {image}"),
-            (come, all) => format!("pulling image {image}: {} of {} MB", come / 1_000_000, all / 1_000_000),
+    fn describe(&self, image: &str) -> String {
+        let received: i64 = self.0.values().map(|layer| layer.current).sum();
+        match self.0.values().map(|layer| layer.total).sum::<i64>() {
+            0 => format!("pulling image {image}"),
+            total => format!("pulling image {image}: {} of {} MB", received / 1_000_000, total / 1_000_000),
         }
     }
 }
@@ -162,11 +216,39 @@ mod tests {
     #[test]
     fn the_progress_adds_up_all_layers() {
         let mut layers = Layers::default();
-        assert_eq!(layers.words("a"), "pulling image a");
+        assert_eq!(layers.describe("a"), "pulling image a");
         for (id, current) in [("x", 1_000_000), ("y", 2_000_000), ("x", 3_000_000)] {
             let progress = json!({ "current": current, "total": 4_000_000 });
-            layers.take(&json!({ "id": id, "status": "Downloading", "progressDetail": progress }));
+            layers.update(json::read(&json!({ "id": id, "status": "Downloading", "progressDetail": progress })));
         }
-        assert_eq!(layers.words("a"), "pulling image a: 5 of 8 MB");
+        assert_eq!(layers.describe("a"), "pulling image a: 5 of 8 MB");
+    }
+
+    #[test]
+    fn a_digest_alone_does_not_show_a_pull_in_the_containerd_store() {
+        let digests = ["app@sha256:d"];
+        for (inspected, expected) in [
+            (json!({ "Id": "sha256:c", "RepoDigests": [] }), Origin::ThisEngine),
+            (json!({ "Id": "sha256:c", "RepoDigests": ["other@sha256:d"] }), Origin::ThisEngine),
+            (json!({ "Id": "sha256:c", "RepoDigests": digests }), Origin::Registry),
+            (json!({ "Id": "sha256:d", "RepoDigests": digests }), Origin::Unknown { digest: "sha256:d".into() }),
+            (json!({ "Id": "sha256:d", "RepoDigests": digests, "Identity": { "Build": [{}] } }), Origin::ThisEngine),
+            (json!({ "Id": "sha256:d", "RepoDigests": digests, "Identity": { "Pull": [{}] } }), Origin::Registry),
+        ] {
+            assert_eq!(Origin::of(&json::read(&inspected), "app:1"), expected, "{inspected}");
+        }
+    }
+
+    #[test]
+    fn only_an_answer_of_the_registry_shows_that_it_lacks_an_image() {
+        for (status, image, expected) in
+            [(404, "team/app:1", true), (403, "app:1", true), (403, "team/app:1", false), (500, "app:1", false)]
+        {
+            assert_eq!(
+                is_missing(&EngineError::Response { status, message: String::new() }.into(), image),
+                expected,
+                "{status} {image}"
+            );
+        }
     }
 }

@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use wardroom_docker::{Engine as Docker, EngineError, Method, escaped, text, texts};
+use wardroom_engine::objects::Created;
+use wardroom_engine::{Engine as Docker, EngineError, Method, escaped, json};
 
+use super::error::SetUpError;
 use super::images;
 use super::remove::remove_container;
 use crate::files::{ABSOLUTE, SEEN_AT};
@@ -14,20 +16,18 @@ use crate::files::{ABSOLUTE, SEEN_AT};
 pub(super) const LINKS: &str = "wardroom.links";
 
 /// Creates a link at each of `paths`, and the missing directories above them.
-pub(super) async fn put(docker: &Docker, container: &str, paths: &[String]) -> Result<(), EngineError> {
+pub(super) async fn put(docker: &Docker, container: &str, paths: &[String]) -> Result<(), SetUpError> {
     let mut missing = BTreeSet::new();
     for directory in directories(paths) {
         if !exists(docker, container, &directory).await? {
             missing.insert(directory);
         }
     }
-    let archive = archive(&missing, paths).map_err(|_| EngineError {
-        status: 400,
-        message: "the path of a link is too long for an archive".to_owned(),
-    })?;
+    let archive = archive(&missing, paths).map_err(SetUpError::LinkTooLong)?;
     // A link must not replace a directory of the image.
     let path = format!("/containers/{container}/archive?path=/&noOverwriteDirNonDir=true");
-    docker.call(Method::PUT, &path, vec![("content-type", "application/x-tar".to_owned())], archive).await.map(drop)
+    docker.call(Method::PUT, &path, vec![("content-type", "application/x-tar".to_owned())], archive).await?;
+    Ok(())
 }
 
 /// Creates an image with the links, through a container that never runs. The caller must remove the image.
@@ -37,31 +37,31 @@ pub(super) async fn image(
     image: &str,
     owner: [(&str, String); 3],
     paths: &[String],
-) -> Result<String, EngineError> {
+) -> Result<String, SetUpError> {
     let name = format!("{container}.links");
-    let config = &images::inspect(docker, image).await?["Config"];
-    let says_nothing = texts(&config["Cmd"]).is_empty() && texts(&config["Entrypoint"]).is_empty();
+    let config = images::inspect(docker, image).await?.config;
+    let has_no_command = config.cmd.is_empty() && config.entrypoint.is_empty();
     // The engine refuses to create a container without a command, even if it never runs.
-    let command = says_nothing.then_some(["no command was given"]);
+    let command = has_no_command.then_some(["no command was given"]);
     let labels: BTreeMap<&str, String> = owner.into_iter().chain([(LINKS, String::new())]).collect();
     let body = json!({ "Image": image, "Cmd": command, "Labels": labels });
     remove_container(docker, &name).await?;
     docker.post(&format!("/containers/create?name={name}"), &body).await?;
-    let made = async {
+    let created = async {
         put(docker, &name, paths).await?;
-        let made = docker.post(&format!("/commit?container={name}"), &json!({ "Labels": labels })).await?;
-        Ok::<_, EngineError>(text(&made["Id"]))
+        let created = docker.post(&format!("/commit?container={name}"), &json!({ "Labels": labels })).await?;
+        Ok::<_, SetUpError>(json::read::<Created>(&created).id)
     };
-    let made = made.await;
+    let created = created.await;
     remove_container(docker, &name).await?;
-    made
+    created
 }
 
 async fn exists(docker: &Docker, container: &str, path: &str) -> Result<bool, EngineError> {
     let path = format!("/containers/{container}/archive?path={}", escaped(path));
     match docker.call(Method::HEAD, &path, Vec::new(), Vec::new()).await {
         Ok(_stat) => Ok(true),
-        Err(EngineError { status: 404, .. }) => Ok(false),
+        Err(error) if error.is_not_found() => Ok(false),
         Err(error) => Err(error),
     }
 }

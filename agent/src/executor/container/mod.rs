@@ -12,9 +12,11 @@
 
 mod create;
 mod engine;
+mod error;
 pub(crate) mod images;
 mod links;
 mod networks;
+mod objects;
 mod remove;
 mod running;
 mod self_test;
@@ -25,28 +27,29 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::{Duration, timeout};
 use wardroom_api::v1::MountKind;
-use wardroom_docker::{Engine as Docker, EngineError, escaped, texts};
+use wardroom_engine::objects::Info;
+use wardroom_engine::{Engine as Docker, escaped};
 
 use self::create::Labels;
 pub(crate) use self::create::attached_body;
-pub use self::engine::Engine;
-use self::engine::is_for_a_network;
+pub use self::engine::{Engine, LocalEngineError};
+use self::error::SetUpError;
+pub use self::error::{ContainerError, PullError, RegistryError};
 pub(crate) use self::remove::{kill, remove_container};
 use self::running::Container;
-pub(crate) use self::running::{exit_code, inspect};
+pub(crate) use self::running::inspect;
 pub(crate) use self::self_test::read_in_container;
-use super::{Executor, Job, Running, cannot_start};
+use super::{Executor, ExecutorError, IdOffsets, Job, Running};
 use crate::files::Reach;
-use crate::sandbox;
 
 /// How long the start of a worker waits for the removal of old containers.
-const SWEEP_DEADLINE: Duration = Duration::from_secs(20);
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Containers {
     engine: Engine,
     labels: Labels,
     /// The engine's description of itself. It is read at the first connection, after old containers were removed.
-    info: OnceCell<Value>,
+    info: OnceCell<Info>,
 }
 
 impl Containers {
@@ -68,7 +71,7 @@ impl Containers {
             scope.spawn(|| {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
                 let Ok(runtime) = runtime else { return };
-                match runtime.block_on(async { timeout(SWEEP_DEADLINE, self.connect()).await }) {
+                match runtime.block_on(async { timeout(SWEEP_TIMEOUT, self.connect()).await }) {
                     Ok(Ok(_docker)) => {}
                     Ok(Err(error)) => tracing::debug!(%error, "cannot search for old containers of this node"),
                     Err(_elapsed) => {
@@ -79,33 +82,34 @@ impl Containers {
         });
     }
 
-    async fn connect(&self) -> Result<Docker, String> {
+    async fn connect(&self) -> Result<Docker, LocalEngineError> {
         let docker = self.engine.connect().await?;
         let first = || async {
             remove::sweep(&docker, &self.labels).await?;
-            docker.get("/info").await
+            docker.info().await
         };
         match self.info.get_or_try_init(first).await {
             Ok(_info) => Ok(docker),
-            Err(trouble) => {
-                let words = self.engine.words(&trouble);
-                tracing::warn!(words, "old containers of this node may still be running");
-                Err(words)
+            Err(error) => {
+                let error = self.engine.explain(error);
+                tracing::warn!(words = error.to_string(), "old containers of this node may still be running");
+                Err(error)
             }
         }
     }
 
     /// Whether the engine uses this security option.
     fn has(&self, option: &str) -> bool {
-        let options = self.info.get().map(|info| texts(&info["SecurityOptions"])).unwrap_or_default();
-        let mut parts = options.iter().flat_map(|found| found.split(','));
+        let options = self.info.get().into_iter().flat_map(|info| &info.security_options);
+        let mut parts = options.flat_map(|found| found.split(','));
         parts.any(|part| part.strip_prefix("name=") == Some(option))
     }
 
     /// Creates and starts the container. After an error, the caller must remove it.
-    async fn set_up(&self, container: &mut Container, job: &Job, absolute: &[String]) -> Result<(), EngineError> {
-        let (docker, name) = (container.docker.clone(), container.name.clone());
-        container.entered = networks::create_networks(&docker, job).await?;
+    async fn set_up(&self, container: &mut Container, job: &Job, absolute: &[String]) -> Result<(), SetUpError> {
+        let docker = container.docker.clone();
+        let name = container.name.clone();
+        container.networks_in_use = networks::create_networks(&docker, job, &self.labels).await?;
         let mut body = create::body(job, &self.labels, self.has("selinux"));
         if job.run.read_only && !absolute.is_empty() {
             body["Image"] = container.image_with_links(&job.run.image, self.labels.owner(job), absolute).await?.into();
@@ -113,7 +117,7 @@ impl Containers {
         let create = format!("/containers/create?name={name}");
         match docker.post(&create, &body).await {
             // The container exists from an earlier attempt whose answer was lost.
-            Err(EngineError { status: 409, .. }) => {
+            Err(error) if error.is_conflict() => {
                 remove_container(&docker, &name).await?;
                 docker.post(&create, &body).await?;
             }
@@ -124,11 +128,11 @@ impl Containers {
             docker.post(&format!("/networks/{}/connect", escaped(network)), &request).await?;
         }
         if !job.run.read_only {
-            container.changed_links(absolute).await?;
+            container.add_links(absolute).await?;
         }
         container.attach().await?;
         docker.post(&format!("/containers/{name}/start"), &Value::Null).await?;
-        container.read_settings().await
+        Ok(container.read_settings().await?)
     }
 }
 
@@ -138,57 +142,56 @@ impl Executor for Containers {
         Reach::Container
     }
 
-    async fn prepare(&self, job: &Job) -> Result<(), String> {
+    async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         if let Some(mount) = job.run.mounts.iter().find(|mount| mount.kind() == MountKind::Unspecified) {
-            return Err(format!("this worker does not know mounts of kind {}; update it", mount.kind));
+            return Err(ContainerError::UnknownMount(mount.kind).into());
         }
-        let docker = self.connect().await?;
-        let say = |words| drop(job.progress.send_replace(words));
-        images::fetch(job, &docker, &self.engine, say).await
+        let docker = self.connect().await.map_err(ContainerError::Engine)?;
+        let report = |progress| drop(job.progress.send_replace(progress));
+        Ok(images::fetch(job, &docker, &self.engine, report).await?)
     }
 
-    fn owners_from(&self) -> (u32, u32) {
+    fn id_offsets(&self) -> IdOffsets {
         // With user namespaces, the engine's root directory is named after the first user and group id.
-        let root = self.info.get().and_then(|info| info["DockerRootDir"].as_str()?.rsplit('/').next());
+        let root = self.info.get().and_then(|info| info.docker_root_dir.rsplit('/').next());
         let numbers = root.filter(|_| self.has("userns")).and_then(|root| root.split_once('.'));
-        numbers.and_then(|(uid, gid)| Some((uid.parse().ok()?, gid.parse().ok()?))).unwrap_or_default()
+        numbers
+            .and_then(|(uid, gid)| Some(IdOffsets { uid: uid.parse().ok()?, gid: gid.parse().ok()? }))
+            .unwrap_or_default()
     }
 
     async fn facts(&self) -> BTreeMap<String, String> {
         // Without an engine there are no facts to report.
         let _ = self.connect().await;
         let Some(info) = self.info.get() else { return BTreeMap::new() };
-        let labels = texts(&info["Labels"]);
-        let labels = labels.iter().filter_map(|label| label.split_once('='));
+        let labels = info.labels.iter().filter_map(|label| label.split_once('='));
         let labels = labels.map(|(name, value)| (format!("engine.labels.{name}"), value.to_owned()));
-        let id = info["ID"].as_str().map(|id| ("engine.id".to_owned(), id.to_owned()));
+        let id = info.id.clone().map(|id| ("engine.id".to_owned(), id));
         labels.chain(id).collect()
     }
 
-    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, String> {
-        let docker = self.connect().await?;
+    async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        let docker = self.connect().await.map_err(ContainerError::Engine)?;
         let mut container = Container::new(docker, self.engine.clone(), job);
-        let mut made = self.set_up(&mut container, job, absolute).await;
-        if made.as_ref().is_err_and(is_for_a_network) {
+        let mut result = self.set_up(&mut container, job, absolute).await;
+        if result.as_ref().is_err_and(SetUpError::lacks_network) {
             // Another worker on this machine has just removed a network that this container needs. Try once more.
             container.remove_with_retries().await;
             container = Container::new(container.docker.clone(), self.engine.clone(), job);
-            made = self.set_up(&mut container, job, absolute).await;
+            result = self.set_up(&mut container, job, absolute).await;
         }
-        match made {
+        match result {
             Ok(()) => Ok(Box::new(container)),
-            Err(trouble) => {
-                let mut reason = self.engine.words(&trouble);
-                let is_ours = reason.contains(&*job.secrets_dir.to_string_lossy());
-                if is_ours && reason.contains("bind source path does not exist") && job.secrets_dir.is_dir() {
-                    reason = format!("{reason}; the engine does not see the secret files; {}", sandbox::MOUNT_ON_HOST);
-                }
-                if is_for_a_network(&trouble) {
-                    reason.push_str("; create it on this machine's engine, or at the docker.sock of the cluster");
-                }
+            Err(error) => {
+                let lacks_network = error.lacks_network();
+                let source = Box::new(error.explain(&self.engine));
+                let message = source.to_string();
+                let is_ours = message.contains(&*job.secrets_dir.to_string_lossy());
+                let lacks_files =
+                    is_ours && message.contains("bind source path does not exist") && job.secrets_dir.is_dir();
                 // The container may exist, and even run. Its files must not be erased before it is removed.
                 container.remove_with_retries().await;
-                Err(cannot_start(&job.run.image, &reason))
+                Err(ContainerError::Start { image: job.run.image.clone(), source, lacks_files, lacks_network }.into())
             }
         }
     }

@@ -6,24 +6,26 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use wardroom_api::v1::{Network, NetworkUse};
-use wardroom_docker::settings::{self, NETWORK, SUBNET, without_empty};
-use wardroom_docker::{Engine as Docker, EngineError, escaped, filters, text};
+use wardroom_engine::objects::Summary;
+use wardroom_engine::settings::{self, NETWORK, SUBNET, without_empty};
+use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
 
+use super::create::Labels;
 use crate::executor::Job;
 
 /// The label of networks that workers have created.
-const OURS: &str = "wardroom.network";
+const NETWORK_LABEL: &str = "wardroom.network";
 
 /// How many containers of this process's workers use each of these networks, or are about to. The lock prevents that a
 /// network is removed while another container is about to use it.
 static USED: Mutex<BTreeMap<String, usize>> = Mutex::const_new(BTreeMap::new());
 
 /// Creates missing networks. Release the returned names with [`release_networks`].
-pub(super) async fn create_networks(docker: &Docker, job: &Job) -> Result<Vec<String>, EngineError> {
+pub(super) async fn create_networks(docker: &Docker, job: &Job, labels: &Labels) -> Result<Vec<String>, EngineError> {
     let own = own(job);
     let mut used = USED.lock().await;
     for (name, network) in &own {
-        make(docker, name, network).await?;
+        ensure(docker, name, &request(name, network, labels.owner(job))).await?;
     }
     let names: Vec<String> = own.iter().map(|(name, _)| (*name).to_owned()).collect();
     for name in &names {
@@ -46,18 +48,23 @@ pub(super) async fn release_networks(docker: &Docker, names: Vec<String>) {
     }
 }
 
-/// Removes networks that earlier runs have left behind.
-pub(super) async fn sweep(docker: &Docker) -> Result<(), EngineError> {
-    for network in list(docker, "label", OURS).await? {
-        // The engine refuses to remove a network that is in use.
-        let _ = remove(docker, &text(&network["Id"])).await;
+/// Removes the networks for whose labels `is_left_behind` holds. An unused network of a worker that still runs must
+/// stay, because that worker may be about to start a container in it.
+pub(super) async fn sweep(
+    docker: &Docker,
+    is_left_behind: impl Fn(&BTreeMap<String, String>) -> bool,
+) -> Result<(), EngineError> {
+    for network in list(docker, "label", NETWORK_LABEL).await? {
+        if is_left_behind(&network.labels) {
+            // The engine refuses to remove a network that is in use.
+            let _ = remove(docker, &network.id).await;
+        }
     }
     Ok(())
 }
 
-async fn list(docker: &Docker, filter: &str, value: &str) -> Result<Vec<Value>, EngineError> {
-    let mut found = docker.get(&format!("/networks?{}", filters(&[(filter, &[value])]))).await?;
-    Ok(found.as_array_mut().map(std::mem::take).unwrap_or_default())
+async fn list(docker: &Docker, filter: &str, value: &str) -> Result<Vec<Summary>, EngineError> {
+    docker.read(&format!("/networks?{}", filters(&[(filter, &[value])]))).await
 }
 
 async fn remove(docker: &Docker, network: &str) -> Result<(), EngineError> {
@@ -71,16 +78,16 @@ fn own(job: &Job) -> Vec<(&str, &Network)> {
 
 /// Creates a network and removes duplicates. If two processes create a network at the same time, the engine accepts
 /// both, and then refuses the ambiguous name. Unused duplicates are removed, and the first id stays.
-async fn make(docker: &Docker, name: &str, network: &Network) -> Result<(), EngineError> {
+async fn ensure(docker: &Docker, name: &str, request: &Value) -> Result<(), EngineError> {
     if ids(docker, name).await?.is_empty() {
-        create(docker, name, network).await?;
+        create(docker, request).await?;
     }
-    let there = ids(docker, name).await?;
-    let (first, others) = there.split_first().map_or((None, &[][..]), |(first, others)| (Some(first), others));
+    let existing = ids(docker, name).await?;
+    let Some((first, others)) = existing.split_first() else { return Ok(()) };
     let mut kept = 0;
-    for id in others.iter().chain(first) {
+    for id in others.iter().chain([first]) {
         // Keep the first network unless another one is in use. The engine refuses to remove a network with containers.
-        if kept > 0 || Some(id) != first {
+        if kept > 0 || id != first {
             kept += usize::from(remove(docker, id).await.is_err());
         }
     }
@@ -91,23 +98,30 @@ async fn make(docker: &Docker, name: &str, network: &Network) -> Result<(), Engi
 async fn ids(docker: &Docker, name: &str) -> Result<Vec<String>, EngineError> {
     let networks = list(docker, "name", name).await?;
     // The engine's filter also matches parts of names.
-    let networks = networks.iter().filter(|network| network["Name"] == name);
-    let mut ids: Vec<String> = networks.map(|network| text(&network["Id"])).collect();
+    let networks = networks.into_iter().filter(|network| network.name == name);
+    let mut ids: Vec<String> = networks.map(|network| network.id).collect();
     ids.sort();
     Ok(ids)
 }
 
-async fn create(docker: &Docker, name: &str, network: &Network) -> Result<(), EngineError> {
+fn request(name: &str, network: &Network, owner: [(&str, String); 3]) -> Value {
     let mut request = settings::object(NETWORK, network);
     request["Name"] = name.into();
-    request["Labels"][OURS] = name.into();
+    request["Labels"][NETWORK_LABEL] = name.into();
+    for (label, value) in owner {
+        request["Labels"][label] = value.into();
+    }
     if !network.subnets.is_empty() {
         request["IPAM"]["Config"] = network.subnets.iter().map(|subnet| settings::object(SUBNET, subnet)).collect();
     }
-    match docker.post("/networks/create", &request).await {
+    request
+}
+
+async fn create(docker: &Docker, request: &Value) -> Result<(), EngineError> {
+    match docker.post("/networks/create", request).await {
         // Another process has created the network meanwhile.
-        Err(EngineError { status: 409, .. }) => Ok(()),
-        made => made.map(drop),
+        Err(error) if error.is_conflict() => Ok(()),
+        created => created.map(drop),
     }
 }
 

@@ -1,22 +1,23 @@
-//! Removes containers with their volumes, networks and images: that of an ended task, and those that killed workers left
-//! behind. The latter are recognized by their labels, or by a directory of secrets that no worker has locked.
+//! Removes containers with their volumes, networks and images: that of an ended task, and those that killed workers
+//! left behind. The latter are recognized by their labels, or by a directory of secrets that no worker has locked.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value;
 use tokio::time::sleep;
-use wardroom_docker::{Engine as Docker, EngineError, escaped, filters, labels, text};
+use wardroom_engine::objects::Summary;
+use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
 
 use super::create::{LIFE, Labels, NODE, ROOT};
 use super::links::LINKS;
 use super::networks;
-use super::running::{AGAIN_MAX, AGAIN_MIN, Container};
+use super::running::{Container, RETRY_BACKOFF};
 
 /// Kills and removes a container with its anonymous volumes. Succeeds if it no longer exists.
 pub(crate) async fn remove_container(docker: &Docker, name: &str) -> Result<(), EngineError> {
     match docker.delete(&format!("/containers/{name}?force=1&v=1")).await {
-        Err(error) if error.status != 404 => Err(error),
+        Err(error) if !error.is_not_found() => Err(error),
         _ => Ok(()),
     }
 }
@@ -29,24 +30,23 @@ pub(crate) async fn kill(docker: &Docker, name: &str, signal: &str) -> Result<()
 impl Container {
     /// Kills and removes the container, and retries until the engine answers.
     pub(super) async fn remove_with_retries(&mut self) {
-        let mut wait = AGAIN_MIN;
+        let mut backoff = RETRY_BACKOFF;
         while !self.is_gone {
             match remove_container(&self.docker, &self.name).await {
                 Ok(()) => {
                     self.is_gone = true;
-                    leave(&self.docker, std::mem::take(&mut self.entered), self.own_image.take()).await;
+                    release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.own_image.take())
+                        .await;
                 }
-                Err(trouble) => {
-                    if wait == AGAIN_MIN {
-                        let words = self.engine.words(&trouble);
+                Err(error) => {
+                    if backoff == RETRY_BACKOFF {
                         tracing::warn!(
                             container = self.name,
-                            words,
+                            words = self.engine.explain(error).to_string(),
                             "the container cannot be removed yet; its files stay until then"
                         );
                     }
-                    sleep(wait).await;
-                    wait = (wait * 2).min(AGAIN_MAX);
+                    sleep(backoff.fail()).await;
                 }
             }
         }
@@ -55,8 +55,8 @@ impl Container {
     pub(super) async fn kill(&mut self, signal: &str) -> Result<(), EngineError> {
         match kill(&self.docker, &self.name, signal).await {
             // The container does not run or no longer exists. How it ended is reported elsewhere.
-            Err(EngineError { status: 404 | 409, .. }) => Ok(()),
-            answer => answer,
+            Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
+            result => result,
         }
     }
 }
@@ -68,52 +68,57 @@ impl Drop for Container {
         }
         // Remove the container in the background. Without a runtime, the next start of this node removes it.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            let (docker, name) = (self.docker.clone(), std::mem::take(&mut self.name));
-            let (entered, own_image) = (std::mem::take(&mut self.entered), self.own_image.take());
+            let docker = self.docker.clone();
+            let name = std::mem::take(&mut self.name);
+            let networks_in_use = std::mem::take(&mut self.networks_in_use);
+            let own_image = self.own_image.take();
             runtime.spawn(async move {
                 let _ = remove_container(&docker, &name).await;
-                leave(&docker, entered, own_image).await;
+                release_resources(&docker, networks_in_use, own_image).await;
             });
         }
     }
 }
 
 /// Removes the networks and the image of a container that no longer exists.
-async fn leave(docker: &Docker, entered: Vec<String>, own_image: Option<String>) {
-    networks::release_networks(docker, entered).await;
+async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, own_image: Option<String>) {
+    networks::release_networks(docker, networks_in_use).await;
     if let Some(image) = own_image {
         let _ = docker.delete(&format!("/images/{image}")).await;
     }
 }
 
-/// Removes the containers and images that an earlier run of this worker, or a worker that is gone, left behind.
+/// Removes the containers, networks and images of an earlier run of this worker, or of a worker that is gone.
 pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineError> {
-    let containers = docker.get(&format!("/containers/json?all=1&{}", filters(&[("label", &[NODE])]))).await?;
-    for container in containers.as_array().into_iter().flatten() {
-        if is_left(&labels(&container["Labels"]), own, crate::files::is_abandoned) {
-            let id = text(&container["Id"]);
+    let containers: Vec<Summary> =
+        docker.read(&format!("/containers/json?all=1&{}", filters(&[("label", &[NODE])]))).await?;
+    for Summary { id, labels, .. } in containers {
+        if is_left_behind(&labels, own, crate::files::is_abandoned) {
             match remove_container(docker, &id).await {
                 Ok(()) => tracing::info!(container = id, "removed a container of a worker that was killed"),
                 // Another process is removing the container.
-                Err(EngineError { status: 409, .. }) => {}
+                Err(error) if error.is_conflict() => {}
                 Err(error) => return Err(error),
             }
         }
     }
-    networks::sweep(docker).await?;
-    let images = docker.get(&format!("/images/json?{}", filters(&[("label", &[LINKS])]))).await?;
-    for image in images.as_array().into_iter().flatten() {
-        let labels = labels(&image["Labels"]);
-        // Another worker may be about to create a container of its image. Images of version 0.1 do not name their worker.
-        if !labels.contains_key(NODE) || is_left(&labels, own, crate::files::is_abandoned) {
+    // Another worker may be about to create a container with its network or image. Those of earlier versions do not
+    // name their worker.
+    let has_no_worker = |labels: &BTreeMap<String, String>| {
+        !labels.contains_key(NODE) || is_left_behind(labels, own, crate::files::is_abandoned)
+    };
+    networks::sweep(docker, has_no_worker).await?;
+    let images: Vec<Summary> = docker.read(&format!("/images/json?{}", filters(&[("label", &[LINKS])]))).await?;
+    for Summary { id, labels, .. } in images {
+        if has_no_worker(&labels) {
             // The engine refuses to remove an image that is in use.
-            let _ = docker.delete(&format!("/images/{}", text(&image["Id"]))).await;
+            let _ = docker.delete(&format!("/images/{id}")).await;
         }
     }
     Ok(())
 }
 
-fn is_left(labels: &BTreeMap<String, String>, own: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
+fn is_left_behind(labels: &BTreeMap<String, String>, own: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
     let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
     if label(NODE) == own.node {
         return label(LIFE) != own.life;
@@ -131,7 +136,7 @@ mod tests {
         let left = |node: &str, life: &str, root: &str, abandoned: bool| {
             let labels = [(NODE, node), (LIFE, life), (ROOT, root)];
             let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            is_left(&BTreeMap::from(labels), &own, |_| abandoned)
+            is_left_behind(&BTreeMap::from(labels), &own, |_| abandoned)
         };
         assert!(left("n1", "earlier", "/run/n1", false), "this node's place is this life's");
         assert!(!left("n1", &own.life, "/run/n1", true));

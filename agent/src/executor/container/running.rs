@@ -10,18 +10,20 @@ use futures_util::stream::BoxStream;
 use serde_json::Value;
 use tokio::io::AsyncRead;
 use tokio::time::{Duration, Instant, sleep_until, timeout};
+use wardroom_api::Backoff;
 use wardroom_api::v1::RunSpec;
-use wardroom_docker::{Engine as Docker, EngineError, Method, ProgramOutput, filters, text, texts};
+use wardroom_engine::{Engine as Docker, EngineError, Method, ProgramOutput, filters, json};
 
 use super::engine::Engine;
+use super::error::{ContainerError, SetUpError};
+use super::objects::{Event, InspectedContainer};
 use super::{links, name};
-use crate::executor::{Exit, Job, Running, WorkloadEvent};
+use crate::executor::{ExecutorError, Exit, Job, Running, WorkloadEvent};
 use crate::output::{Lines, Log, OutputReaders, Stream};
 use crate::reads::{Session, TaskReads};
 
-/// The wait before another request to an engine that does not answer.
-pub(super) const AGAIN_MIN: Duration = Duration::from_millis(100);
-pub(super) const AGAIN_MAX: Duration = Duration::from_secs(5);
+/// The pauses between requests to an engine that does not answer.
+pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 type Events = BoxStream<'static, Result<Value, EngineError>>;
 
@@ -44,12 +46,13 @@ pub(super) struct Container {
     reads: Arc<TaskReads>,
     /// Running health checks and `exec` sessions, by their ids.
     sessions: BTreeMap<String, Session>,
-    /// Set while the engine does not answer: the time of the next request, and the wait before it.
-    again: Option<(Instant, Duration)>,
+    /// Set while the engine does not answer: the time of the next request.
+    retry_at: Option<Instant>,
+    backoff: Backoff,
     exit: Option<Exit>,
     pub(super) is_gone: bool,
     /// Networks that must be released.
-    pub(super) entered: Vec<String>,
+    pub(super) networks_in_use: Vec<String>,
     /// An image that was created only for this container.
     pub(super) own_image: Option<String>,
 }
@@ -78,10 +81,11 @@ impl Container {
             watched: None,
             reads: Arc::clone(&job.reads),
             sessions: BTreeMap::new(),
-            again: None,
+            retry_at: None,
+            backoff: RETRY_BACKOFF,
             exit: None,
             is_gone: false,
-            entered: Vec::new(),
+            networks_in_use: Vec::new(),
             own_image: None,
         }
     }
@@ -92,14 +96,14 @@ impl Container {
         image: &str,
         owner: [(&str, String); 3],
         absolute: &[String],
-    ) -> Result<String, EngineError> {
-        let made = links::image(&self.docker, &self.name, image, owner, absolute).await?;
+    ) -> Result<String, SetUpError> {
+        let created = links::image(&self.docker, &self.name, image, owner, absolute).await?;
         self.links.extend(absolute.iter().cloned());
-        Ok(self.own_image.insert(made).clone())
+        Ok(self.own_image.insert(created).clone())
     }
 
     /// Creates the links that do not exist yet.
-    pub(super) async fn changed_links(&mut self, absolute: &[String]) -> Result<(), EngineError> {
+    pub(super) async fn add_links(&mut self, absolute: &[String]) -> Result<(), SetUpError> {
         let new: Vec<String> = absolute.iter().filter(|path| !self.links.contains(*path)).cloned().collect();
         if !new.is_empty() {
             links::put(&self.docker, &self.name, &new).await?;
@@ -128,52 +132,50 @@ impl Container {
     }
 
     /// Inspects the container, and subscribes to its events from then on. Returns what has changed.
-    async fn look_again(&mut self) -> Option<WorkloadEvent> {
-        if let Some((at, _)) = self.again {
+    async fn resubscribe(&mut self) -> Option<WorkloadEvent> {
+        if let Some(at) = self.retry_at {
             sleep_until(at).await;
         }
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        match self.look().await {
+        match self.read_state().await {
             Ok(()) if self.exit.is_some() => None,
             Ok(()) => {
                 if self.output.have_finished()
-                    && let Err(trouble) = self.attach().await
+                    && let Err(error) = self.attach().await
                 {
                     tracing::warn!(
                         container = self.name,
-                        words = self.engine.words(&trouble),
+                        words = self.engine.explain(error).to_string(),
                         "the container's output is lost"
                     );
                 }
                 self.watched = Some(self.watch(since));
-                let was_unknown = self.again.take().is_some();
+                self.backoff.reset();
+                let was_unknown = self.retry_at.take().is_some();
                 was_unknown.then(|| WorkloadEvent::Unknown(String::new()))
             }
-            Err(trouble) => {
-                let before = self.again.map(|(_, wait)| wait);
-                let wait = before.map_or(AGAIN_MIN, |wait| (wait * 2).min(AGAIN_MAX));
-                self.again = Some((Instant::now() + wait, wait));
+            Err(error) => {
+                let is_first = self.retry_at.is_none();
+                self.retry_at = Some(Instant::now() + self.backoff.fail());
                 // Report only the first failed request.
-                let words = self.engine.words(&trouble);
-                before
-                    .is_none()
-                    .then(|| WorkloadEvent::Unknown(format!("the state of the container is unknown: {words}")))
+                let error = self.engine.explain(error);
+                is_first.then(|| WorkloadEvent::Unknown(format!("the state of the container is unknown: {error}")))
             }
         }
     }
 
     /// Returns the change of the container's health, if any.
-    async fn health_news(&mut self) -> Option<WorkloadEvent> {
-        let news = match self.health.as_str() {
+    async fn health_change(&mut self) -> Option<WorkloadEvent> {
+        let event = match self.health.as_str() {
             "healthy" if !self.was_healthy => {
                 self.was_healthy = true;
                 Some(WorkloadEvent::Healthy)
             }
-            "unhealthy" => Some(WorkloadEvent::Unhealthy(self.last_words().await)),
+            "unhealthy" => Some(WorkloadEvent::Unhealthy(self.last_check_output().await)),
             _ => None,
         };
         self.health.clear();
-        news
+        event
     }
 
     /// Waits until the container's health has changed, or until the event streams have ended.
@@ -184,9 +186,9 @@ impl Container {
             // The next inspect returns the exit status, or why the engine cannot give one.
             _ended = watched.ended.next() => self.watched = None,
             event = watched.events.next() => if let Some(Ok(event)) = event {
-                let action = text(&event["Action"]);
+                let Event { action, actor } = json::read(&event);
                 if action.starts_with("exec_") {
-                    return self.note_session(&action, &event["Actor"]["Attributes"]["execID"]);
+                    return self.track_session(&action, actor.attributes.exec_id.as_deref());
                 }
                 action.strip_prefix("health_status: ").unwrap_or_default().clone_into(&mut self.health);
             } else {
@@ -196,8 +198,8 @@ impl Container {
     }
 
     /// Tracks `exec` sessions, which include health checks.
-    fn note_session(&mut self, action: &str, id: &Value) {
-        let Some(id) = id.as_str() else { return };
+    fn track_session(&mut self, action: &str, id: Option<&str>) {
+        let Some(id) = id else { return };
         if action == "exec_die" {
             self.sessions.remove(id);
         } else {
@@ -206,7 +208,7 @@ impl Container {
     }
 
     /// Sets the sessions that run now, because events may have been missed.
-    fn know_sessions(&mut self, running: &[String]) {
+    fn set_sessions(&mut self, running: &[String]) {
         self.sessions.retain(|id, _| running.contains(id));
         for id in running {
             self.begin_session(id);
@@ -222,65 +224,60 @@ impl Container {
     /// Reads the container's settings, some of which come from the image.
     pub(super) async fn read_settings(&mut self) -> Result<(), EngineError> {
         let found = inspect(&self.docker, &self.name).await?;
-        self.pid = found["State"]["Pid"].as_u64().and_then(|pid| u32::try_from(pid).ok()).unwrap_or_default();
-        let signal = found["Config"]["StopSignal"].as_str().filter(|signal| !signal.is_empty());
-        signal.unwrap_or("SIGTERM").clone_into(&mut self.stop_signal);
-        let test = texts(&found["Config"]["Healthcheck"]["Test"]);
-        self.is_checked = test.first().is_some_and(|word| word != "NONE");
+        self.pid = found.state.pid;
+        let config = found.config;
+        self.stop_signal = if config.stop_signal.is_empty() { "SIGTERM".to_owned() } else { config.stop_signal };
+        self.is_checked = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
         Ok(())
     }
 
     /// Finds out whether the container runs or how it has ended, and the result of its last health check.
-    async fn look(&mut self) -> Result<(), EngineError> {
+    async fn read_state(&mut self) -> Result<(), EngineError> {
         let found = match inspect(&self.docker, &self.name).await {
-            Err(EngineError { status: 404, .. }) => {
+            Err(error) if error.is_not_found() => {
                 self.exit = Some(Exit { code: -1, error: "the container was removed by another program".into() });
                 return Ok(());
             }
             found => found?,
         };
-        let state = &found["State"];
-        if state["Running"] == true {
-            self.know_sessions(&texts(&found["ExecIDs"]));
-            self.health = text(&state["Health"]["Status"]);
+        let state = found.state;
+        if state.running {
+            self.set_sessions(&found.exec_ids);
+            self.health = state.health.status;
             return Ok(());
         }
-        let exit = Exit::with_code(exit_code(state));
-        self.exit = Some(match text(&state["Error"]) {
+        let exit = Exit::with_code(state.exit_code());
+        self.exit = Some(match state.error {
             error if !error.is_empty() => Exit { error, ..exit },
-            _ if state["OOMKilled"] == true => Exit { error: "killed: out of memory".into(), ..exit },
+            _ if state.oom_killed => Exit { error: "killed: out of memory".into(), ..exit },
             _ => exit,
         });
         Ok(())
     }
 
     /// The output of the last health check.
-    async fn last_words(&mut self) -> String {
+    async fn last_check_output(&mut self) -> String {
         let found = inspect(&self.docker, &self.name).await.unwrap_or_default();
-        let Some(last) = found["State"]["Health"]["Log"].as_array().and_then(|log| log.last()) else {
+        let Some(last) = found.state.health.log.last() else {
             return "the health check failed".into();
         };
-        let words = self.log.last_words(text(&last["Output"]).as_bytes());
-        match (words.is_empty(), last["ExitCode"].as_i64()) {
+        let output = self.log.excerpt(last.output.as_bytes());
+        match (output.is_empty(), last.exit_code) {
             (true, code) => format!("exit code {}", code.unwrap_or(-1)),
-            (false, Some(code)) if code >= 0 => format!("{words} (exit code {code})"),
-            (false, _) => words,
+            (false, Some(code)) if code >= 0 => format!("{output} (exit code {code})"),
+            (false, _) => output,
         }
     }
 }
 
-pub(crate) async fn inspect(docker: &Docker, name: &str) -> Result<Value, EngineError> {
-    docker.get(&format!("/containers/{name}/json")).await
-}
-
-/// The exit code in the engine's description of a container's state.
-pub(crate) fn exit_code(state: &Value) -> i32 {
-    state["ExitCode"].as_i64().and_then(|code| i32::try_from(code).ok()).unwrap_or(-1)
+pub(crate) async fn inspect(docker: &Docker, name: &str) -> Result<InspectedContainer, EngineError> {
+    docker.read(&format!("/containers/{name}/json")).await
 }
 
 /// Reads output line by line into the task's log, until the container has ended or the engine has disconnected.
 async fn follow(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc<Log>) {
-    let (mut out, mut err) = (Lines::default(), Lines::default());
+    let mut out = Lines::default();
+    let mut err = Lines::default();
     while let Some((is_error, piece)) = output.next().await {
         let (lines, stream) = if is_error { (&mut err, Stream::Error) } else { (&mut out, Stream::Output) };
         lines.feed(piece.expose(), |line| log.write(stream, line));
@@ -306,24 +303,24 @@ impl Running for Container {
                 self.remove_with_retries().await;
                 return WorkloadEvent::Ended(exit);
             }
-            if let Some(news) = self.health_news().await {
-                return news;
+            if let Some(event) = self.health_change().await {
+                return event;
             }
             if self.watched.is_some() {
                 self.follow_events().await;
-            } else if let Some(news) = self.look_again().await {
-                return news;
+            } else if let Some(event) = self.resubscribe().await {
+                return event;
             }
         }
     }
 
-    async fn changed(&mut self, absolute: &[String]) -> Result<(), String> {
-        self.changed_links(absolute).await.map_err(|trouble| self.engine.words(&trouble))
+    async fn changed(&mut self, absolute: &[String]) -> Result<(), ExecutorError> {
+        self.add_links(absolute).await.map_err(|error| error.explain(&self.engine).into())
     }
 
-    async fn signal(&mut self, signal: &str) -> Result<(), String> {
+    async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError> {
         let sent = self.kill(signal).await;
-        sent.map_err(|trouble| format!("cannot signal the process: {}", self.engine.words(&trouble)))
+        sent.map_err(|error| ContainerError::Signal(self.engine.explain(error)).into())
     }
 
     async fn stop(&mut self, grace: Duration) -> Exit {

@@ -6,19 +6,23 @@
 use std::sync::Arc;
 
 use wardroom_api::v1::RunSpec;
-use wardroom_docker::{Engine as Docker, EngineError, Method, escaped};
+use wardroom_engine::{Engine as Docker, EngineError, Method, escaped};
 
 use super::create::attached_body;
-use super::{Engine, remove_container};
+use super::{ContainerError, Engine, remove_container};
 use crate::executor::Job;
 use crate::files::SEEN_AT;
-use crate::sandbox;
 
 /// A tar archive without entries.
 const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
 
 /// Returns whether there is an engine to try. `name` is for the image and the container, which are removed again.
-pub(crate) async fn read_in_container(engine: &Engine, job: &Job, name: &str, target: &str) -> Result<bool, String> {
+pub(crate) async fn read_in_container(
+    engine: &Engine,
+    job: &Job,
+    name: &str,
+    target: &str,
+) -> Result<bool, ContainerError> {
     if engine.info().await?.is_none() {
         return Ok(false);
     }
@@ -26,11 +30,11 @@ pub(crate) async fn read_in_container(engine: &Engine, job: &Job, name: &str, ta
     let read = read(&docker, job, name, target).await;
     let removed = remove(&docker, name).await;
     read.and(removed).map(|()| true).map_err(|error| {
-        let words = engine.words(&error);
-        if words.contains("bind source path does not exist") {
-            return format!("the engine does not see the secret files; {}", sandbox::MOUNT_ON_HOST);
+        let error = engine.explain(error);
+        if error.to_string().contains("bind source path does not exist") {
+            return ContainerError::FilesNotVisible(error);
         }
-        words
+        error.into()
     })
 }
 

@@ -1,6 +1,6 @@
-//! Runs tasks as processes of this host, each started through the shim in its own process group. Standard input is empty.
-//! Output and errors go to the task's log, which is only in memory, so that a password that a program prints is not
-//! written to a disk.
+//! Runs tasks as processes of this host, each started through the shim in its own process group. Standard input is
+//! empty. Output and errors go to the task's log, which is only in memory, so that a password that a program prints is
+//! not written to a disk.
 
 mod running;
 
@@ -21,36 +21,64 @@ use tokio::time::timeout;
 use wardroom_api::v1::RunSpec;
 
 use self::running::Process;
+pub use self::running::SignalError;
 pub(super) use self::running::{end_of, signal_number};
-use super::health::{Asking, Checks, Outcome, command_of};
+use super::health::{CheckError, Checks, Outcome, RunningCheck, command_of};
 use super::shim::Request;
-use super::{Executor, Job, Running, cannot_start, user};
+use super::user::{self, UserError};
+use super::{Executor, ExecutorError, Job, Running};
 use crate::files::Reach;
 use crate::output::read_end;
-use crate::sandbox;
+use crate::sandbox::HiddenFolderHint;
 
 /// The time limit from the request until the command itself runs.
-const START_DEADLINE: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// The variables that a task inherits from this worker's environment.
 const INHERITED: &[&str] = &["PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_ALL", "TZ", "TMPDIR"];
 
 type Variables = Vec<(OsString, OsString)>;
-type Spawned = std::io::Result<Child>;
+
+/// Why a process does not run.
+#[derive(Debug, thiserror::Error)]
+pub enum SpawnError {
+    #[error(transparent)]
+    User(#[from] UserError),
+    #[error(transparent)]
+    StopSignal(#[from] SignalError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error("this worker is shutting down")]
+    ShuttingDown,
+    #[error("the process ended at once")]
+    EndedAtOnce,
+    /// `message` is what the shim has written.
+    #[error("{message}")]
+    Shim { message: String },
+    #[error("not running after {} s", START_TIMEOUT.as_secs())]
+    Timeout,
+}
+
+/// A request to the thread that creates processes.
+struct SpawnRequest {
+    command: Command,
+    runtime: Handle,
+    reply: oneshot::Sender<std::io::Result<Child>>,
+}
 
 #[derive(Clone)]
 pub struct Processes {
     shim: PathBuf,
     /// Creates all processes in one thread that lives as long as this. The kernel kills a child when the *thread* that
     /// created it ends.
-    spawner: mpsc::Sender<(Command, Handle, oneshot::Sender<Spawned>)>,
+    spawner: mpsc::Sender<SpawnRequest>,
 }
 
 impl Processes {
     /// `shim` is a program that implements the [`super::shim::COMMAND`] command, usually this one.
     pub fn new(shim: PathBuf) -> Self {
-        let (spawner, orders) = mpsc::channel::<(Command, Handle, oneshot::Sender<Spawned>)>();
+        let (spawner, requests) = mpsc::channel::<SpawnRequest>();
         std::thread::spawn(move || {
-            for (mut command, runtime, reply) in orders {
+            for SpawnRequest { mut command, runtime, reply } in requests {
                 let _entered = runtime.enter();
                 // The caller may have been cancelled. Then the child is dropped, which kills it.
                 let _ = reply.send(command.spawn());
@@ -59,16 +87,17 @@ impl Processes {
         Self { shim, spawner }
     }
 
-    /// Starts the task's command. The error is only the reason.
-    pub(crate) async fn try_start(&self, job: &Job) -> Result<Box<dyn Running>, String> {
-        match timeout(START_DEADLINE, self.begin(job)).await {
+    /// Starts the task's command.
+    pub(crate) async fn try_start(&self, job: &Job) -> Result<Box<dyn Running>, SpawnError> {
+        match timeout(START_TIMEOUT, self.begin(job)).await {
             Ok(begun) => Ok(Box::new(begun?)),
-            Err(_elapsed) => Err(format!("not running after {} s", START_DEADLINE.as_secs())),
+            Err(_elapsed) => Err(SpawnError::Timeout),
         }
     }
 
-    async fn begin(&self, job: &Job) -> Result<Process, String> {
-        let (launch, stop) = (Launch::of(job)?, stop_signal(&job.run)?);
+    async fn begin(&self, job: &Job) -> Result<Process, SpawnError> {
+        let launch = Launch::of(job)?;
+        let stop = stop_signal(&job.run)?;
         let mut process = self.spawn(&launch).await?;
         process.stop = stop;
         process.keep_output(&job.log);
@@ -76,27 +105,27 @@ impl Processes {
         Ok(process)
     }
 
-    async fn spawn(&self, launch: &Launch) -> Result<Process, String> {
-        let (listen, answer) = pipe_with(PipeFlags::CLOEXEC).map_err(|errno| errno.to_string())?;
+    async fn spawn(&self, launch: &Launch) -> Result<Process, SpawnError> {
+        let (reader, writer) = pipe_with(PipeFlags::CLOEXEC).map_err(std::io::Error::from)?;
         let mut command = Command::new(&self.shim);
         command
             .args(launch.request.args(launch.command.iter().cloned()))
             .env_clear()
             .envs(launch.env.iter().cloned())
             .current_dir("/")
-            .stdin(Stdio::from(answer))
+            .stdin(Stdio::from(writer))
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .process_group(0)
             .kill_on_drop(true);
         let (reply, spawned) = oneshot::channel();
-        let gone = "this worker is shutting down";
-        self.spawner.send((command, Handle::current(), reply)).map_err(|_gone| gone)?;
-        let process = Process::new(spawned.await.map_err(|_gone| gone)?.map_err(|error| error.to_string())?)?;
+        let request = SpawnRequest { command, runtime: Handle::current(), reply };
+        self.spawner.send(request).map_err(|_closed| SpawnError::ShuttingDown)?;
+        let process = Process::new(spawned.await.map_err(|_closed| SpawnError::ShuttingDown)??)?;
         let mut refusal = String::new();
-        let mut listen = pipe::Receiver::from_owned_fd(listen).map_err(|error| error.to_string())?;
-        listen.read_to_string(&mut refusal).await.map_err(|error| error.to_string())?;
-        if refusal.is_empty() { Ok(process) } else { Err(refusal) }
+        let mut reader = pipe::Receiver::from_owned_fd(reader)?;
+        reader.read_to_string(&mut refusal).await?;
+        if refusal.is_empty() { Ok(process) } else { Err(SpawnError::Shim { message: refusal }) }
     }
 }
 
@@ -106,29 +135,36 @@ impl Executor for Processes {
         Reach::Task
     }
 
-    async fn prepare(&self, job: &Job) -> Result<(), String> {
+    async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         user::find(&job.run.user, &job.run.groups)?;
         stop_signal(&job.run)?;
         let dir = &job.run.dir;
         if dir.is_empty() || Path::new(dir).is_dir() {
             return Ok(());
         }
-        let missing = format!(
-            "the working directory {} does not exist on this node; create it or choose another",
-            dir.escape_default()
-        );
-        Err(sandbox::explain_hidden(missing, &[dir]))
+        Err(ExecutorError::WorkingDirectory { dir: dir.clone(), hint: HiddenFolderHint::of(&[dir]) })
     }
 
-    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, String> {
+    async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
         let command = job.run.command.first().map(String::as_str).unwrap_or_default();
         let started = self.try_start(job).await;
-        started.map_err(|reason| sandbox::explain_hidden(cannot_start(command, &reason), &[command]))
+        started.map_err(|source| ExecutorError::Start {
+            command: command.to_owned(),
+            source,
+            hint: HiddenFolderHint::of(&[command]),
+        })
     }
 }
 
-fn stop_signal(run: &RunSpec) -> Result<Signal, String> {
+fn stop_signal(run: &RunSpec) -> Result<Signal, SignalError> {
     if run.stop_signal.is_empty() { Ok(Signal::TERM) } else { signal_number(&run.stop_signal) }
+}
+
+/// What each run of a health check needs.
+struct HealthCheck {
+    processes: Processes,
+    launch: Launch,
+    job: Job,
 }
 
 /// The health checks of a process, which run with the same user and environment.
@@ -140,32 +176,34 @@ fn health_checks(processes: &Processes, mut launch: Launch, job: &Job) -> Option
     }
     launch.request.check = true;
     launch.command = command.into_iter().map(OsString::from).collect();
-    let patience = Duration::from_millis(health.timeout_or_default_ms());
-    let shared = Arc::new((processes.clone(), launch, job.clone()));
-    let ask = move || -> Asking {
-        let shared = Arc::clone(&shared);
+    let limit = Duration::from_millis(health.timeout_or_default_ms());
+    let check = Arc::new(HealthCheck { processes: processes.clone(), launch, job: job.clone() });
+    let start = move || -> RunningCheck {
+        let check = Arc::clone(&check);
         Box::pin(async move {
-            let (processes, launch, job) = &*shared;
+            let HealthCheck { processes, launch, job } = &*check;
             let _session = job.reads.session("check");
             // After the timeout, the check is dropped, which kills its process group.
-            let asked = timeout(patience, ask(processes, launch, job)).await;
-            asked.unwrap_or_else(|_elapsed| Err(format!("no answer within {patience:?}")))
+            let outcome = timeout(limit, run_check(processes, launch, job)).await;
+            outcome.unwrap_or(Err(CheckError::Timeout(limit)))
         })
     };
-    Some(Checks::new(health, Box::new(ask)))
+    Some(Checks::new(health, Box::new(start)))
 }
 
-async fn ask(processes: &Processes, launch: &Launch, job: &Job) -> Outcome {
-    let mut check = processes.spawn(launch).await.map_err(|reason| format!("cannot start the check: {reason}"))?;
+async fn run_check(processes: &Processes, launch: &Launch, job: &Job) -> Outcome {
+    let mut check = processes.spawn(launch).await?;
     let (output, error) = check.take_streams();
     // Read all output, because a full pipe would block the check.
     let (exit, output, error) = tokio::join!(check.wait(), read_end(output), read_end(error));
     if exit.code == 0 {
         return Ok(());
     }
-    let words = [error, output].map(|said| job.log.last_words(said.expose()));
-    let words = words.into_iter().find(|words| !words.is_empty());
-    Err(words.map_or_else(|| exit.error.clone(), |words| format!("{words} ({})", exit.error)))
+    let excerpts = [error, output].map(|stream| job.log.excerpt(stream.expose()));
+    match excerpts.into_iter().find(|excerpt| !excerpt.is_empty()) {
+        Some(output) => Err(CheckError::FailedWithOutput { exit, output }),
+        None => Err(CheckError::Failed(exit)),
+    }
 }
 
 struct Launch {
@@ -175,7 +213,7 @@ struct Launch {
 }
 
 impl Launch {
-    fn of(job: &Job) -> Result<Self, String> {
+    fn of(job: &Job) -> Result<Self, UserError> {
         let user = user::find(&job.run.user, &job.run.groups)?;
         let inherited = INHERITED.iter().filter_map(|name| Some((OsString::from(name), std::env::var_os(name)?)));
         let mut env: Variables = inherited.collect();

@@ -13,9 +13,18 @@ use tokio::io::unix::AsyncFd;
 use tokio::process::{Child, ChildStderr, ChildStdout};
 use tokio::time::timeout;
 
+use super::SpawnError;
 use crate::executor::health::Checks;
-use crate::executor::{Exit, Running, WorkloadEvent};
+use crate::executor::{ExecutorError, Exit, Running, WorkloadEvent};
 use crate::output::{Log, OutputReaders, Stream, drain};
+
+#[derive(Debug, thiserror::Error)]
+pub enum SignalError {
+    #[error("processes cannot receive signal '{}'; use another one", name.escape_default())]
+    Unknown { name: String },
+    #[error("cannot signal the process: {0}")]
+    Send(#[source] std::io::Error),
+}
 
 pub(super) struct Process {
     command: Group,
@@ -35,9 +44,9 @@ struct Group {
 }
 
 impl Process {
-    pub(super) fn new(child: Child) -> Result<Self, String> {
+    pub(super) fn new(child: Child) -> Result<Self, SpawnError> {
         let number = child.id().and_then(|id| i32::try_from(id).ok());
-        let pid = number.and_then(Pid::from_raw).ok_or("the process ended at once")?;
+        let pid = number.and_then(Pid::from_raw).ok_or(SpawnError::EndedAtOnce)?;
         let ended = end_of(pid)?;
         let command = Group { child, pid, ended, exit: None, output: OutputReaders::default() };
         Ok(Self { command, stop: Number::TERM, checks: None })
@@ -74,8 +83,8 @@ impl Group {
         }
         // The handle reports the end without reaping the process. So the group id still belongs to the command, and the
         // remaining processes of the group can be killed safely.
-        let told = self.ended.readable().await.map(|_ready| ());
-        if told.is_ok() {
+        let ready = self.ended.readable().await.map(|_ready| ());
+        if ready.is_ok() {
             self.kill(Number::KILL);
         }
         let exit = match self.child.wait().await {
@@ -109,13 +118,13 @@ impl Running for Process {
             tokio::select! {
                 biased;
                 _exit = command.reaped() => {}
-                happening = checks.next() => return happening,
+                event = checks.next() => return event,
             }
         }
         WorkloadEvent::Ended(command.end().await)
     }
 
-    async fn signal(&mut self, signal: &str) -> Result<(), String> {
+    async fn signal(&mut self, signal: &str) -> Result<(), ExecutorError> {
         let signal = signal_number(signal)?;
         if self.command.exit.is_some() {
             return Ok(());
@@ -123,7 +132,7 @@ impl Running for Process {
         match kill_process(self.command.pid, signal) {
             // The process may have just ended. `wait` reports that.
             Ok(()) | Err(Errno::SRCH) => Ok(()),
-            Err(errno) => Err(format!("cannot signal the process: {errno}")),
+            Err(errno) => Err(SignalError::Send(errno.into()).into()),
         }
     }
 
@@ -145,19 +154,19 @@ impl Drop for Group {
 }
 
 /// Finds a signal by a name such as `SIGHUP`.
-pub(in crate::executor) fn signal_number(name: &str) -> Result<Number, String> {
+pub(in crate::executor) fn signal_number(name: &str) -> Result<Number, SignalError> {
     let known = name.parse::<nix::sys::signal::Signal>().ok().and_then(|signal| Number::from_named_raw(signal as i32));
-    known.ok_or_else(|| format!("processes cannot receive signal '{}'; use another one", name.escape_default()))
+    known.ok_or_else(|| SignalError::Unknown { name: name.to_owned() })
 }
 
 /// A handle to a process, which becomes readable when the process ends.
-pub(in crate::executor) fn end_of(pid: Pid) -> Result<AsyncFd<OwnedFd>, String> {
-    let handle = pidfd_open(pid, PidfdFlags::empty()).map_err(|errno| errno.to_string())?;
+pub(in crate::executor) fn end_of(pid: Pid) -> std::io::Result<AsyncFd<OwnedFd>> {
+    let handle = pidfd_open(pid, PidfdFlags::empty())?;
     #[expect(
         deprecated,
         reason = "the replacement is unsafe, and the deprecation only concerns types that close early, not an OwnedFd"
     )]
-    AsyncFd::new(handle).map_err(|error| error.to_string())
+    AsyncFd::new(handle)
 }
 
 fn exit(status: ExitStatus) -> Exit {
@@ -177,7 +186,7 @@ mod tests {
         for name in ["HUP", "INT", "QUIT", "USR1", "USR2", "TERM", "CONT", "WINCH", "ALRM"] {
             assert!(signal_number(&format!("SIG{name}")).is_ok(), "{name}");
         }
-        assert_eq!(signal_number("SIGUSR1"), Ok(Number::USR1));
-        assert!(signal_number("SIGNO").is_err_and(|words| words.contains("'SIGNO'")));
+        assert_eq!(signal_number("SIGUSR1").ok(), Some(Number::USR1));
+        assert!(signal_number("SIGNO").is_err_and(|error| error.to_string().contains("'SIGNO'")));
     }
 }

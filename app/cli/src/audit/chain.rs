@@ -4,11 +4,10 @@
 
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::{AuditRecord, Cluster};
+use wardroom_commands::time;
 use wardroom_keys::hex;
 use wardroom_report::Report;
-
-use crate::enum_names::count;
-use crate::time;
+use wardroom_spec::enum_names::count;
 
 const SHORT_HASH: usize = 12;
 
@@ -67,7 +66,7 @@ impl Records {
     }
 
     /// `chain: unbroken, 23912 to 33911, head 0a1b2c...`
-    pub fn words(&self) -> String {
+    pub fn summary(&self) -> String {
         let Some((first, last)) = self.newest.first().zip(self.newest.last()) else {
             return "chain: empty".to_owned();
         };
@@ -102,8 +101,8 @@ pub fn check_link(before: &AuditRecord, record: &AuditRecord) -> Result<(), Repo
     Ok(())
 }
 
-fn broken(sequence: u64, why: &str) -> Report {
-    Report::failure(format!("the audit chain is broken at record {sequence}: {why}"))
+fn broken(sequence: u64, reason: &str) -> Report {
+    Report::failure(format!("the audit chain is broken at record {sequence}: {reason}"))
         .hint("records were changed or lost; compare with another manager (--host), and save both answers")
 }
 
@@ -159,10 +158,10 @@ mod tests {
     #[test]
     fn a_valid_chain_ends_at_the_clusters_head() {
         let whole = Records::new(cluster(3), chain(3));
-        assert!(whole.check().is_ok() && whole.words().starts_with("chain: unbroken, 1 to 3, head "));
+        assert!(whole.check().is_ok() && whole.summary().starts_with("chain: unbroken, 1 to 3, head "));
         // The cluster may have newer records, and the oldest ones may be deleted.
         assert!(check(&chain(3)[1..], &cluster(4)).is_ok());
-        assert_eq!(Records::new(cluster(0), vec![]).words(), "chain: empty");
+        assert_eq!(Records::new(cluster(0), vec![]).summary(), "chain: empty");
     }
 
     #[test]

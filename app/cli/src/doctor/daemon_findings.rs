@@ -1,24 +1,72 @@
 //! Turns the daemon's state, and the results of its self-test, into findings.
 
+use wardroom_api::CallError;
 use wardroom_api::v1::{Ability, InfoResponse, LocalState, Role, SelfTestResponse};
 
 use super::decisions::Finding;
 
-/// The checks that need a test by the daemon, each with its ability and what a success has shown.
-const DELIVERY_CHECKS: [(&str, Ability, &str); 6] = [
-    ("secret files", Ability::Files, "the daemon has written a file of its own to memory"),
-    ("host programs", Ability::Host, "this command has read the daemon's file"),
-    ("processes", Ability::Process, "a process of the daemon has read the file"),
-    ("other users", Ability::User, "a process of user 65534 has read the file"),
-    ("reads", Ability::Reads, "the kernel has reported that the process read the file"),
-    ("containers", Ability::Container, "the engine has read the file through the mount of a container"),
+/// A check that needs a test by the daemon.
+struct DeliveryCheck {
+    name: &'static str,
+    ability: Ability,
+    /// What a success has shown.
+    success: &'static str,
+}
+
+const DELIVERY_CHECKS: [DeliveryCheck; 6] = [
+    DeliveryCheck {
+        name: "secret files",
+        ability: Ability::Files,
+        success: "the daemon has written a file of its own to memory",
+    },
+    DeliveryCheck { name: "host programs", ability: Ability::Host, success: "this command has read the daemon's file" },
+    DeliveryCheck {
+        name: "processes",
+        ability: Ability::Process,
+        success: "a process of the daemon has read the file",
+    },
+    DeliveryCheck { name: "other users", ability: Ability::User, success: "a process of user 65534 has read the file" },
+    DeliveryCheck {
+        name: "reads",
+        ability: Ability::Reads,
+        success: "the kernel has reported that the process read the file",
+    },
+    DeliveryCheck {
+        name: "containers",
+        ability: Ability::Container,
+        success: "the engine has read the file through the mount of a container",
+    },
 ];
 
-/// The daemon's answer, and what this command has found out beside it.
-pub struct Tested {
+/// Why the daemon has not tested itself.
+#[derive(Debug, thiserror::Error)]
+pub enum SelfTestError {
+    #[error("it needs the daemon")]
+    NoDaemon,
+    #[error("the daemon's test has not ended in time")]
+    Timeout,
+    #[error("the running daemon is an earlier version, which cannot test itself: restart it")]
+    Unsupported,
+    #[error("the daemon has not tested itself: {0}")]
+    Call(#[source] CallError),
+    #[error("the daemon has stopped")]
+    DaemonStopped,
+}
+
+/// Why this process has not found the expected content in the daemon's file.
+#[derive(Debug, thiserror::Error)]
+pub enum TestFileError {
+    #[error("it has another content")]
+    OtherContent,
+    #[error(transparent)]
+    Read(std::io::Error),
+}
+
+/// The daemon's answer, and what this command has found out itself.
+pub struct SelfTest {
     pub response: SelfTestResponse,
     /// The result of reading the daemon's file in this process. `None` if this user is not meant to read it.
-    pub read_here: Option<Result<(), String>>,
+    pub read_here: Option<Result<(), TestFileError>>,
     /// The disks to which this machine swaps without encryption.
     pub swap: Vec<String>,
     /// A drained node runs no tasks, so its unit may forbid what they need.
@@ -26,19 +74,19 @@ pub struct Tested {
 }
 
 /// One finding for each way in which a secret is read, and one for the unit. The error is why nothing was tested.
-pub fn delivery(tested: Result<&Tested, &str>) -> Vec<(&'static str, Finding)> {
+pub fn delivery(tested: Result<&SelfTest, &SelfTestError>) -> Vec<(&'static str, Finding)> {
     let finding = |ability, success| match tested {
         Ok(tested) => of_ability(tested, ability, success),
-        Err(reason) => Finding::NotChecked(reason.to_owned()),
+        Err(reason) => Finding::NotChecked(reason.to_string()),
     };
-    let mut findings: Vec<_> = DELIVERY_CHECKS.map(|(name, ability, success)| (name, finding(ability, success))).into();
+    let mut findings: Vec<_> = DELIVERY_CHECKS.map(|check| (check.name, finding(check.ability, check.success))).into();
     let failed = findings.iter().filter(|(_, finding)| matches!(finding, Finding::Problem { .. }));
     let failed: Vec<&str> = failed.map(|(name, _)| *name).collect();
     findings.push(("systemd unit", unit(tested, &failed)));
     findings
 }
 
-fn of_ability(tested: &Tested, ability: Ability, success: &str) -> Finding {
+fn of_ability(tested: &SelfTest, ability: Ability, success: &str) -> Finding {
     let Some(trial) = tested.response.trials.iter().find(|trial| trial.ability() == ability) else {
         return Finding::NotChecked(why_not_tried(&tested.response, ability).to_owned());
     };
@@ -76,9 +124,9 @@ fn why_not_tried(response: &SelfTestResponse, ability: Ability) -> &'static str 
     }
 }
 
-fn unit(tested: Result<&Tested, &str>, failed: &[&str]) -> Finding {
+fn unit(tested: Result<&SelfTest, &SelfTestError>, failed: &[&str]) -> Finding {
     match tested {
-        Err(reason) => Finding::NotChecked(reason.to_owned()),
+        Err(reason) => Finding::NotChecked(reason.to_string()),
         Ok(tested) if !tested.response.system_service => {
             Finding::NotChecked("systemd has not started this daemon".to_owned())
         }
@@ -86,7 +134,8 @@ fn unit(tested: Result<&Tested, &str>, failed: &[&str]) -> Finding {
         Ok(_) if failed.is_empty() => Finding::Ok("it has allowed all that was tried above".to_owned()),
         Ok(_) => Finding::problem(
             format!("the unit or the kernel may be the cause for: {}", failed.join(", ")),
-            "`systemctl cat wardroom` shows the unit; change it with `systemctl edit wardroom`, then restart the daemon",
+            "`systemctl cat wardroom` shows the unit; change it with `systemctl edit wardroom`, then restart the \
+             daemon",
         ),
     }
 }
@@ -141,22 +190,26 @@ mod tests {
 
     use super::*;
 
-    fn tested(failing: Option<Ability>) -> Tested {
+    fn tested(failing: Option<Ability>) -> SelfTest {
         let problem = |ability| if Some(ability) == failing { "forbidden; allow it".to_owned() } else { String::new() };
-        let trials =
-            DELIVERY_CHECKS.map(|(_, ability, _)| Trial { ability: ability.into(), problem: problem(ability) });
+        let trials = DELIVERY_CHECKS
+            .map(|DeliveryCheck { ability, .. }| Trial { ability: ability.into(), problem: problem(ability) });
         let response = SelfTestResponse { trials: trials.into(), system_service: true, ..SelfTestResponse::default() };
-        Tested { response, read_here: Some(Ok(())), swap: Vec::new(), is_drained: false }
+        SelfTest { response, read_here: Some(Ok(())), swap: Vec::new(), is_drained: false }
     }
 
-    fn problems(tested: &Tested) -> Vec<&'static str> {
+    fn problems(tested: &SelfTest) -> Vec<&'static str> {
         let findings = delivery(Ok(tested)).into_iter();
         findings.filter(|(_, finding)| matches!(finding, Finding::Problem { .. })).map(|(name, _)| name).collect()
     }
 
     #[test]
     fn nothing_is_ok_that_was_not_tried() {
-        assert!(delivery(Err("no daemon")).iter().all(|(_, finding)| matches!(finding, Finding::NotChecked(_))));
+        assert!(
+            delivery(Err(&SelfTestError::NoDaemon))
+                .iter()
+                .all(|(_, finding)| matches!(finding, Finding::NotChecked(_)))
+        );
         assert!(delivery(Ok(&tested(None))).iter().all(|(_, finding)| matches!(finding, Finding::Ok(_))));
     }
 
@@ -164,14 +217,17 @@ mod tests {
     fn a_failed_trial_is_a_problem_unless_the_node_is_drained() {
         let failed = tested(Some(Ability::User));
         assert_eq!(problems(&failed), ["other users", "systemd unit"]);
-        assert_eq!(problems(&Tested { is_drained: true, ..failed }), [""; 0]);
+        assert_eq!(problems(&SelfTest { is_drained: true, ..failed }), [""; 0]);
     }
 
     #[test]
     fn the_file_must_be_visible_here_and_stay_out_of_swap() {
-        let unseen = Tested { read_here: Some(Err("no such file".to_owned())), ..tested(None) };
+        let unseen = SelfTest {
+            read_here: Some(Err(TestFileError::Read(std::io::Error::other("no such file")))),
+            ..tested(None)
+        };
         assert_eq!(problems(&unseen)[0], "host programs");
-        let mut swapping = Tested { swap: vec!["/dev/sda2".to_owned()], ..tested(None) };
+        let mut swapping = SelfTest { swap: vec!["/dev/sda2".to_owned()], ..tested(None) };
         assert_eq!(problems(&swapping)[0], "secret files");
         swapping.response.swap_free = true;
         assert_eq!(problems(&swapping), [""; 0]);

@@ -2,12 +2,13 @@
 
 use std::io;
 
+use serde::Deserialize;
 use serde_json::Value;
+use wardroom_agent::executor::LocalEngineError;
+use wardroom_commands::time;
 use wardroom_keys::KeyMemory;
 use wardroom_view::attention::SLOW_WRITE_MS;
-use wardroom_view::attention_certificates::is_expiring;
-
-use crate::time;
+use wardroom_view::attention::certificates::is_expiring;
 
 /// The difference from which the managers report a clock, too.
 const CLOCK_TOLERANCE_MS: u64 = 10_000;
@@ -39,30 +40,31 @@ pub fn clock(ahead_ms: i64) -> Finding {
 
 /// Who should listen at the managers' port of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listener {
+pub enum ExpectedListener {
     Nobody,
     OwnManager,
     DockerSwarm,
 }
 
 /// `attempt` is the result of listening at the address.
-pub fn port(address: &str, expected: Listener, attempt: Result<(), io::ErrorKind>) -> Finding {
+pub fn port(address: &str, expected: ExpectedListener, attempt: Result<(), io::ErrorKind>) -> Finding {
     match (attempt, expected) {
-        (Ok(()), Listener::Nobody | Listener::DockerSwarm) => {
+        (Ok(()), ExpectedListener::Nobody | ExpectedListener::DockerSwarm) => {
             Finding::Ok(format!("{address} is free here; firewalls were not tested"))
         }
-        (Err(io::ErrorKind::AddrInUse), Listener::OwnManager) => {
+        (Err(io::ErrorKind::AddrInUse), ExpectedListener::OwnManager) => {
             Finding::Ok(format!("{address} is in use, as it should be by the daemon; firewalls were not tested"))
         }
-        (Err(io::ErrorKind::AddrInUse), Listener::DockerSwarm) => Finding::problem(
+        (Err(io::ErrorKind::AddrInUse), ExpectedListener::DockerSwarm) => Finding::problem(
             format!("the Docker Swarm of this machine listens at {address}"),
             "choose another port with --listen-addr when you create or join a cluster",
         ),
-        (Err(io::ErrorKind::AddrInUse), Listener::Nobody) => Finding::problem(
+        (Err(io::ErrorKind::AddrInUse), ExpectedListener::Nobody) => Finding::problem(
             format!("another program listens at {address}"),
-            "stop it (`ss -ltnp` names it), or choose another port with --listen-addr when you create or join a cluster",
+            "stop it (`ss -ltnp` names it), or choose another port with --listen-addr when you create or join a \
+             cluster",
         ),
-        (Ok(()), Listener::OwnManager) => Finding::problem(
+        (Ok(()), ExpectedListener::OwnManager) => Finding::problem(
             format!("the manager of this machine does not listen at {address}"),
             "see `wardroom swarm info` and `journalctl -u wardroom`",
         ),
@@ -118,25 +120,53 @@ pub fn certificate(certificate: &Certificate, now_ms: i64) -> Finding {
     if is_expiring(now_ms, *not_before_ms, *not_after_ms) { Finding::problem(what, *next) } else { Finding::Ok(what) }
 }
 
-/// `answer` is `None` without an engine.
-pub fn engine_answer(answer: Result<Option<Value>, String>) -> Finding {
-    match answer {
-        Ok(Some(info)) => engine(&info),
-        Ok(None) => Finding::NotChecked("there is no container engine that this user may use".to_owned()),
-        Err(reason) => Finding::problem(reason, "services with images need it"),
+/// What the checks read of an engine's `/info`. Other engines than Docker leave out some of the fields.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct EngineInfo {
+    server_version: Option<String>,
+    cgroup_version: Option<String>,
+    memory_limit: Option<bool>,
+    cpu_cfs_quota: Option<bool>,
+    swarm: Option<SwarmInfo>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SwarmInfo {
+    control_available: Option<bool>,
+}
+
+impl EngineInfo {
+    pub fn from_json(info: &Value) -> Self {
+        Self::deserialize(info).unwrap_or_default()
+    }
+
+    pub fn manages_swarm(&self) -> bool {
+        self.swarm.as_ref().is_some_and(|swarm| swarm.control_available == Some(true))
     }
 }
 
-/// `info` is what the engine tells about itself.
-pub fn engine(info: &Value) -> Finding {
-    let text = |field: &str| info[field].as_str().unwrap_or("unknown").to_owned();
-    let missing: Vec<&str> = [("MemoryLimit", "memory"), ("CpuCfsQuota", "processor time")]
-        .into_iter()
-        .filter(|(field, _)| info[field] == false)
-        .map(|(_, what)| what)
-        .collect();
+/// `answer` is `None` without an engine.
+pub fn engine_answer(answer: Result<Option<EngineInfo>, LocalEngineError>) -> Finding {
+    match answer {
+        Ok(Some(info)) => engine(&info),
+        Ok(None) => Finding::NotChecked("there is no container engine that this user may use".to_owned()),
+        Err(error) => Finding::problem(error.to_string(), "services with images need it"),
+    }
+}
+
+pub fn engine(info: &EngineInfo) -> Finding {
+    let mut missing = Vec::new();
+    if info.memory_limit == Some(false) {
+        missing.push("memory");
+    }
+    if info.cpu_cfs_quota == Some(false) {
+        missing.push("processor time");
+    }
     if missing.is_empty() {
-        let (version, cgroups) = (text("ServerVersion"), text("CgroupVersion"));
+        let version = info.server_version.as_deref().unwrap_or("unknown");
+        let cgroups = info.cgroup_version.as_deref().unwrap_or("unknown");
         return Finding::Ok(format!("version {version}, with cgroups of version {cgroups}"));
     }
     Finding::problem(

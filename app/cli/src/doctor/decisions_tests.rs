@@ -26,14 +26,18 @@ fn a_clock_may_differ_by_ten_seconds() {
 
 #[test]
 fn a_port_is_free_or_ours() {
-    let (at, used) = ("0.0.0.0:2377", Err(io::ErrorKind::AddrInUse));
-    assert_eq!(port(at, Listener::Nobody, Ok(())), ok("0.0.0.0:2377 is free here; firewalls were not tested"));
+    let at = "0.0.0.0:2377";
+    let used = Err(io::ErrorKind::AddrInUse);
+    assert_eq!(port(at, ExpectedListener::Nobody, Ok(())), ok("0.0.0.0:2377 is free here; firewalls were not tested"));
     let in_use = "0.0.0.0:2377 is in use, as it should be by the daemon; firewalls were not tested";
-    assert_eq!(port(at, Listener::OwnManager, used), ok(in_use));
-    is_problem(&port(at, Listener::Nobody, used), "another program", "--listen-addr");
-    is_problem(&port(at, Listener::DockerSwarm, used), "the Docker Swarm", "--listen-addr");
-    is_problem(&port(at, Listener::OwnManager, Ok(())), "does not listen", "journalctl");
-    assert!(matches!(port(at, Listener::OwnManager, Err(io::ErrorKind::PermissionDenied)), Finding::NotChecked(_)));
+    assert_eq!(port(at, ExpectedListener::OwnManager, used), ok(in_use));
+    is_problem(&port(at, ExpectedListener::Nobody, used), "another program", "--listen-addr");
+    is_problem(&port(at, ExpectedListener::DockerSwarm, used), "the Docker Swarm", "--listen-addr");
+    is_problem(&port(at, ExpectedListener::OwnManager, Ok(())), "does not listen", "journalctl");
+    assert!(matches!(
+        port(at, ExpectedListener::OwnManager, Err(io::ErrorKind::PermissionDenied)),
+        Finding::NotChecked(_)
+    ));
 }
 
 #[test]
@@ -66,9 +70,9 @@ fn a_certificate_has_to_be_renewed_before_its_end() {
 #[test]
 fn an_engine_can_limit_its_containers() {
     let mut info = json!({ "ServerVersion": "28.2.2", "CgroupVersion": "2", "MemoryLimit": true, "CpuCfsQuota": true });
-    assert_eq!(engine(&info), ok("version 28.2.2, with cgroups of version 2"));
+    assert_eq!(engine(&EngineInfo::from_json(&info)), ok("version 28.2.2, with cgroups of version 2"));
     info["MemoryLimit"] = false.into();
-    is_problem(&engine(&info), "cannot limit the memory of containers", "cgroup controllers");
+    is_problem(&engine(&EngineInfo::from_json(&info)), "cannot limit the memory of containers", "cgroup controllers");
 }
 
 #[test]

@@ -12,23 +12,23 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use daemon_findings::Tested;
-use decisions::{Certificate, Finding, Listener, StateFile};
+use daemon_findings::{SelfTest, SelfTestError, TestFileError};
+use decisions::{Certificate, EngineInfo, ExpectedListener, Finding, StateFile};
 use rustix::fs::statvfs;
 use rustix::process::geteuid;
-use serde_json::Value;
 use wardroom_agent::executor::Engine;
 use wardroom_agent::self_test;
 use wardroom_api::v1::{self, Availability, LocalState, Role};
 use wardroom_api::{CallError, Client, ClusterObject, UNKNOWN_CALL};
 use wardroom_ca::NodeFiles;
+use wardroom_commands::arguments::Selection;
+use wardroom_commands::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
+use wardroom_commands::connection::remote;
+use wardroom_commands::daemon_paths::{self, DAEMON_SOCKET, DAEMON_STATE};
+use wardroom_commands::output::{Output, Table};
+use wardroom_commands::time;
 use wardroom_keys::{KeyMemory, process_hardening};
 use wardroom_report::{Exit, Report};
-
-use crate::arguments::Selection;
-use crate::connect::{self, ClusterEndpoint, DAEMON_SOCKET, DAEMON_STATE, EndpointKind};
-use crate::output::{Output, Table};
-use crate::{remote, time};
 
 /// Where a manager listens if nothing else was chosen.
 const LISTEN: &str = "0.0.0.0:2377";
@@ -39,32 +39,42 @@ const WRITES: usize = 15;
 const SELF_TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What the daemon of this machine and the selected cluster answer.
-struct Answers {
+struct MachineFacts {
     target: ClusterEndpoint,
     socket: PathBuf,
     daemon: Result<v1::InfoResponse, CallError>,
-    cluster: Result<v1::StatusResponse, String>,
+    cluster: Result<v1::StatusResponse, StatusError>,
     /// By how much this machine's clock is ahead of the managers' clocks.
     ahead_ms: i64,
 }
 
+/// Why the selected cluster has not sent its status.
+#[derive(Debug, thiserror::Error)]
+enum StatusError {
+    #[error("{}", .0.message)]
+    NoClient(Report),
+    #[error(transparent)]
+    Call(CallError),
+}
+
 pub async fn run(selection: &Selection, output: &mut Output) -> Result<(), Report> {
-    let answers = Answers::get(selection).await?;
-    let folder = answers.state_dir();
+    let facts = MachineFacts::get(selection).await?;
+    let folder = facts.state_dir();
     let engine = Engine::from_environment().info().await;
-    let tested = answers.test_daemon().await;
-    let mut checks = answers.node(tested.as_ref().ok());
-    checks.extend(daemon_findings::delivery(tested.as_ref().map_err(String::as_str)));
+    let engine = engine.map(|info| info.as_ref().map(EngineInfo::from_json));
+    let tested = facts.test_daemon().await;
+    let mut checks = facts.node(tested.as_ref().ok());
+    checks.extend(daemon_findings::delivery(tested.as_ref()));
     checks.extend([
-        ("clock", answers.clock()),
-        ("port", answers.port(engine.as_ref().ok().and_then(Option::as_ref))),
+        ("clock", facts.clock()),
+        ("port", facts.port(engine.as_ref().ok().and_then(Option::as_ref))),
         ("disk space", disk_space(&folder)),
         ("disk speed", disk_speed(&folder)),
-        ("state directory", answers.state_files(&folder)),
-        ("key memory", answers.key_memory()),
+        ("state directory", facts.state_files(&folder)),
+        ("key memory", facts.key_memory()),
         ("container engine", decisions::engine_answer(engine)),
     ]);
-    checks.extend(answers.certificates(&folder).into_iter().map(|finding| ("certificate", finding)));
+    checks.extend(facts.certificates(&folder).into_iter().map(|finding| ("certificate", finding)));
 
     let mut table = Table::new(&["CHECK", "RESULT", "DETAILS"]);
     for (name, finding) in &checks {
@@ -83,23 +93,23 @@ pub async fn run(selection: &Selection, output: &mut Output) -> Result<(), Repor
     Ok(())
 }
 
-impl Answers {
+impl MachineFacts {
     async fn get(selection: &Selection) -> Result<Self, Report> {
         // Without a home folder there is no local cluster to choose, as in a unit or under cron.
-        let target = ClusterEndpoint::choose(selection, &connect::environment)
-            .or_else(|report| ClusterEndpoint::daemon(selection, &connect::environment).map_err(|_| report))?;
+        let target = ClusterEndpoint::choose(selection, &endpoint::environment)
+            .or_else(|report| ClusterEndpoint::daemon(selection, &endpoint::environment).map_err(|_| report))?;
         let socket = match &target.place {
             EndpointKind::Socket(path) => path.clone(),
             _ => DAEMON_SOCKET.into(),
         };
         let daemon = Client::unix(&socket).call(v1::InfoRequest {}).await;
-        let asked_ms = time::now_ms();
+        let requested_ms = time::now_ms();
         let cluster = match target.client() {
-            Ok(client) => client.call(v1::StatusRequest {}).await.map_err(|error| error.to_string()),
-            Err(report) => Err(report.message),
+            Ok(client) => client.call(v1::StatusRequest {}).await.map_err(StatusError::Call),
+            Err(report) => Err(StatusError::NoClient(report)),
         };
         // The managers' clocks were read between the question and the answer.
-        let now_ms = asked_ms.midpoint(time::now_ms());
+        let now_ms = requested_ms.midpoint(time::now_ms());
         let ahead_ms = cluster.as_ref().map_or(0, |status| now_ms.saturating_sub(status.clocks_ms));
         Ok(Self { target, socket, daemon, cluster, ahead_ms })
     }
@@ -108,12 +118,11 @@ impl Answers {
         self.daemon.as_ref().map_or_else(|_| DAEMON_STATE.into(), |info| info.state_dir.clone().into())
     }
 
-    /// The error says why there was no test.
-    async fn test_daemon(&self) -> Result<Tested, String> {
-        let info = self.daemon.as_ref().map_err(|_| "it needs the daemon".to_owned())?;
+    async fn test_daemon(&self) -> Result<SelfTest, SelfTestError> {
+        let info = self.daemon.as_ref().map_err(|_| SelfTestError::NoDaemon)?;
         let tested = tokio::time::timeout(SELF_TEST_TIMEOUT, self_test(&self.socket)).await;
-        let (response, read_here) = tested.map_err(|_elapsed| "the daemon's test has not ended in time")??;
-        Ok(Tested { response, read_here, swap: unencrypted_swap(), is_drained: self.is_drained(info).await })
+        let tested = tested.map_err(|_elapsed| SelfTestError::Timeout)??;
+        Ok(SelfTest { swap: unencrypted_swap(), is_drained: self.is_drained(info).await, ..tested })
     }
 
     /// False if it is not known, because only a manager can tell.
@@ -125,7 +134,7 @@ impl Answers {
     }
 
     /// The state of this machine's node, its connection to each manager, and its own address.
-    fn node(&self, tested: Option<&Tested>) -> Vec<(&'static str, Finding)> {
+    fn node(&self, tested: Option<&SelfTest>) -> Vec<(&'static str, Finding)> {
         let Ok(info) = &self.daemon else { return vec![("node", self.without_daemon())] };
         let mut checks = vec![("node", daemon_findings::node(info))];
         match tested.map(|tested| &tested.response).filter(|response| !response.managers.is_empty()) {
@@ -145,7 +154,7 @@ impl Answers {
 
     fn without_daemon(&self) -> Finding {
         const START: &str = "start it with `systemctl start wardroom`";
-        let is_member = Path::new(DAEMON_STATE).join(connect::MEMBERSHIP).exists();
+        let is_member = Path::new(DAEMON_STATE).join(daemon_paths::MEMBERSHIP).exists();
         match UnixStream::connect(&self.socket).map_err(|error| error.kind()) {
             Ok(_) => Finding::NotChecked("the selected cluster has no daemon".to_owned()),
             Err(io::ErrorKind::PermissionDenied) => Finding::NotChecked(ONLY_ROOT.to_owned()),
@@ -186,16 +195,15 @@ impl Answers {
         }
     }
 
-    /// `engine` is what the container engine tells about itself.
-    fn port(&self, engine: Option<&Value>) -> Finding {
+    fn port(&self, engine: Option<&EngineInfo>) -> Finding {
         let info = self.daemon.as_ref().ok().filter(|info| !info.listen.is_empty());
         let is_ours = info.is_some_and(|info| info.role() == Role::Manager && info.state() != LocalState::Locked);
         let address = info.map_or(LISTEN, |info| info.listen.as_str());
-        let manages_swarm = engine.is_some_and(|engine| engine["Swarm"]["ControlAvailable"] == true);
+        let manages_swarm = engine.is_some_and(EngineInfo::manages_swarm);
         let expected = match (is_ours, manages_swarm && address.ends_with(":2377")) {
-            (true, _) => Listener::OwnManager,
-            (false, true) => Listener::DockerSwarm,
-            (false, false) => Listener::Nobody,
+            (true, _) => ExpectedListener::OwnManager,
+            (false, true) => ExpectedListener::DockerSwarm,
+            (false, false) => ExpectedListener::Nobody,
         };
         decisions::port(address, expected, TcpListener::bind(address).map(drop).map_err(|error| error.kind()))
     }
@@ -267,7 +275,8 @@ impl Answers {
                     whose: format!("node {}", identity.node_id),
                     not_before_ms: facts.not_before_ms,
                     not_after_ms: facts.not_after_ms,
-                    next: "start the daemon, which renews it; if it has expired, run `wardroom swarm join` with a token",
+                    next: "start the daemon, which renews it; if it has expired, run `wardroom swarm join` with a \
+                           token",
                 };
                 found.push(decisions::certificate(&certificate, now_ms));
             }
@@ -285,7 +294,7 @@ impl Answers {
                         whose: format!("operator, {}", bundle.display()),
                         not_before_ms: facts.not_before_ms,
                         not_after_ms: facts.not_after_ms,
-                        next: "ask an administrator for a new bundle: `wardroom operator add`",
+                        next: "ask an administrator for a new bundle: `wardroom operator renew NAME`",
                     };
                     decisions::certificate(&certificate, now_ms)
                 }
@@ -355,24 +364,22 @@ fn is_encrypted(device: &str) -> bool {
     !below.is_empty() && !below.contains(&false)
 }
 
-/// Asks the daemon to test itself, and reads its file while that exists.
-async fn self_test(socket: &Path) -> Result<(v1::SelfTestResponse, Option<Result<(), String>>), String> {
+/// Asks the daemon to test itself, and reads its file while that exists. The caller adds the other facts.
+async fn self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     let explain = |status| match CallError::from(status) {
-        error if error.to_string().starts_with(UNKNOWN_CALL) => {
-            "the running daemon is an earlier version, which cannot test itself: restart it".to_owned()
-        }
-        error => format!("the daemon has not tested itself: {error}"),
+        error if error.to_string().starts_with(UNKNOWN_CALL) => SelfTestError::Unsupported,
+        error => SelfTestError::Call(error),
     };
     let mut answers =
         Client::unix(socket).daemon().self_test(v1::SelfTestRequest {}).await.map_err(explain)?.into_inner();
-    let response = answers.message().await.map_err(explain)?.ok_or("the daemon has stopped")?;
+    let response = answers.message().await.map_err(explain)?.ok_or(SelfTestError::DaemonStopped)?;
     let daemon_user = fs::metadata(socket).map_or(0, |found| found.uid());
     let may_read = geteuid().is_root() || [0, geteuid().as_raw()].contains(&daemon_user);
     let read = || match fs::read(&response.file) {
         Ok(content) if content == self_test::CONTENT => Ok(()),
-        Ok(_) => Err("it has another content".to_owned()),
-        Err(error) => Err(error.to_string()),
+        Ok(_) => Err(TestFileError::OtherContent),
+        Err(error) => Err(TestFileError::Read(error)),
     };
     let read_here = may_read.then(read);
-    Ok((response, read_here))
+    Ok(SelfTest { response, read_here, swap: Vec::new(), is_drained: false })
 }

@@ -6,19 +6,19 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 use wardroom_api::scan::pieces;
 use wardroom_api::v1;
+use wardroom_commands::arguments::{Build, Run};
 use wardroom_report::{Report, sanitize};
 use zeroize::Zeroizing;
 
-use super::grants::Filled;
+use super::grants::EnvVariable;
 use super::lender::{Lender, SecretFiles};
 use super::note;
-use crate::arguments::{Build, Run};
 
 /// The largest secret that `BuildKit` accepts. A larger one would fail in the middle of the build.
-const MOST: u64 = 500 * 1024;
+const SECRET_BYTES_MAX: u64 = 500 * 1024;
 const EXAMPLE: &str = "wardroom build --secret npm_token -- docker build .";
 
-pub struct Building {
+pub struct ImageBuild {
     /// In a temporary folder, so that this user can remove the file even if root has written it.
     image_id: PathBuf,
     _folder: TempDir,
@@ -44,7 +44,7 @@ pub fn begin(
     grants: &[v1::Grant],
     ssh: Option<&str>,
     files: &SecretFiles,
-) -> Result<(Vec<String>, Building), Report> {
+) -> Result<(Vec<String>, ImageBuild), Report> {
     let place = command.iter().position(|word| word == "build");
     let place = place.ok_or_else(|| Report::usage("the command does not build an image").hint(EXAMPLE))?;
     let failed =
@@ -56,8 +56,10 @@ pub fn begin(
     for grant in grants.iter().filter(|grant| Some(grant.target.as_str()) != ssh) {
         let target = &grant.target;
         let size = std::fs::metadata(files.path(target)).map_or(0, |file| file.len());
-        if size > MOST {
-            return Err(Report::failure(format!("{target} has {size} bytes; a build accepts at most {MOST}")));
+        if size > SECRET_BYTES_MAX {
+            return Err(Report::failure(format!(
+                "{target} has {size} bytes; a build accepts at most {SECRET_BYTES_MAX}"
+            )));
         }
         let path = files.seen_by_program(target, false);
         words.extend(["--secret".to_owned(), format!("id={target},src={}", path.display())]);
@@ -75,7 +77,7 @@ pub fn begin(
         let agent = ["ssh-agent", "sh", "-c", "ssh-add -q \"$0\" && exec \"$@\"", &key];
         words.splice(0..0, agent.map(str::to_owned));
     }
-    let building = Building { image_id, _folder: folder };
+    let building = ImageBuild { image_id, _folder: folder };
     Ok((words, building))
 }
 
@@ -104,12 +106,12 @@ fn is_image_exported(command: &[String]) -> bool {
 }
 
 /// Older versions of Docker's client use `BuildKit` only if this variable is set.
-pub fn variable() -> Option<Filled> {
+pub fn variable() -> Option<EnvVariable> {
     const NAME: &str = "DOCKER_BUILDKIT";
-    std::env::var_os(NAME).is_none().then(|| Filled { name: NAME.to_owned(), value: "1".into() })
+    std::env::var_os(NAME).is_none().then(|| EnvVariable { name: NAME.to_owned(), value: "1".into() })
 }
 
-impl Building {
+impl ImageBuild {
     /// Searches all layers of the image and its history for the values.
     pub fn check(
         &self,
@@ -137,12 +139,12 @@ impl Building {
         if sought.is_empty() {
             return Ok(());
         }
-        let unsearched = |why: String, is_allowed: bool, next: &str| {
+        let unsearched = |reason: String, is_allowed: bool, next: &str| {
             if is_allowed {
-                note(&why);
+                note(&reason);
                 return Ok(());
             }
-            Err(Report::failure(why)
+            Err(Report::failure(reason)
                 .hint(format!("the image was built; {next}, or accept this with --allow-unsearched")))
         };
         let texts: Vec<&[u8]> = sought.iter().map(|piece| piece.text.as_slice()).collect();
@@ -153,28 +155,30 @@ impl Building {
         let searched = match searched {
             Ok(searched) => searched,
             Err(error) => {
-                let why = format!("the image was not searched: {}", sanitize(&error.to_string()));
+                let reason = format!("the image was not searched: {}", sanitize(&error.to_string()));
                 let next = "add --load to `docker buildx build` to keep it on this machine";
-                return unsearched(why, allow_unsearched || is_image_exported(command), next);
+                return unsearched(reason, allow_unsearched || is_image_exported(command), next);
             }
         };
         if let Some(leaked) = searched.leaked {
-            let (id, name) = (sanitize(id), names[leaked]);
+            let id = sanitize(id);
+            let name = names[leaked];
             return Err(Report::failure(format!("the image {id} contains the value of {name}: do not push it")).hint(
                 "read the secret with RUN --mount=type=secret, do not copy it, and do not pass it as ARG or ENV; then \
                  rotate it",
             ));
         }
         if let Some(first) = searched.missed.first() {
-            let why = format!("parts of the image were not searched, first {}", sanitize(first));
+            let reason = format!("parts of the image were not searched, first {}", sanitize(first));
             return unsearched(
-                why,
+                reason,
                 allow_unsearched,
                 "the rest contains no value; `wardroom scan` lists these parts: check them",
             );
         }
         names.dedup();
-        let (names, size) = (names.join(", "), searched.bytes / 1_000_000);
+        let names = names.join(", ");
+        let size = searched.bytes / 1_000_000;
         note(&format!("no layer contains a value of {names}; searched {size} MB"));
         Ok(())
     }

@@ -1,102 +1,105 @@
 //! Forwards signals, terminal control and exit status between `wardroom run` and its program. The shell sees the same
 //! stops and exit codes as if it had started the program itself.
 
-use rustix::io::Errno;
 use std::io::IsTerminal;
-use wardroom_report::Report;
 
+use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, WaitIdStatus, getpgrp, kill_process, kill_process_group, waitid,
 };
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
 use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant};
+use wardroom_commands::arguments::OnChange;
+use wardroom_report::Report;
 
-use super::signals::{Caught, Signals, Status};
+use super::signals::{CaughtSignal, Signals, Termination};
 use super::start_program::ProgramLaunch;
-use super::watch_secrets::{OnChange, SecretWatcher};
+use super::watch_secrets::SecretWatcher;
 
 /// The time in which a program must exit after SIGTERM, as with `docker stop`.
 const GRACE: Duration = Duration::from_secs(10);
 /// INT, QUIT, TERM.
-const ENDS: [i32; 3] = [2, 3, 15];
+const ENDING_SIGNALS: [i32; 3] = [2, 3, 15];
 const HUP: i32 = 1;
 
 pub struct Child {
     pid: Pid,
-    place: Place,
+    mode: TerminalMode,
 }
 
-pub enum Ended {
+pub enum ChildExit {
     /// The program exited or was killed by another process.
-    Itself(Status),
+    Itself(Termination),
     /// This process ended the program, to restart it with newer secrets.
     ToRestart,
 }
 
 /// How the program is connected to the terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum TerminalMode {
     /// In its own process group in the foreground: only the program receives the input.
-    Front,
+    Foreground,
     /// In its own process group without terminal input.
-    Apart,
+    Detached,
     /// In the process group of this process, which can be a whole pipeline or script: the terminal sends signals to the
     /// whole group.
     Shared,
 }
 
-impl Place {
+impl TerminalMode {
     fn here() -> Self {
         let both = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
         // A script that has started this process must receive ctrl-c and ctrl-z, too.
-        let leads_group = getpgrp() == rustix::process::getpid();
-        if both && leads_group && in_front(getpgrp()) {
-            Self::Front
+        // In a PID namespace, the group has no id if its leader is outside. Only nix can return that.
+        let leads_group = nix::unistd::getpgrp() == nix::unistd::getpid();
+        if both && leads_group && is_in_foreground(getpgrp()) {
+            Self::Foreground
         } else if std::fs::File::open("/dev/tty").is_err() {
-            Self::Apart
+            Self::Detached
         } else {
             Self::Shared
         }
     }
 }
 
-enum News {
+enum ChildEvent {
     Stopped(Signal),
-    Ended(Status),
+    Ended(Termination),
 }
 
 impl Child {
-    pub fn start(stage: &ProgramLaunch, program: &[String]) -> Result<Self, Report> {
-        let place = Place::here();
-        let started = stage.start(program, place != Place::Shared)?;
-        let child = Self { pid: Pid::from_child(&started), place };
+    pub fn start(launch: &ProgramLaunch, program: &[String]) -> Result<Self, Report> {
+        let mode = TerminalMode::here();
+        let started = launch.start(program, mode != TerminalMode::Shared)?;
+        let child = Self { pid: Pid::from_child(&started), mode };
         child.move_to_foreground();
         Ok(child)
     }
 
-    pub async fn wait(self, signals: &mut Signals, changes: &mut SecretWatcher) -> Result<Ended, Report> {
-        let mut news = self.news();
-        let (mut killed_at, mut is_to_end) = (None, false);
+    pub async fn wait(self, signals: &mut Signals, changes: &mut SecretWatcher) -> Result<ChildExit, Report> {
+        let mut events = self.events();
+        let mut killed_at = None;
+        let mut is_to_end = false;
         loop {
             let ended = |status| {
-                if killed_at.is_some() { Ended::ToRestart } else { Ended::Itself(status) }
+                if killed_at.is_some() { ChildExit::ToRestart } else { ChildExit::Itself(status) }
             };
             tokio::select! {
-                came = news.recv() => match came {
-                    Some(News::Ended(status)) => {
-                        self.take_back();
+                event = events.recv() => match event {
+                    Some(ChildEvent::Ended(status)) => {
+                        self.reclaim_terminal();
                         return Ok(ended(status));
                     }
-                    Some(News::Stopped(signal)) => self.stop_with_program(signal),
+                    Some(ChildEvent::Stopped(signal)) => self.stop_with_program(signal),
                     None => {
-                        self.take_back();
+                        self.reclaim_terminal();
                         return Err(Report::failure("the state of the program is unknown"));
                     }
                 },
                 caught = signals.any() => {
                     if !self.has_received(caught) {
-                        self.pass_on(caught.number);
+                        self.forward(caught.number);
                     }
                     let number = caught.number;
                     if signals.ignored.contains(&number) {
@@ -104,16 +107,16 @@ impl Child {
                     }
                     // After a signal that ends the program, the program is not restarted, however long it takes to
                     // exit.
-                    is_to_end |= ENDS.contains(&number);
+                    is_to_end |= ENDING_SIGNALS.contains(&number);
                     if is_to_end || number == HUP {
                         killed_at = None;
                     }
                 }
                 change = changes.next(), if killed_at.is_none() => match change {
-                    OnChange::Signal(number) => self.pass_on(number),
+                    OnChange::Signal(number) => self.forward(number),
                     OnChange::Restart if is_to_end => {}
                     OnChange::Restart => {
-                        self.pass_on(Signal::TERM.as_raw());
+                        self.forward(Signal::TERM.as_raw());
                         killed_at = Some(Instant::now() + GRACE);
                     }
                 },
@@ -127,15 +130,15 @@ impl Child {
     }
 
     /// Whether the terminal or the shell has sent this signal to the whole process group, with the program in it.
-    fn has_received(&self, caught: Caught) -> bool {
+    fn has_received(&self, caught: CaughtSignal) -> bool {
         let is_for_group = match Signal::from_named_raw(caught.number) {
             Some(Signal::INT | Signal::QUIT | Signal::WINCH) => caught.is_from_terminal,
             signal => signal == Some(Signal::CONT),
         };
-        self.place == Place::Shared && is_for_group
+        self.mode == TerminalMode::Shared && is_for_group
     }
 
-    fn pass_on(&self, number: i32) {
+    fn forward(&self, number: i32) {
         if let Some(signal) = Signal::from_named_raw(number) {
             // Ignore errors: the program may have just exited, which is reported next.
             let _ = kill_process(self.pid, signal);
@@ -144,13 +147,13 @@ impl Child {
 
     /// Stops this process, too, so that the shell sees a stopped job and can continue both.
     fn stop_with_program(&self, signal: Signal) {
-        if self.place == Place::Shared {
+        if self.mode == TerminalMode::Shared {
             // The terminal has stopped this process with the program, and will continue both.
             return;
         }
-        let reads_too_early = matches!(signal, Signal::TTIN | Signal::TTOU) && in_front(self.pid);
+        let reads_too_early = matches!(signal, Signal::TTIN | Signal::TTOU) && is_in_foreground(self.pid);
         if !reads_too_early {
-            self.take_back();
+            self.reclaim_terminal();
             let _ = kill_process(rustix::process::getpid(), Signal::STOP);
         }
         self.move_to_foreground();
@@ -159,30 +162,30 @@ impl Child {
 
     /// Moves the program to the foreground of the terminal if this process was there.
     fn move_to_foreground(&self) {
-        if self.place == Place::Front && (in_front(getpgrp()) || in_front(self.pid)) {
-            set_in_front(self.pid);
+        if self.mode == TerminalMode::Foreground && (is_in_foreground(getpgrp()) || is_in_foreground(self.pid)) {
+            set_foreground(self.pid);
         }
     }
 
-    fn take_back(&self) {
-        if self.place == Place::Front && in_front(self.pid) {
-            set_in_front(getpgrp());
+    fn reclaim_terminal(&self) {
+        if self.mode == TerminalMode::Foreground && is_in_foreground(self.pid) {
+            set_foreground(getpgrp());
         }
     }
 
     /// Waits in a thread, because only a blocking call reports stops. The thread ends with the program.
-    fn news(&self) -> mpsc::UnboundedReceiver<News> {
+    fn events(&self) -> mpsc::UnboundedReceiver<ChildEvent> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let pid = self.pid;
         std::thread::spawn(move || {
             loop {
-                let news = match waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::STOPPED) {
+                let events = match waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::STOPPED) {
                     Ok(Some(status)) => of_status(&status),
                     Ok(None) | Err(Errno::INTR) => continue,
                     Err(_) => return,
                 };
-                let over = !matches!(news, News::Stopped(_));
-                if sender.send(news).is_err() || over {
+                let over = !matches!(events, ChildEvent::Stopped(_));
+                if sender.send(events).is_err() || over {
                     return;
                 }
             }
@@ -191,25 +194,25 @@ impl Child {
     }
 }
 
-fn of_status(status: &WaitIdStatus) -> News {
+fn of_status(status: &WaitIdStatus) -> ChildEvent {
     if let Some(signal) = status.stopping_signal() {
-        return News::Stopped(Signal::from_named_raw(signal).unwrap_or(Signal::STOP));
+        return ChildEvent::Stopped(Signal::from_named_raw(signal).unwrap_or(Signal::STOP));
     }
     if let Some(number) = status.terminating_signal() {
-        return News::Ended(Status::Signalled(number));
+        return ChildEvent::Ended(Termination::Signalled(number));
     }
     let status = status.exit_status().unwrap_or_default();
-    News::Ended(Status::Exited(u8::try_from(status & 0xff).unwrap_or(u8::MAX)))
+    ChildEvent::Ended(Termination::Exited(u8::try_from(status & 0xff).unwrap_or(u8::MAX)))
 }
 
 /// Whether standard input is a terminal with this process group in the foreground.
-fn in_front(group: Pid) -> bool {
+fn is_in_foreground(group: Pid) -> bool {
     tcgetpgrp(rustix::stdio::stdin()).is_ok_and(|front| front == group)
 }
 
 /// Moves a process group to the foreground. The kernel would stop a background process that does this, unless SIGTTOU
 /// is blocked.
-fn set_in_front(group: Pid) {
+fn set_foreground(group: Pid) {
     let mut quiet = nix::sys::signal::SigSet::empty();
     quiet.add(nix::sys::signal::Signal::SIGTTOU);
     let Ok(before) = quiet.thread_swap_mask(nix::sys::signal::SigmaskHow::SIG_BLOCK) else {

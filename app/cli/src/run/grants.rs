@@ -6,19 +6,19 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
 use wardroom_api::v1;
+use wardroom_commands::arguments::Run;
 use wardroom_report::{Exit, Report};
+use wardroom_spec::grant;
 use zeroize::Zeroizing;
 
 use super::lender::SecretFiles;
 use super::user::User;
-use crate::arguments::Run;
-use crate::grant;
 
 /// The default permission bits of a file.
 const MODE: u32 = 0o400;
 
 #[derive(Debug, Default)]
-pub struct Wanted {
+pub struct RequiredSecrets {
     pub grants: Vec<v1::Grant>,
     pub variables: Vec<Variable>,
 }
@@ -32,7 +32,7 @@ pub struct Variable {
     pub is_path: bool,
 }
 
-impl Wanted {
+impl RequiredSecrets {
     /// Whether a variable contains a secret value.
     pub fn exposes_env(&self) -> bool {
         self.variables.iter().any(|variable| !variable.is_path)
@@ -40,25 +40,25 @@ impl Wanted {
 }
 
 /// `there` lists the names of all secrets, for `--env-prefix`.
-pub fn wanted(arguments: &Run, user: &User, there: &[String]) -> Result<Wanted, Report> {
-    let mut wanted = Wanted::default();
+pub fn wanted(arguments: &Run, user: &User, existing: &[String]) -> Result<RequiredSecrets, Report> {
+    let mut wanted = RequiredSecrets::default();
     for text in &arguments.secrets {
         let grant = owned(text, user)?;
         grant::check_target(&wanted.grants, &grant)?;
         wanted.grants.push(grant);
     }
-    let mut asked: Vec<(String, bool)> = arguments.env.iter().map(|text| (text.clone(), false)).collect();
-    asked.extend(arguments.env_path.iter().map(|text| (text.clone(), true)));
+    let mut requested: Vec<(String, bool)> = arguments.env.iter().map(|text| (text.clone(), false)).collect();
+    requested.extend(arguments.env_path.iter().map(|text| (text.clone(), true)));
     if let Some(prefix) = &arguments.env_prefix {
-        let named = there.iter().filter_map(|name| Some((name, name.strip_prefix(prefix.as_str())?)));
-        let before = asked.len();
-        asked.extend(named.map(|(name, rest)| (format!("{}={name}", capitals(rest)), false)));
-        if asked.len() == before {
+        let named = existing.iter().filter_map(|name| Some((name, name.strip_prefix(prefix.as_str())?)));
+        let before = requested.len();
+        requested.extend(named.map(|(name, rest)| (format!("{}={name}", capitals(rest)), false)));
+        if requested.len() == before {
             return Err(Report::new(Exit::NotFound, format!("no secret name begins with {prefix}"))
                 .hint("`wardroom secret ls` lists all secrets; a runner gets only those that its token names"));
         }
     }
-    for (text, is_path) in asked {
+    for (text, is_path) in requested {
         let variable = variable(&text, is_path, user, &mut wanted.grants)?;
         if let Some(other) = wanted.variables.iter().find(|other| other.name == variable.name) {
             return Err(Report::usage(format!(
@@ -70,7 +70,7 @@ pub fn wanted(arguments: &Run, user: &User, there: &[String]) -> Result<Wanted, 
         wanted.variables.push(variable);
     }
     if let Some(prefix) = &arguments.env_prefix {
-        add_as_spelt(&mut wanted, prefix, there);
+        add_as_spelt(&mut wanted, prefix, existing);
     }
     wanted.variables.retain(|variable| !arguments.keep_env || std::env::var_os(&variable.name).is_none());
     Ok(wanted)
@@ -78,8 +78,8 @@ pub fn wanted(arguments: &Run, user: &User, there: &[String]) -> Result<Wanted, 
 
 /// Adds each variable of `--env-prefix` in the spelling of its secret, because programs tell `TF_VAR_db` from
 /// `TF_VAR_DB`.
-fn add_as_spelt(wanted: &mut Wanted, prefix: &str, there: &[String]) {
-    for spelt in there.iter().filter_map(|name| name.strip_prefix(prefix)) {
+fn add_as_spelt(wanted: &mut RequiredSecrets, prefix: &str, existing: &[String]) {
+    for spelt in existing.iter().filter_map(|name| name.strip_prefix(prefix)) {
         let named = |name: &str| wanted.variables.iter().find(|variable| variable.name == name);
         if let (None, Some(in_capitals)) = (named(spelt), named(&capitals(spelt))) {
             wanted.variables.push(Variable { name: spelt.to_owned(), ..in_capitals.clone() });
@@ -113,14 +113,14 @@ fn owned(text: &str, user: &User) -> Result<v1::Grant, Report> {
 /// Parses `VAR=NAME`. Adds a grant for the secret if there is none yet.
 fn variable(text: &str, is_path: bool, user: &User, grants: &mut Vec<v1::Grant>) -> Result<Variable, Report> {
     let option = if is_path { "--env-path" } else { "--env" };
-    let wrong = || {
+    let invalid = || {
         Report::usage(format!("invalid {option}: expected a variable and the name of a secret"))
             .hint(format!("write {option} VAR=NAME; values cannot be given on the command line"))
     };
-    let (name, secret) = text.split_once('=').ok_or_else(wrong)?;
+    let (name, secret) = text.split_once('=').ok_or_else(invalid)?;
     let well_formed = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if name.is_empty() || !well_formed || secret.is_empty() {
-        return Err(wrong());
+        return Err(invalid());
     }
     if let Some(granted) = grants.iter().find(|grant| grant.secret_name == secret) {
         return Ok(Variable { name: name.to_owned(), target: granted.target.clone(), is_path });
@@ -136,29 +136,34 @@ fn variable(text: &str, is_path: bool, user: &User, grants: &mut Vec<v1::Grant>)
 }
 
 /// The name and value of a variable. Without `Debug`, so that the value is not printed by mistake.
-pub struct Filled {
+pub struct EnvVariable {
     pub name: String,
     pub value: OsString,
 }
 
-impl Drop for Filled {
+impl Drop for EnvVariable {
     fn drop(&mut self) {
         drop(Zeroizing::new(std::mem::take(&mut self.value).into_vec()));
     }
 }
 
 /// The longest variable that Linux accepts, including name and equals sign.
-const LONGEST: usize = 128 * 1024;
+const VARIABLE_BYTES_MAX: usize = 128 * 1024;
 
-pub fn variables(wanted: &Wanted, files: &SecretFiles, is_container: bool) -> Result<Vec<Filled>, Report> {
+pub fn variables(
+    wanted: &RequiredSecrets,
+    files: &SecretFiles,
+    is_container: bool,
+) -> Result<Vec<EnvVariable>, Report> {
     let filled = |variable| fill(variable, files, is_container);
     wanted.variables.iter().map(filled).collect()
 }
 
-fn fill(variable: &Variable, files: &SecretFiles, is_container: bool) -> Result<Filled, Report> {
-    let (name, target) = (&variable.name, &variable.target);
+fn fill(variable: &Variable, files: &SecretFiles, is_container: bool) -> Result<EnvVariable, Report> {
+    let name = &variable.name;
+    let target = &variable.target;
     if variable.is_path {
-        return Ok(Filled { name: name.clone(), value: files.seen_by_program(target, is_container).into() });
+        return Ok(EnvVariable { name: name.clone(), value: files.seen_by_program(target, is_container).into() });
     }
     let bytes = std::fs::read(files.path(target)).map(Zeroizing::new);
     let mut bytes = bytes.map_err(|error| {
@@ -171,12 +176,12 @@ fn fill(variable: &Variable, files: &SecretFiles, is_container: bool) -> Result<
         ))
         .hint("use a file instead: --secret in place of --env"));
     }
-    if name.len() + bytes.len() + 2 > LONGEST {
+    if name.len() + bytes.len() + 2 > VARIABLE_BYTES_MAX {
         return Err(Report::failure(format!(
             "the value for {name} has {} bytes; a variable can have at most 128 KiB",
             bytes.len()
         ))
         .hint("use a file instead: --env-path in place of --env"));
     }
-    Ok(Filled { name: name.clone(), value: OsString::from_vec(std::mem::take(&mut bytes)) })
+    Ok(EnvVariable { name: name.clone(), value: OsString::from_vec(std::mem::take(&mut bytes)) })
 }

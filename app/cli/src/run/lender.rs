@@ -7,19 +7,20 @@ use std::time::Duration;
 use tonic::Code;
 use wardroom_agent::manager_client::CallFailure;
 use wardroom_agent::runner::{Runner, RunnerError};
-use wardroom_api::{CallError, NO_LEADER, v1};
+use wardroom_api::{CallError, NO_LEADER, RENDERED_FILES_LABEL, v1};
 use wardroom_ca::RunnerToken;
+use wardroom_commands::arguments::{RenderedFile, Run, Selection};
+use wardroom_commands::connection::endpoint::Variable;
 use wardroom_keys::{SecretBytes, saved_text};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report, sanitize};
 
-use super::grants::{self, Wanted};
+use super::grants::{self, RequiredSecrets};
 use super::note;
+use super::rendered_copies::{self, RenderedCopies};
 use super::temporary_service::{self, TemporaryService};
 use super::user::User;
-use crate::Session;
-use crate::arguments::{Run, Selection};
-use crate::connect::Variable;
+use crate::session::Session;
 
 /// The variable with a runner's token. Programs do not inherit it.
 pub const TOKEN: &str = "WARDROOM_TOKEN";
@@ -32,7 +33,7 @@ const AUDIENCE: &str = "WARDROOM_AUDIENCE";
 /// Far more than any token has.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
 /// How long the managers may take to provide the files, an election included.
-const PATIENCE: Duration = Duration::from_secs(30);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const NEW_TOKEN: &str =
     "an administrator creates a token with `wardroom operator add NAME --role runner --secret NAME`";
 
@@ -67,7 +68,7 @@ pub fn token(
     let named_file = || set(TOKEN_FILE).filter(|path| !path.is_empty()).map(PathBuf::from);
     let (source, text) = match file.map(Path::to_owned).or_else(named_file) {
         Some(path) => {
-            let bytes = crate::password_prompt::read(&path, TOKEN_BYTES_MAX).map_err(|error| {
+            let bytes = wardroom_commands::limited_read::read(&path, TOKEN_BYTES_MAX).map_err(|error| {
                 Report::usage(format!("cannot read the token in {}: {error}", sanitize(&path.display().to_string())))
             })?;
             let text = saved_text(&bytes).unwrap_or_else(|| SecretBytes::new(bytes.to_vec()));
@@ -85,19 +86,27 @@ pub fn token(
 
 impl<'a> Lender<'a> {
     /// Asks for the secrets of a program. The caller must end this with [`Lent::remove`].
-    pub async fn lend(self, arguments: &Run, user: &User, program: &str) -> Result<(Wanted, Lent<'a>), Report> {
+    pub async fn lend(
+        self,
+        arguments: &Run,
+        user: &User,
+        program: &str,
+    ) -> Result<(RequiredSecrets, Lent<'a>), Report> {
         match self {
             Self::Machine(session) => {
-                let there = match arguments.env_prefix {
+                let existing = match arguments.env_prefix {
                     Some(_) => session.secrets().await?.into_iter().map(|secret| secret.name).collect(),
                     None => Vec::new(),
                 };
-                let wanted = grants::wanted(arguments, user, &there)?;
+                let wanted = grants::wanted(arguments, user, &existing)?;
                 if arguments.env_prefix.is_none() {
                     session.note_granted(&wanted.grants).await;
                 }
                 let node = temporary_service::node(session).await?;
-                let spec = temporary_service::spec(program, wanted.grants.clone(), node.as_deref())?;
+                let mut spec = temporary_service::spec(program, wanted.grants.clone(), node.as_deref())?;
+                if !arguments.renders.is_empty() {
+                    spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), rendered_copies::paths(&arguments.renders));
+                }
                 let service = temporary_service::lend(spec, wanted.exposes_env(), session).await?;
                 Ok((wanted, Lent::Machine(service, session)))
             }
@@ -109,7 +118,7 @@ impl<'a> Lender<'a> {
                 let version = env!("CARGO_PKG_VERSION").to_owned();
                 let identity = if token.needs_identity { Some(job_identity().await?) } else { None };
                 let runner = Runner::join(token, identity, hostname(), version).await.map_err(explain)?;
-                match ask(&runner, arguments, user, program).await {
+                match request_secrets(&runner, arguments, user, program).await {
                     Ok(wanted) => Ok((wanted, Lent::Runner(runner))),
                     Err(report) => {
                         runner.leave().await;
@@ -140,20 +149,26 @@ async fn job_identity() -> Result<SecretBytes, Report> {
 }
 
 /// Asks the managers for the secrets that the options name.
-async fn ask(runner: &Runner, arguments: &Run, user: &User, program: &str) -> Result<Wanted, Report> {
-    let there = match &arguments.env_prefix {
+async fn request_secrets(
+    runner: &Runner,
+    arguments: &Run,
+    user: &User,
+    program: &str,
+) -> Result<RequiredSecrets, Report> {
+    let existing = match &arguments.env_prefix {
         Some(prefix) => {
             let message = v1::LendSecretsRequest { prefix: Some(prefix.clone()), ..Default::default() };
             runner.call(&message).await.map_err(refused)?.names
         }
         None => Vec::new(),
     };
-    let wanted = grants::wanted(arguments, user, &there)?;
+    let wanted = grants::wanted(arguments, user, &existing)?;
     let message = v1::LendSecretsRequest {
         grants: wanted.grants.clone(),
         exposes_env: wanted.exposes_env(),
         program: program.rsplit('/').next().unwrap_or_default().to_owned(),
         prefix: None,
+        rendered_files: rendered_copies::paths(&arguments.renders),
     };
     runner.call(&message).await.map_err(refused)?;
     Ok(wanted)
@@ -170,9 +185,11 @@ impl Lent<'_> {
             Self::Runner(runner) => {
                 let removed = runner.removed();
                 let dir = tokio::select! {
-                    dir = runner.secrets_dir() => dir,
+                    dir = runner.secrets_dir() => dir.map_err(|reason| {
+                        Report::failure(format!("cannot provide the secrets: {}", clean_lines(&reason.to_string())))
+                    })?,
                     () = removed => return Err(Report::failure("the cluster has ended this runner").hint(NEW_TOKEN)),
-                    () = tokio::time::sleep(PATIENCE) => {
+                    () = tokio::time::sleep(DELIVERY_TIMEOUT) => {
                         return Err(Report::new(Exit::Timeout, "the secrets were not provided in time")
                             .hint("check that the managers have a leader, and that /dev/shm here has space"));
                     }
@@ -184,6 +201,16 @@ impl Lent<'_> {
                 });
                 Ok(SecretFiles { dir, is_mounted: false })
             }
+        }
+    }
+
+    /// What confirms the erasure of rendered files. `None` without such files, and for a runner, which cannot.
+    pub fn rendered_copies<'f>(&self, files: &'f [RenderedFile]) -> Option<RenderedCopies<'f>> {
+        match self {
+            Self::Machine(service, session) if !files.is_empty() => {
+                Some(RenderedCopies::new(files, &session.client, service.service_id.clone(), service.index))
+            }
+            _ => None,
         }
     }
 
@@ -213,18 +240,24 @@ fn explain(error: RunnerError) -> Report {
 /// The answer of the managers, or why there was none.
 fn refused(failure: CallFailure) -> Report {
     match failure {
-        CallFailure::Refused(status) if status.message().contains("valid join token") => {
-            Report::new(Exit::Permission, "the cluster does not know this runner's token: its operator was removed")
-                .hint(NEW_TOKEN)
-        }
+        CallFailure::Refused(status) if status.message().contains("valid join token") => Report::new(
+            Exit::Permission,
+            "the cluster does not know this runner's token: it is mistyped, or its runner was removed or renewed",
+        )
+        .hint(NEW_TOKEN),
         // The managers' message names the secret or the call.
         CallFailure::Refused(status) if status.code() == Code::PermissionDenied => {
             Report::new(Exit::Permission, clean_lines(status.message())).hint(NEW_TOKEN)
         }
+        // The message says how to get a new one.
+        CallFailure::Refused(status) if status.message().starts_with("the token of runner ") => {
+            Report::new(Exit::Permission, clean_lines(status.message()))
+        }
         CallFailure::Refused(status) => CallError::from(status).into(),
         CallFailure::Unproven(reason) if reason.contains("fingerprint") => Report::new(
             Exit::Permission,
-            "the managers do not have the root that the token names: it is for another cluster, or the root was rotated",
+            "the managers do not have the root that the token names: it is for another cluster, or the root was \
+             rotated",
         )
         .hint(format!("nothing was sent; {NEW_TOKEN}")),
         CallFailure::Unproven(reason) => Report::new(Exit::Permission, reason),

@@ -7,34 +7,33 @@ mod child;
 mod grants;
 pub mod lender;
 pub mod render;
+mod rendered_copies;
 mod signals;
 mod start_program;
-mod template;
+pub mod template;
 mod temporary_service;
 #[cfg(test)]
 mod tests;
 mod unread_output;
 mod user;
 mod watch_secrets;
-pub use watch_secrets::OnChange;
-
+use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use child::{Child, Ended};
-use grants::{Filled, Wanted};
+use child::{Child, ChildExit};
+use grants::{EnvVariable, RequiredSecrets};
 use lender::{Lender, Lent, SecretFiles};
 use rustix::stdio::{stderr, stdout};
-use signals::{Signals, Status};
+use signals::{Signals, Termination};
 use start_program::ProgramLaunch;
 use wardroom_agent::executor::Engine;
 use wardroom_agent::one_off::{fetch_image, run_attached};
 use wardroom_api::v1;
+use wardroom_commands::arguments::Run;
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report};
 use watch_secrets::SecretWatcher;
-
-use crate::arguments::Run;
 
 /// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
 /// are erased.
@@ -50,31 +49,46 @@ pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
     let what = arguments.image.as_ref().or(command.first()).map_or("", String::as_str);
     let (wanted, mut lent) = tokio::select! {
         lent = lender.lend(arguments, &user, what) => lent?,
-        number = signals.next() => return Ok(Status::Signalled(number).pass_to_caller()),
+        number = signals.next() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
-    let ended = with_secrets(arguments, &command, &wanted, user, &mut lent, &mut signals).await;
+    let copies = lent.rendered_copies(&arguments.renders);
+    let running = with_secrets(arguments, &command, &wanted, user, &mut lent, &mut signals);
+    let Some(mut copies) = copies else {
+        let ended = running.await;
+        lent.remove().await;
+        return ended.map(Termination::pass_to_caller);
+    };
+    let ended = tokio::select! {
+        ended = running => ended,
+        never = copies.confirm_continually() => match never {},
+    };
+    copies.confirm_now().await;
     lent.remove().await;
-    ended.map(Status::pass_to_caller)
+    // Nothing was rendered, or it was removed, so the versions that the task has had until now are in no file either.
+    if copies.are_absent() {
+        copies.confirm_now().await;
+    }
+    ended.map(Termination::pass_to_caller)
 }
 
 async fn with_secrets(
     arguments: &Run,
     command: &[String],
-    wanted: &Wanted,
+    wanted: &RequiredSecrets,
     user: user::User,
     lent: &mut Lent<'_>,
     signals: &mut Signals,
-) -> Result<Status, Report> {
+) -> Result<Termination, Report> {
     let files = tokio::select! {
         files = lent.files() => files?,
-        number = signals.next() => return Ok(Status::Signalled(number)),
+        number = signals.next() => return Ok(Termination::Signalled(number)),
     };
     if wanted.exposes_env() {
         warn(wanted);
     }
     if let Some(image) = &arguments.image {
         let variables = grants::variables(wanted, &files, true)?;
-        return attend(image, arguments, command, files.dir, variables, signals).await;
+        return run_container(image, arguments, command, files.dir, variables, signals).await;
     }
     let builds = arguments.builds.as_ref();
     let begun = builds.map(|ssh| build::begin(command, &wanted.grants, ssh.as_deref(), &files));
@@ -83,7 +97,7 @@ async fn with_secrets(
         None => (command.to_vec(), None),
     };
     let mut changes = SecretWatcher::watch(&files.dir, arguments.on_change)?;
-    let mut stage = ProgramLaunch {
+    let mut launch = ProgramLaunch {
         secrets_dir: files.dir.clone(),
         is_mounted: files.is_mounted,
         user,
@@ -93,20 +107,20 @@ async fn with_secrets(
     };
     loop {
         changes.seen();
-        stage.variables = grants::variables(wanted, &files, false)?;
-        stage.variables.extend(building.as_ref().and_then(|_| build::variable()));
-        let child = Child::start(&stage, &words)?;
-        stage.variables.clear();
+        launch.variables = grants::variables(wanted, &files, false)?;
+        launch.variables.extend(building.as_ref().and_then(|_| build::variable()));
+        let child = Child::start(&launch, &words)?;
+        launch.variables.clear();
         match child.wait(signals, &mut changes).await? {
-            Ended::Itself(status) => {
+            ChildExit::Itself(status) => {
                 let secrets: Vec<PathBuf> = wanted.grants.iter().map(|grant| files.path(&grant.target)).collect();
                 unread_output::wait(&[stdout(), stderr()], &secrets, signals).await;
-                if let Some(building) = building.filter(|_| status == Status::Exited(0)) {
+                if let Some(building) = building.filter(|_| status == Termination::Exited(0)) {
                     building.check(command, &wanted.grants, &files, arguments.allow_unsearched)?;
                 }
                 return Ok(status);
             }
-            Ended::ToRestart => note("a secret has a new version, so the program is restarted"),
+            ChildExit::ToRestart => note("a secret has a new version, so the program is restarted"),
         }
     }
 }
@@ -138,7 +152,7 @@ fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
-fn warn(wanted: &Wanted) {
+fn warn(wanted: &RequiredSecrets) {
     let variables = wanted.variables.iter().filter(|variable| !variable.is_path);
     let names: Vec<&str> = variables.map(|variable| variable.name.as_str()).collect();
     // Errors are ignored, as for a note.
@@ -162,18 +176,18 @@ impl SecretFiles {
 }
 
 /// Waits until the container has ended, and returns its exit code.
-async fn attend(
+async fn run_container(
     image: &str,
     arguments: &Run,
     args: &[String],
     secrets_dir: PathBuf,
-    variables: Vec<Filled>,
+    variables: Vec<EnvVariable>,
     signals: &mut Signals,
-) -> Result<Status, Report> {
+) -> Result<Termination, Report> {
     let run = v1::RunSpec {
         image: image.to_owned(),
         command: args.to_vec(),
-        env: variables.iter().map(in_words).collect::<Result<_, _>>()?,
+        env: variables.iter().map(as_text).collect::<Result<_, _>>()?,
         user: arguments.user.clone().unwrap_or_default(),
         dir: arguments.workdir.clone().unwrap_or_default(),
         ..v1::RunSpec::default()
@@ -183,31 +197,32 @@ async fn attend(
     let fetched = tokio::select! {
         biased;
         // A request to stop counts even if the image has just arrived.
-        number = signals.next() => return Ok(Status::Signalled(number)),
+        number = signals.next() => return Ok(Termination::Signalled(number)),
         fetched = fetch_image(&engine, image) => fetched,
     };
     let (sender, mut for_container) = tokio::sync::mpsc::unbounded_channel();
     // A container cannot inherit that a signal is ignored, so it does not get that signal.
     let forward = async { while sender.send(signals.not_ignored().await).is_ok() {} };
-    let ended = match fetched {
-        Ok(()) => tokio::select! {
-            ended = run_attached(&engine, run, secrets_dir, &mut for_container) => ended,
-            () = forward => Err("signals can no longer be forwarded to the container".to_owned()),
-        },
-        Err(why) => Err(why),
+    fetched.map_err(|error| container_failed(&error))?;
+    let code = tokio::select! {
+        ended = run_attached(&engine, run, secrets_dir, &mut for_container) => ended,
+        () = forward => return Err(container_failed(&"signals can no longer be forwarded to the container")),
     };
-    let code = ended.map_err(|why| {
-        let report = |exit| Report::new(exit, clean_lines(&why));
-        if why.contains("executable file not found") || why.contains("no such file or directory") {
-            return report(Exit::NoProgram).hint("choose a program that the image contains");
-        }
-        report(Exit::CannotRun).hint("check `docker images`, or select another engine with DOCKER_HOST")
-    })?;
-    Ok(Status::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
+    let code = code.map_err(|error| container_failed(&error))?;
+    Ok(Termination::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
+}
+
+fn container_failed(error: &dyn Display) -> Report {
+    let message = error.to_string();
+    let report = |exit| Report::new(exit, clean_lines(&message));
+    if message.contains("executable file not found") || message.contains("no such file or directory") {
+        return report(Exit::NoProgram).hint("choose a program that the image contains");
+    }
+    report(Exit::CannotRun).hint("check `docker images`, or select another engine with DOCKER_HOST")
 }
 
 /// Converts a variable to text, because the engine's API accepts only text.
-fn in_words(variable: &Filled) -> Result<String, Report> {
+fn as_text(variable: &EnvVariable) -> Result<String, Report> {
     let Some(value) = variable.value.to_str() else {
         return Err(Report::failure(format!("the value for {} is not text, which the engine requires", variable.name))
             .hint("use a file instead: --secret in place of --env"));

@@ -11,6 +11,9 @@ use std::time::{Duration, SystemTime};
 
 use rustix::fs::{AtFlags, CWD, MemfdFlags, Timespec, Timestamps, UTIME_NOW, memfd_create, utimensat};
 use wardroom_agent::template_engine::SOURCE_BYTES_MAX;
+use wardroom_api::Backoff;
+use wardroom_commands::arguments::{OnChange, Render, RenderedFile, Run};
+use wardroom_commands::limited_read;
 use wardroom_keys::saved_text;
 use wardroom_report::{Report, sanitize};
 use zeroize::Zeroizing;
@@ -19,17 +22,15 @@ use super::lender::Lender;
 use super::signals::Signals;
 use super::template::{expanded, names};
 use super::user::{self, User};
-use super::watch_secrets::{OnChange, SecretWatcher};
-use crate::arguments::{Render, Run};
-use crate::{batch, password_prompt};
+use super::watch_secrets::SecretWatcher;
+use crate::batch;
 
 /// The `statfs` types of file systems in memory: tmpfs and ramfs.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 /// The name prefix of temporary files.
 const UNFINISHED: &str = ".wardroom-render-";
-/// The shortest and longest pause before a failed command is run again.
-const SOONEST: Duration = Duration::from_secs(1);
-const LATEST: Duration = Duration::from_secs(60);
+/// The pauses before a failed command is run again.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// `TEMPLATE:FILE[:COMMAND]`.
 struct Job {
@@ -51,6 +52,18 @@ impl Job {
             None => template.to_owned(),
         };
         Ok(Self { template, file: file.to_owned(), command: command.map(str::to_owned), _copy: copy })
+    }
+
+    fn rendered_file(&self) -> RenderedFile {
+        // One file has one name on record, however it was typed.
+        let folder = std::fs::canonicalize(folder(&self.file)).unwrap_or_else(|_| folder(&self.file).to_owned());
+        RenderedFile { template: self.template.clone(), file: folder.join(self.file.file_name().unwrap_or_default()) }
+    }
+
+    /// The files in `dir` that the template names.
+    fn secrets_in(&self, dir: &Path) -> Vec<PathBuf> {
+        let names = text(&self.template).map(|text| names(&text)).unwrap_or_default();
+        names.iter().map(|name| dir.join(name)).filter(|file| file.exists()).collect()
     }
 
     fn argument(&self) -> String {
@@ -124,7 +137,8 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
     command.extend(render.on_disk.then(|| "--on-disk".to_owned()));
     command.push("--".to_owned());
     command.extend(jobs.iter().map(Job::argument));
-    let run = Run { secrets, command, ..Run::default() };
+    let renders = jobs.iter().map(Job::rendered_file).collect();
+    let run = Run { secrets, renders, command, ..Run::default() };
     Box::pin(super::run(&run, lender)).await
 }
 
@@ -139,7 +153,7 @@ pub async fn from_files(render: &Render, dir: &Path) -> Result<(), Report> {
     let mut signals = Signals::begin()?;
     let changes = SecretWatcher::watch(dir, Some(OnChange::Restart))?;
     tokio::select! {
-        () = keep(&jobs, &access, dir, changes) => {}
+        () = watch_files(&jobs, &access, dir, changes) => {}
         _ = signals.next() => {}
     }
     Ok(())
@@ -151,24 +165,51 @@ async fn write_all(jobs: &[Job], access: &Access, dir: &Path) -> Vec<Report> {
         Some(write(job, access, dir).err()?.after(format!("{} was not changed", job.file.display())))
     });
     let mut failed: Vec<Report> = unwritten.collect();
-    failed.extend(told(jobs).await);
+    failed.extend(run_commands(jobs).await);
     failed
 }
 
 /// Writes the files again whenever a secret changes. Failed files are retried until they succeed.
-async fn keep(jobs: &[Job], access: &Access, dir: &Path, mut changes: SecretWatcher) {
-    let mut pause = SOONEST;
+async fn watch_files(jobs: &[Job], access: &Access, dir: &Path, mut changes: SecretWatcher) {
+    let mut backoff = BACKOFF;
+    let mut used: Vec<Vec<PathBuf>> = jobs.iter().map(|_| Vec::new()).collect();
     loop {
+        for (job, used) in jobs.iter().zip(&mut used) {
+            remove_if_revoked(job, used, dir);
+            *used = job.secrets_in(dir);
+        }
         let failed = write_all(jobs, access, dir).await;
+        let pause = backoff.pause();
         for report in &failed {
             // Ignore errors: a warning must not end the watch.
             let _ = writeln!(std::io::stderr(), "warning: {}; next try in {} s", report.message, pause.as_secs());
         }
         tokio::select! {
-            _ = changes.next() => pause = SOONEST,
-            () = tokio::time::sleep(pause), if !failed.is_empty() => pause = (pause * 2).min(LATEST),
+            _ = changes.next() => backoff.reset(),
+            () = tokio::time::sleep(pause), if !failed.is_empty() => {
+                backoff.fail();
+            }
         }
     }
+}
+
+/// Removes the file if a secret that it has used is gone, and it cannot be written without that secret.
+fn remove_if_revoked(job: &Job, used: &[PathBuf], dir: &Path) {
+    if used.iter().all(|secret| secret.exists()) || contents(&job.template, dir).is_ok() {
+        return;
+    }
+    let file = job.file.display();
+    match std::fs::remove_file(&job.file) {
+        Ok(()) => super::note(&format!("{file} is removed, because one of its secrets was withdrawn")),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => super::note(&format!("{file} contains a withdrawn secret, and cannot be removed: {error}")),
+    }
+}
+
+/// Expands the template with the secrets in the folder.
+pub(super) fn contents(template: &Path, dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
+    expanded(&text(template)?, dir)
+        .map_err(|reason| Report::failure(format!("cannot expand {}: {reason}", template.display())))
 }
 
 /// Writes the file if its contents, owner or mode differ. Its modification time is 1970 until its command has
@@ -176,17 +217,17 @@ async fn keep(jobs: &[Job], access: &Access, dir: &Path, mut changes: SecretWatc
 fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
     // Again, because the path can change during a watch.
     check_kind(&job.file)?;
-    tidy(folder(&job.file));
+    remove_leftovers(folder(&job.file));
     let file = job.file.display();
-    let text = expanded(&text(&job.template)?, dir)
-        .map_err(|why| Report::failure(format!("cannot expand {}: {why}", job.template.display())))?;
+    let text = contents(&job.template, dir)?;
     let Access { owner, mode } = access;
-    let is_right = |there: &Metadata| {
-        let is_theirs = owner.as_ref().is_none_or(|owner| (owner.uid, owner.gid) == (there.uid(), there.gid()));
-        is_theirs && there.mode() & 0o777 == *mode
+    let is_right = |existing: &Metadata| {
+        let is_theirs = owner.as_ref().is_none_or(|owner| (owner.uid, owner.gid) == (existing.uid(), existing.gid()));
+        is_theirs && existing.mode() & 0o777 == *mode
     };
-    let is_same = || std::fs::read(&job.file).map(Zeroizing::new).is_ok_and(|there| there == text);
-    if std::fs::metadata(&job.file).is_ok_and(|there| is_right(&there) && there.len() == text.len() as u64) && is_same()
+    let is_same = || std::fs::read(&job.file).map(Zeroizing::new).is_ok_and(|existing| existing == text);
+    if std::fs::metadata(&job.file).is_ok_and(|existing| is_right(&existing) && existing.len() == text.len() as u64)
+        && is_same()
     {
         return Ok(());
     }
@@ -213,7 +254,7 @@ fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
 }
 
 /// Removes temporary files of processes that were killed, and so no longer hold the lock of their file.
-fn tidy(folder: &Path) {
+fn remove_leftovers(folder: &Path) {
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let is_unfinished = entry.file_name().as_encoded_bytes().starts_with(UNFINISHED.as_bytes());
         let is_file = || entry.file_type().is_ok_and(|kind| kind.is_file());
@@ -225,7 +266,7 @@ fn tidy(folder: &Path) {
 }
 
 /// Runs the commands of the files that have changed. Returns the failures.
-async fn told(jobs: &[Job]) -> Vec<Report> {
+async fn run_commands(jobs: &[Job]) -> Vec<Report> {
     let mut failed = Vec::new();
     for job in jobs {
         let Some(command) = &job.command else { continue };
@@ -234,20 +275,20 @@ async fn told(jobs: &[Job]) -> Vec<Report> {
             continue;
         }
         let ended = tokio::process::Command::new("sh").args(["-c", command]).status().await;
-        let why = match ended {
-            Ok(status) if status.success() => match dated_now(&job.file) {
+        let reason = match ended {
+            Ok(status) if status.success() => match touch(&job.file) {
                 Ok(()) => continue,
                 Err(error) => format!("was written, but its modification time cannot be set: {error}"),
             },
             Ok(status) => format!("was written, but `{}` ended with {status}", sanitize(command)),
             Err(error) => format!("was written, but its command cannot be run: {error}"),
         };
-        failed.push(Report::failure(format!("{} {why}", job.file.display())));
+        failed.push(Report::failure(format!("{} {reason}", job.file.display())));
     }
     failed
 }
 
-fn dated_now(file: &Path) -> rustix::io::Result<()> {
+fn touch(file: &Path) -> rustix::io::Result<()> {
     let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
     let times = Timestamps { last_access: now, last_modification: now };
     utimensat(CWD, file, &times, AtFlags::empty())
@@ -295,13 +336,20 @@ fn check_place(file: &Path, on_disk: bool) -> Result<(), Report> {
 }
 
 fn text(path: &Path) -> Result<String, Report> {
-    let failed = |why: &dyn Display| Report::failure(format!("cannot read the template {}: {why}", path.display()));
-    let bytes = password_prompt::read(path, SOURCE_BYTES_MAX).map_err(|error| failed(&error))?;
+    let failed =
+        |reason: &dyn Display| Report::failure(format!("cannot read the template {}: {reason}", path.display()));
+    let bytes = limited_read::read(path, SOURCE_BYTES_MAX).map_err(|error| failed(&error))?;
     if bytes.len() > SOURCE_BYTES_MAX {
         return Err(failed(&"it is larger than 1 MiB").hint("check that it is the right file"));
     }
     let text = saved_text(&bytes).and_then(|text| String::from_utf8(text.expose().to_vec()).ok());
-    text.ok_or_else(|| failed(&"it is not UTF-8 text").hint("save the file as UTF-8"))
+    let text = text.ok_or_else(|| failed(&"it is not UTF-8 text").hint("save the file as UTF-8"))?;
+    match super::template::mistyped_call(&text) {
+        Some(found) => {
+            Err(Report::usage(format!("in the template {}, `secret` is followed by {found}", path.display())))
+        }
+        None => Ok(text),
+    }
 }
 
 #[cfg(test)]
@@ -332,7 +380,7 @@ mod tests {
         let watching = Render { watch: true, ..once };
         let written = async |name: &str| {
             while !at(name).exists() {
-                tokio::time::sleep(SOONEST).await;
+                tokio::time::sleep(BACKOFF.pause()).await;
             }
         };
         let corrected = async {
@@ -390,18 +438,20 @@ mod tests {
         std::fs::write(at("app.tmpl"), "pw={{ secret \"db\" }}").unwrap();
         let unfinished = at(&format!("{UNFINISHED}of-a-killed-run"));
         std::fs::write(&unfinished, "pw=s3").unwrap();
-        let (template, out, told) = (at("app.tmpl"), at("app.conf"), at("told"));
+        let template = at("app.tmpl");
+        let out = at("app.conf");
+        let command_log = at("commands");
         let run = async |mode: &str, command: &str| {
             let files = vec![format!("{}:{}:{command}", template.display(), out.display())];
             from_files(&render(files, mode), dir.path()).await.is_ok()
         };
-        let tell = format!("echo >> {}", told.display());
+        let command = format!("echo >> {}", command_log.display());
         assert!(!run("0400", "false").await);
         assert!(out.exists() && !unfinished.exists());
-        let told = || std::fs::read(&told).map_or(0, |lines| lines.len());
+        let command_count = || std::fs::read(&command_log).map_or(0, |lines| lines.len());
         for (mode, times) in [("0400", 1), ("0400", 1), ("0440", 2)] {
-            assert!(run(mode, &tell).await);
-            assert_eq!(told(), times, "{mode}");
+            assert!(run(mode, &command).await);
+            assert_eq!(command_count(), times, "{mode}");
         }
         assert_eq!(std::fs::metadata(&out).unwrap().mode() & 0o777, 0o440);
     }

@@ -5,28 +5,18 @@ use signal_hook::consts::{SIGCHLD, SIGCONT, SIGPIPE, SIGWINCH};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use tokio::sync::mpsc;
+use wardroom_commands::arguments::FORWARDED_SIGNALS;
 use wardroom_report::Report;
 
-/// HUP, INT, QUIT, USR1, USR2, ALRM, TERM, CONT, WINCH.
-const PASSED_ON: [i32; 9] = [1, 2, 3, 10, 12, 14, 15, 18, 28];
-
-/// The number of a forwarded signal, from a name such as `HUP` or `sighup`.
-pub fn number(name: &str) -> Option<i32> {
-    let name = name.to_ascii_uppercase();
-    let short = name.strip_prefix("SIG").unwrap_or(&name);
-    let signal: nix::sys::signal::Signal = format!("SIG{short}").parse().ok()?;
-    PASSED_ON.contains(&(signal as i32)).then_some(signal as i32)
-}
-
 #[derive(Clone, Copy)]
-pub struct Caught {
+pub struct CaughtSignal {
     pub number: i32,
     /// Whether the terminal has sent it, and not a process.
     pub is_from_terminal: bool,
 }
 
 pub struct Signals {
-    pub incoming: mpsc::UnboundedReceiver<Caught>,
+    pub incoming: mpsc::UnboundedReceiver<CaughtSignal>,
     /// The signals that were ignored when this process started, for example by `nohup`. They end neither this process
     /// nor its program. They are still forwarded, because the program can set a handler.
     pub ignored: Vec<i32>,
@@ -37,12 +27,13 @@ impl Signals {
     pub fn begin() -> Result<Self, Report> {
         let ignored = ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default());
         // While SIGCHLD is ignored, the kernel discards the status of the program.
-        let mut listener = SignalsInfo::<WithRawSiginfo>::new(PASSED_ON.into_iter().chain([SIGCHLD]))
+        let mut listener = SignalsInfo::<WithRawSiginfo>::new(FORWARDED_SIGNALS.into_iter().chain([SIGCHLD]))
             .map_err(|error| Report::failure(format!("cannot listen for signals: {error}")))?;
         let (sender, incoming) = mpsc::unbounded_channel();
         std::thread::spawn(move || {
             for info in listener.forever().filter(|info| info.si_signo != SIGCHLD) {
-                let caught = Caught { number: info.si_signo, is_from_terminal: info.si_code == nix::libc::SI_KERNEL };
+                let caught =
+                    CaughtSignal { number: info.si_signo, is_from_terminal: info.si_code == nix::libc::SI_KERNEL };
                 if sender.send(caught).is_err() {
                     return;
                 }
@@ -70,7 +61,7 @@ impl Signals {
         }
     }
 
-    pub async fn any(&mut self) -> Caught {
+    pub async fn any(&mut self) -> CaughtSignal {
         match self.incoming.recv().await {
             Some(caught) => caught,
             None => std::future::pending().await,
@@ -78,8 +69,8 @@ impl Signals {
     }
 }
 
-/// The ignored signals in a text of `/proc/PID/status`. Rust's runtime ignores SIGPIPE before `main`, so it says nothing
-/// about the caller.
+/// The ignored signals in a text of `/proc/PID/status`. Rust's runtime ignores SIGPIPE before `main`, so it says
+/// nothing about the caller.
 fn ignored(status: &str) -> Vec<i32> {
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     (1..=64).filter(|number| *number != SIGPIPE && mask.unwrap_or(0) >> (number - 1) & 1 == 1).collect()
@@ -87,12 +78,12 @@ fn ignored(status: &str) -> Vec<i32> {
 
 /// How a program has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
+pub enum Termination {
     Exited(u8),
     Signalled(i32),
 }
 
-impl Status {
+impl Termination {
     /// Returns the exit code, or ends this process by the same signal. A shell stops a script after ctrl-c only if the
     /// command has ended by that signal, not if it has exited with 130.
     pub fn pass_to_caller(self) -> u8 {

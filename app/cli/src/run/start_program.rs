@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 use wardroom_agent::executor::shim;
 use wardroom_report::{Exit, Report, sanitize};
 
-use super::grants::Filled;
+use super::grants::EnvVariable;
 use super::lender;
 use super::user::User;
 
@@ -26,7 +26,7 @@ pub struct ProgramLaunch {
     pub is_mounted: bool,
     pub user: User,
     pub dir: Option<String>,
-    pub variables: Vec<Filled>,
+    pub variables: Vec<EnvVariable>,
     /// The signals that the caller of this process has ignored.
     pub ignored_signals: Vec<i32>,
 }
@@ -34,7 +34,7 @@ pub struct ProgramLaunch {
 impl ProgramLaunch {
     /// Starts the program, in its own process group if `own_group` is set.
     pub fn start(&self, program: &[String], own_group: bool) -> Result<Child, Report> {
-        let (answer, question) = io::pipe().map_err(|error| cannot("make a pipe", &error))?;
+        let (errors, errors_of_child) = io::pipe().map_err(|error| cannot("make a pipe", &error))?;
         // Not closed at exec, because the helper process uses this descriptor as the program's standard input.
         let stdin =
             rustix::io::dup(rustix::stdio::stdin()).map_err(|error| cannot("keep standard input", &error.into()))?;
@@ -46,15 +46,18 @@ impl ProgramLaunch {
             .env_remove(lender::ID_TOKEN)
             .envs(self.user.variables.iter().cloned())
             .envs(self.variables.iter().map(|variable| (&variable.name, &variable.value)))
-            .stdin(Stdio::from(question));
+            .stdin(Stdio::from(errors_of_child));
         if own_group {
             command.process_group(0);
         }
-        let child = command.spawn().map_err(|error| cannot("start the program", &error))?;
+        let mut child = command.spawn().map_err(|error| cannot("start the program", &error))?;
         // Closes the ends of the pipe in this process, so that only the child has them.
         drop(command);
         drop(stdin);
-        check(answer, child).map_err(|reason| not_started(&program[0], self.dir.as_deref(), &reason))
+        match start_failure(errors, &mut child) {
+            None => Ok(child),
+            Some(message) => Err(not_started(&program[0], self.dir.as_deref(), &message)),
+        }
     }
 
     fn request(&self, stdin: &impl AsRawFd) -> shim::Request {
@@ -75,21 +78,21 @@ impl ProgramLaunch {
     }
 }
 
-/// Waits for the answer of the helper process. An empty answer means that the program has started.
-fn check(mut answer: io::PipeReader, mut child: Child) -> Result<Child, String> {
-    let mut reason = String::new();
-    let read = answer.read_to_string(&mut reason);
-    if read.is_ok() && reason.is_empty() {
-        return Ok(child);
+/// Waits for the answer of the helper process. Returns its error message, or `None` if the program has started.
+fn start_failure(mut errors: io::PipeReader, child: &mut Child) -> Option<String> {
+    let mut message = String::new();
+    let read = errors.read_to_string(&mut message);
+    if read.is_ok() && message.is_empty() {
+        return None;
     }
     // The child has ended or is about to. No other code waits for it.
     let _ = child.wait();
-    Err(reason)
+    Some(message)
 }
 
 fn not_started(program: &str, dir: Option<&str>, reason: &str) -> Report {
     let shown = sanitize(program);
-    let report = |exit, why: &str| Report::new(exit, format!("cannot run {shown}: {}", sanitize(why)));
+    let report = |exit, cause: &str| Report::new(exit, format!("cannot run {shown}: {}", sanitize(cause)));
     if !reason.contains("No such file or directory") {
         return report(Exit::CannotRun, reason).hint("check the path of the program, and that it is executable");
     }
@@ -119,7 +122,7 @@ fn interpreter(program: &str, dir: Option<&str>) -> Option<String> {
     } else {
         std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(program)).find(|path| path.is_file())?
     };
-    let start = crate::password_prompt::read(&path, LINE_BYTES_MAX).ok()?;
+    let start = wardroom_commands::limited_read::read(&path, LINE_BYTES_MAX).ok()?;
     let line = start.strip_prefix(b"#!")?.split(|byte| *byte == b'\n').next()?;
     Some(String::from_utf8_lossy(line).into_owned())
 }

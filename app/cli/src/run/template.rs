@@ -11,10 +11,11 @@ use gotmpl::{MissingKey, Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 use wardroom_agent::template_engine::{Budget, LimitedTemplate, SOURCE_BYTES_MAX, binary, name_in_error};
-use wardroom_report::sanitize;
+use wardroom_commands::limited_read;
+use wardroom_report::{lookalike, sanitize};
 use zeroize::Zeroizing;
 
-use crate::{go_template, password_prompt};
+use crate::go_template;
 
 /// The template function that returns a secret, and the suffix of its variant that returns the fields of a JSON value.
 const SECRET: &str = "secret";
@@ -55,6 +56,12 @@ pub fn names(template: &str) -> Vec<String> {
     calls.map(|(_, name)| name.to_owned()).collect()
 }
 
+/// Names a character after `secret` that only looks like a space or a quote.
+pub fn mistyped_call(template: &str) -> Option<&'static str> {
+    let arguments = actions(template).flat_map(|action| action.split(SECRET).skip(1));
+    arguments.filter_map(|argument| argument.trim_ascii_start().chars().next()).find_map(lookalike::name)
+}
+
 /// Selects the variant of each call of `secret` and `split`. If a template uses both variants, each action decides for
 /// itself.
 fn typed(template: &str) -> String {
@@ -90,7 +97,8 @@ fn separator_first(action: &str) -> impl Iterator<Item = usize> {
     action.match_indices(SPLIT).filter_map(move |(at, _)| {
         quotes += action[counted_to..at].matches('"').count();
         counted_to = at;
-        let (before, after) = (action[..at].trim_end(), &action[at + SPLIT.len()..]);
+        let before = action[..at].trim_end();
+        let after = &action[at + SPLIT.len()..];
         let is_literal_first = || {
             let (_, text) = literal(after)?;
             Some(!text.trim_start().is_empty() && literal(text).is_none())
@@ -101,37 +109,51 @@ fn separator_first(action: &str) -> impl Iterator<Item = usize> {
     })
 }
 
-pub fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
-    // Only the first line of an error is shown, because the following ones can quote the template.
-    let words = |error: TemplateError| sanitize(error.to_string().lines().next().unwrap_or_default()).into_owned();
+#[derive(Debug, thiserror::Error)]
+pub enum ExpandError {
+    #[error("{}", first_line(.0))]
+    Template(#[source] TemplateError),
+    /// `source` names the field, unless the field exists and is null.
+    #[error(
+        "a field in line {line} of the result has no value: {}",
+        source.as_ref().map_or_else(|| "it is null".to_owned(), first_line)
+    )]
+    NoValue { line: usize, source: Option<TemplateError> },
+}
+
+/// Only the first line of an error is shown, because the following ones can quote the template.
+fn first_line(error: &TemplateError) -> String {
+    sanitize(error.to_string().lines().next().unwrap_or_default()).into_owned()
+}
+
+pub fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<Vec<u8>>, ExpandError> {
     let execute = |missing_key, result: &mut dyn fmt::Write| {
         let budget = Budget::default();
         let functions = prepared(source, dir, &budget).missing_key(missing_key);
         LimitedTemplate::parse(functions, typed(source).as_bytes(), &budget)?.execute(&Value::Nil, result)
     };
-    let mut result = Written::default();
+    let mut result = TemplateOutput::default();
     // A condition can ask for a field that does not exist, as in consul-template.
     let outcome = execute(MissingKey::ZeroValue, &mut result);
     if !result.lacks_a_value {
-        return outcome.map(|()| Zeroizing::new(binary::decode(&result.text).into_owned())).map_err(words);
+        return outcome
+            .map(|()| Zeroizing::new(binary::decode(&result.text).into_owned()))
+            .map_err(ExpandError::Template);
     }
     let line = result.text.matches('\n').count() + 1;
     // Fails at the first missing field, whose name is in the error.
-    let why = execute(MissingKey::Error, &mut *Zeroizing::new(String::new())).err().map(words);
-    Err(format!(
-        "a field in line {line} of the result has no value: {}",
-        why.unwrap_or_else(|| "it is null".to_owned())
-    ))
+    let source = execute(MissingKey::Error, &mut *Zeroizing::new(String::new())).err();
+    Err(ExpandError::NoValue { line, source })
 }
 
 /// The result of a template. Refuses a field without a value, which Go would write as `<no value>`.
 #[derive(Default)]
-struct Written {
+struct TemplateOutput {
     text: Zeroizing<String>,
     lacks_a_value: bool,
 }
 
-impl fmt::Write for Written {
+impl fmt::Write for TemplateOutput {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         // The engine writes each value separately.
         self.lacks_a_value |= text == NO_VALUE;
@@ -146,10 +168,9 @@ impl fmt::Write for Written {
 fn prepared(source: &str, dir: &Path, budget: &Budget) -> Template {
     let files = Arc::new(SecretReader { dir: dir.to_owned(), source: source.to_owned(), budget: budget.clone() });
     let with_fields = Arc::clone(&files);
-    let (raw, of_json, of_pretty) = {
-        let raw = RawTexts::default();
-        (raw.clone(), raw.clone(), raw)
-    };
+    let raw = RawTexts::default();
+    let of_json = raw.clone();
+    let of_pretty = raw.clone();
     let template = go_template::prepared(budget)
         .func(SECRET, move |args| Ok(files.value(args)?.as_str().to_value()))
         .func(&format!("{SECRET}{FIELDS}"), move |args| Ok(fields(&with_fields.value(args)?, &raw)))
@@ -160,7 +181,9 @@ fn prepared(source: &str, dir: &Path, budget: &Budget) -> Template {
 
 /// Adds the functions of consul-template that change a text. The text is their last argument.
 fn with_text_functions(template: Template, budget: &Budget) -> Template {
-    let [for_replace, for_indent, for_split] = std::array::from_fn(|_| budget.clone());
+    let for_replace = budget.clone();
+    let for_indent = budget.clone();
+    let for_split = budget.clone();
     template
         .func("env", |args| Ok(std::env::var(&texts::<1>("env", args)?[0]).unwrap_or_default().to_value()))
         .func("trimSpace", |args| Ok(texts::<1>("trimSpace", args)?[0].trim().to_value()))
@@ -235,11 +258,12 @@ struct SecretReader {
 impl SecretReader {
     fn value(&self, args: &[Value]) -> Result<Zeroizing<String>, TemplateError> {
         let [name] = texts(SECRET, args)?;
-        let failed = |why: &str| TemplateError::Exec(format!("secret {} {why}", name_in_error(&self.source, &name)));
+        let failed =
+            |reason: &str| TemplateError::Exec(format!("secret {} {reason}", name_in_error(&self.source, &name)));
         if name.split('/').any(|part| part.is_empty() || part == "..") {
             return Err(failed("is not a valid name of a secret file"));
         }
-        let bytes = password_prompt::read(&self.dir.join(&name), SOURCE_BYTES_MAX);
+        let bytes = limited_read::read(&self.dir.join(&name), SOURCE_BYTES_MAX);
         let bytes = bytes.map_err(|error| failed(&format!("cannot be read: {error}")))?;
         if bytes.len() > SOURCE_BYTES_MAX {
             return Err(failed("is larger than 1 MiB"));
@@ -307,6 +331,10 @@ mod tests {
 
     use super::*;
 
+    fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+        super::expanded(source, dir).map_err(|error| error.to_string())
+    }
+
     /// Expands a template with the secret `app`.
     fn of(app: &str, template: &str) -> Result<String, String> {
         let dir = tempfile::tempdir().unwrap();
@@ -333,7 +361,8 @@ mod tests {
         assert_eq!(of(ctmpl), Ok("x 2592000 1.10".into()));
         assert_eq!(names(ctmpl), ["kv/data/app"]);
         // Both variants in one template, next to text that looks like them.
-        let mixed = "a.Database: secret \"x\" \"{{ secret \"db\" }}\" {{- with secret \"kv/data/app\" }} {{ .Data.pw }}{{ end }}";
+        let mixed = "a.Database: secret \"x\" \"{{ secret \"db\" }}\" {{- with secret \"kv/data/app\" }} {{ .Data.pw \
+                     }}{{ end }}";
         assert_eq!(of(mixed), Ok("a.Database: secret \"x\" \"it's\"s3cret\" x".into()));
         assert_eq!(names(mixed), ["db", "kv/data/app"]);
         assert_eq!(names("{{ secret \"client_secret\" | json }} \"x\""), ["client_secret"]);
@@ -342,6 +371,12 @@ mod tests {
         for name in ["gone", "../db", "/etc/passwd"] {
             assert!(of(&format!("{{{{ secret \"{name}\" }}}}")).is_err(), "{name}");
         }
+    }
+
+    #[test]
+    fn a_call_with_curly_quotes_is_noticed() {
+        assert!(mistyped_call("{{ secret \u{201c}db\u{201d} }}").is_some_and(|found| found.contains("curly quote")));
+        assert_eq!(mistyped_call("secret \u{201c}db\u{201d} {{ secret \"db\" }}"), None);
     }
 
     #[test]

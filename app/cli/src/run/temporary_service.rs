@@ -8,13 +8,14 @@ use std::time::Duration;
 use wardroom_agent::reads::started_at;
 use wardroom_api::v1::{self, Executor, HoldingState, Kind, LocalState, RestartCondition, TaskState};
 use wardroom_api::{CallError, CallKind, Client, ClusterView, UNKNOWN_CALL, Word};
+use wardroom_commands::connection::endpoint::EndpointKind;
+use wardroom_commands::daemon_paths::DAEMON_SOCKET;
+use wardroom_commands::requests::service::create_spec;
 use wardroom_report::{Exit, Report};
 use wardroom_view::secrets;
 
-use crate::connect::{DAEMON_SOCKET, EndpointKind};
-use crate::service::create_spec;
+use crate::follow::wait::{self, Observation};
 use crate::session::{LONG_DEADLINE, Session};
-use crate::wait::{self, Observation};
 
 const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::Holding, Kind::Node];
 /// The variable with the id of this process. The worker ends the task when that process has ended.
@@ -22,7 +23,7 @@ pub const RUN_PID: &str = "WARDROOM_RUN_PID";
 /// The prefix of the names of these services. Random letters follow.
 const PREFIX: &str = "run-";
 /// How long to wait for progress while the files are erased.
-const ERASED_WITHIN: Duration = Duration::from_secs(10);
+const ERASURE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The spec of a service that holds `grants` on that node for this process.
 pub fn spec(program: &str, grants: Vec<v1::Grant>, node: Option<&str>) -> Result<v1::ServiceSpec, Report> {
@@ -60,9 +61,10 @@ pub fn this_process() -> Result<String, Report> {
 }
 
 pub struct TemporaryService {
-    service_id: String,
+    pub service_id: String,
     name: String,
-    index: u64,
+    /// The Raft index of its creation.
+    pub index: u64,
     /// The ids of all tasks seen so far. Their files are checked after the service was removed.
     tasks: BTreeSet<String>,
 }
@@ -71,28 +73,29 @@ pub struct TemporaryService {
 pub async fn lend(spec: v1::ServiceSpec, exposes_env: bool, session: &Session) -> Result<TemporaryService, Report> {
     let name = spec.name.clone();
     let message = v1::CreateServiceRequest { spec: Some(spec), exposes_env, ..Default::default() };
-    let made = session.call(message).await?;
-    Ok(TemporaryService { service_id: made.id, name, index: made.index, tasks: BTreeSet::new() })
+    let response = session.call(message).await?;
+    Ok(TemporaryService { service_id: response.id, name, index: response.index, tasks: BTreeSet::new() })
 }
 
 impl TemporaryService {
     /// Waits until the worker has confirmed every file.
     pub async fn proven(&mut self, session: &Session) -> Result<v1::Task, Report> {
-        let (service_id, tasks) = (&self.service_id, &mut self.tasks);
-        let mut look = |view: &ClusterView| {
+        let service_id = &self.service_id;
+        let tasks = &mut self.tasks;
+        let mut observe = |view: &ClusterView| {
             tasks.extend(view.tasks_of_service(service_id).map(|task| task.id.clone()));
-            look(view, service_id)
+            observe(view, service_id)
         };
-        let ended = wait::until_stalled(&session.client, WATCHED, self.index, &mut look, |_| {}).await;
+        let ended = wait::until_stalled(&session.client, WATCHED, self.index, &mut observe, |_| {}).await;
         match ended {
-            Ok(task) => task.map_err(|why| {
-                Report::failure(format!("cannot provide the secrets: {why}"))
+            Ok(task) => task.map_err(|reason| {
+                Report::failure(format!("cannot provide the secrets: {reason}"))
                     .hint("check with `wardroom node ls` that a worker runs on this machine")
             }),
             Err(view) => {
-                let word = match look(&view) {
-                    Observation::Moving { progress, .. } => progress,
-                    Observation::Over(_) => "the files arrived too late".to_owned(),
+                let word = match observe(&view) {
+                    Observation::Pending { progress, .. } => progress,
+                    Observation::Done(_) => "the files arrived too late".to_owned(),
                 };
                 Err(Report::new(Exit::Timeout, format!("the secrets were not provided in time: {word}"))
                     .hint("check with `wardroom node ls` that the worker of this machine is ready and active"))
@@ -119,8 +122,8 @@ impl TemporaryService {
             }
         };
         let erased = |view: &ClusterView| match left(view, &self.tasks) {
-            0 => Observation::Over(()),
-            left => Observation::Moving { progress: left, patience: ERASED_WITHIN },
+            0 => Observation::Done(()),
+            left => Observation::Pending { progress: left, timeout: ERASURE_TIMEOUT },
         };
         let waited = wait::until_stalled(&session.client, WATCHED, index, erased, |_| {}).await;
         if waited.is_err() {
@@ -131,31 +134,49 @@ impl TemporaryService {
     }
 }
 
+/// Why the worker cannot provide the files. The messages are the worker's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum DeliveryError {
+    #[error("the service was removed in the meantime")]
+    ServiceRemoved,
+    #[error("{secret}: {message}")]
+    FileFailed { secret: String, message: String },
+    #[error("{message}")]
+    TaskEnded { message: String },
+}
+
 /// Returns the task once its files are confirmed, or the reason why they cannot be provided.
-fn look(view: &ClusterView, service_id: &str) -> Observation<String, Result<v1::Task, String>> {
+fn observe(view: &ClusterView, service_id: &str) -> Observation<String, Result<v1::Task, DeliveryError>> {
     if !view.services.contains_key(service_id) {
-        return Observation::Over(Err("the service was removed in the meantime".to_owned()));
+        return Observation::Done(Err(DeliveryError::ServiceRemoved));
     }
-    let moving = |progress: String| Observation::Moving { progress, patience: wait::DEADLINE };
+    let pending = |progress: String| Observation::Pending { progress, timeout: wait::DEADLINE };
     let Some(task) = view.tasks_of_service(service_id).next() else {
-        return moving("the service has no task yet".to_owned());
+        return pending("the service has no task yet".to_owned());
     };
     if let Some(failed) = secrets::holdings_of(view, task).find(|holding| holding.state() == HoldingState::Failed) {
-        return Observation::Over(Err(format!("{}: {}", failed.secret_name, failed.message)));
+        return Observation::Done(Err(DeliveryError::FileFailed {
+            secret: failed.secret_name.clone(),
+            message: failed.message.clone(),
+        }));
     }
     match task.state() {
-        TaskState::Running if proven(view, task) => Observation::Over(Ok(task.clone())),
-        state if state > TaskState::Running => Observation::Over(Err(said(task))),
-        _ if task.node_id.is_empty() => moving(format!("no node has accepted the task{}", also(&said(task)))),
-        _ => moving(format!("{} is creating the files", view.hostname(&task.node_id))),
+        TaskState::Running if proven(view, task) => Observation::Done(Ok(task.clone())),
+        state if state > TaskState::Running => {
+            Observation::Done(Err(DeliveryError::TaskEnded { message: task_message(task) }))
+        }
+        _ if task.node_id.is_empty() => {
+            pending(format!("no node has accepted the task{}", in_parentheses(&task_message(task))))
+        }
+        _ => pending(format!("{} is creating the files", view.hostname(&task.node_id))),
     }
 }
 
-fn said(task: &v1::Task) -> String {
+fn task_message(task: &v1::Task) -> String {
     if task.error.is_empty() { task.message.clone() } else { task.error.clone() }
 }
 
-fn also(text: &str) -> String {
+fn in_parentheses(text: &str) -> String {
     if text.is_empty() { String::new() } else { format!(" ({text})") }
 }
 

@@ -99,8 +99,8 @@ fn invalid_arguments_are_refused() {
 
 #[test]
 fn a_process_is_identified_by_its_id_and_start_time() {
-    let said = temporary_service::this_process().unwrap();
-    let (pid, start) = said.split_once(':').unwrap();
+    let identity = temporary_service::this_process().unwrap();
+    let (pid, start) = identity.split_once(':').unwrap();
     assert_eq!(pid, std::process::id().to_string());
     assert!(start.parse::<u64>().unwrap() > 0);
 }

@@ -1,5 +1,5 @@
-//! Waits until a program's output was read, if erasing the secrets would change it: programs such as busybox's `cat` give
-//! a pipe the memory of a file instead of a copy.
+//! Waits until a program's output was read, if erasing the secrets would change it: programs such as busybox's `cat`
+//! give a pipe the memory of a file instead of a copy.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -18,12 +18,13 @@ use wardroom_keys::SecretBytes;
 use super::signals::Signals;
 
 /// How long the secrets are kept for a slow reader.
-const READING: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(10);
 /// The length of the shortest part of a secret that is noticed. Other output often contains shorter ones by chance.
 const PART: usize = 4;
 
-/// Returns once no part of these files is in the unread output, after a limited time, or at a signal that ends programs.
+/// Returns once no part of these files is in the unread output, after a limited time, or at a signal that ends
+/// programs.
 pub async fn wait(outputs: &[BorrowedFd<'_>], secrets: &[PathBuf], signals: &mut Signals) {
     let is_read = async {
         while outputs.iter().any(|output| has_secret(*output, secrets)) {
@@ -31,7 +32,7 @@ pub async fn wait(outputs: &[BorrowedFd<'_>], secrets: &[PathBuf], signals: &mut
         }
     };
     tokio::select! {
-        _ = timeout(READING, is_read) => {}
+        _ = timeout(READ_TIMEOUT, is_read) => {}
         _ = signals.next() => {}
     }
 }
@@ -93,13 +94,13 @@ mod tests {
         let mut waits = async |writer: &io::PipeWriter| {
             let begun = Instant::now();
             wait(&[writer.as_fd()], &[secret.path().to_owned()], &mut signals).await;
-            begun.elapsed() >= READING
+            begun.elapsed() >= READ_TIMEOUT
         };
         writer.write_all(b"building\n").unwrap();
         assert!(!waits(&writer).await, "erasing the secret does not change this output");
         writer.write_all(b"correct horse\n").unwrap();
         assert!(waits(&writer).await);
-        signal.send(crate::run::signals::Caught { number: 2, is_from_terminal: true }).unwrap();
+        signal.send(crate::run::signals::CaughtSignal { number: 2, is_from_terminal: true }).unwrap();
         assert!(!waits(&writer).await);
         reader.read_exact(&mut [0; 20]).unwrap();
         assert!(waits(&writer).await, "half of the secret is unread");

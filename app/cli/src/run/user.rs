@@ -19,7 +19,8 @@ pub struct User {
 
 /// Finds `user`, `uid`, `user:group` or `uid:gid`.
 pub fn find(text: Option<&str>) -> Result<User, Report> {
-    let (uid, gid) = (uzers::get_effective_uid(), uzers::get_effective_gid());
+    let uid = uzers::get_effective_uid();
+    let gid = uzers::get_effective_gid();
     let Some(text) = text else {
         return Ok(User { uid, gid, ..User::default() });
     };
@@ -27,8 +28,9 @@ pub fn find(text: Option<&str>) -> Result<User, Report> {
     if text.is_empty() || text.starts_with(':') {
         return Err(Report::usage("the name of the user is empty").hint("give a name, or numbers as uid:gid"));
     }
-    let found = look_up(text, &[]).map_err(|why| {
-        let (what, next) = why.rsplit_once("; ").unwrap_or((&why, "give numbers as uid:gid"));
+    let found = look_up(text, &[]).map_err(|error| {
+        let reason = error.to_string();
+        let (what, next) = reason.rsplit_once("; ").unwrap_or((&reason, "give numbers as uid:gid"));
         Report::usage(what).hint(next)
     })?;
     if uid != 0 && (found.uid, found.gid) != (uid, gid) {

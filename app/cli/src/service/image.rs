@@ -2,20 +2,22 @@
 //! helpers. The tag is resolved only once, so that all tasks run the same image. The workers receive the login only
 //! with `--with-registry-auth`.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 use wardroom_agent::one_off::resolve_image;
 use wardroom_api::v1::{self, Confidential, Executor};
+use wardroom_commands::arguments::ImageOptions;
+use wardroom_commands::connection::endpoint::{self, Variable};
 use wardroom_report::Report;
 
-use crate::Session;
-use crate::arguments::ImageOptions;
-use crate::connect::{self, Variable};
+use crate::session::Session;
 
 /// The login for the new image or the service's current one, if `--with-registry-auth` is set.
 pub async fn login(
@@ -32,7 +34,7 @@ pub async fn login(
         let spec = session.service(service).await?.spec.unwrap_or_default();
         spec.run.unwrap_or_default().image
     };
-    registry_login(&image, &connect::environment)
+    registry_login(&image, &endpoint::environment)
 }
 
 /// Adds the digest that the registry has for the image now. If the registry does not answer, the service keeps the
@@ -45,13 +47,13 @@ pub async fn resolve(run: &mut v1::RunSpec, current: &str, login: Option<&v1::Co
     match resolve_image(&engine, &run.image, login.map(|login| login.bytes.as_slice())).await {
         Ok(Some(image)) => run.image = image,
         Ok(None) => {}
-        Err(why) => {
+        Err(reason) => {
             let is_kept = names_digest_of(current, &run.image);
             let instead =
                 if is_kept { "the service keeps its current digest" } else { "each node resolves the tag itself" };
             session
                 .output
-                .note(&format!("note: image {} cannot be resolved to a digest, so {instead}: {why}", run.image));
+                .note(&format!("note: image {} cannot be resolved to a digest, so {instead}: {reason}", run.image));
             if is_kept {
                 current.clone_into(&mut run.image);
             }
@@ -62,6 +64,35 @@ pub async fn resolve(run: &mut v1::RunSpec, current: &str, login: Option<&v1::Co
 fn names_digest_of(resolved: &str, image: &str) -> bool {
     let rest = resolved.strip_prefix(image);
     rest.is_some_and(|rest| rest.starts_with('@') || rest.starts_with(":latest@"))
+}
+
+/// What is read of `config.json`, the file of Docker's client.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ClientConfig {
+    /// A [`StoredLogin`] for each registry, in the order of the file.
+    auths: Option<Map<String, Value>>,
+    /// The credential helper of each registry that has its own.
+    cred_helpers: Option<BTreeMap<String, String>>,
+    /// The credential helper of all other registries.
+    creds_store: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct StoredLogin {
+    #[serde(rename = "identitytoken")]
+    identity_token: Option<String>,
+    /// `NAME:PASSWORD` in base64.
+    auth: Option<String>,
+}
+
+/// The answer of a credential helper.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct HelperLogin {
+    /// `<token>` if the secret is an identity token.
+    username: Option<String>,
+    secret: Option<String>,
 }
 
 /// The address under which Docker's client stores the login of its default registry.
@@ -85,10 +116,12 @@ pub fn registry_login(image: &str, variable: Variable<'_>) -> Result<Option<Conf
         Report::failure(format!("{shown} is not valid JSON: {error}")).hint("run `docker login` to create it again")
     })?;
     let server = server(image);
-    let helper = config["credHelpers"][server].as_str().or(config["credsStore"].as_str());
+    let config = ClientConfig::deserialize(config).unwrap_or_default();
+    let own_helper = config.cred_helpers.as_ref().and_then(|helpers| helpers.get(server));
+    let helper = own_helper.or(config.creds_store.as_ref());
     let login = match helper {
-        Some(helper) => ask(helper, server)?,
-        None => written(&config["auths"], server),
+        Some(helper) => run_helper(helper, server)?,
+        None => config.auths.and_then(|auths| stored_login(&auths, server)),
     };
     Ok(login.map(|login| Confidential::new(login.to_string().into_bytes())))
 }
@@ -111,28 +144,29 @@ pub fn server(image: &str) -> &str {
 }
 
 /// The entry for a server in `auths`. Some keys there have a scheme.
-fn written(auths: &Value, server: &str) -> Option<Value> {
+fn stored_login(auths: &Map<String, Value>, server: &str) -> Option<Value> {
     let bare = |text: &str| {
         let text = text.trim_start_matches("https://").trim_start_matches("http://");
         text.split('/').next().unwrap_or_default().to_owned()
     };
     let entry = auths.get(server).or_else(|| {
-        let mut entries = auths.as_object()?.iter();
+        let mut entries = auths.iter();
         entries.find(|(name, _)| bare(name) == bare(server)).map(|(_, entry)| entry)
     })?;
-    if let Some(token) = entry["identitytoken"].as_str() {
+    let entry = StoredLogin::deserialize(entry).ok()?;
+    if let Some(token) = entry.identity_token {
         return Some(json!({ "identitytoken": token, "serveraddress": server }));
     }
-    let decoded = STANDARD.decode(entry["auth"].as_str()?).ok()?;
+    let decoded = STANDARD.decode(entry.auth?).ok()?;
     let (name, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
     Some(json!({ "username": name, "password": password.trim_end_matches('\0'), "serveraddress": server }))
 }
 
 /// Runs `docker-credential-NAME get`, which reads the server from standard input and answers with JSON.
-fn ask(helper: &str, server: &str) -> Result<Option<Value>, Report> {
+fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
     let program = format!("docker-credential-{helper}");
-    let failed = |why: String| {
-        Report::failure(format!("{program} returned no login for {server}: {why}"))
+    let failed = |reason: String| {
+        Report::failure(format!("{program} returned no login for {server}: {reason}"))
             .hint("try `docker login`, or remove --with-registry-auth if the image is public")
     };
     let mut child = Command::new(&program)
@@ -154,13 +188,12 @@ fn ask(helper: &str, server: &str) -> Result<Option<Value>, Report> {
         }
         return Err(failed(text.trim().to_owned()));
     }
-    let answer: Value =
+    let HelperLogin { username, secret } =
         serde_json::from_slice(&output.stdout).map_err(|_| failed("its answer is not valid JSON".to_owned()))?;
-    let (name, secret) = (&answer["Username"], &answer["Secret"]);
-    let login = if name == "<token>" {
+    let login = if username.as_deref() == Some("<token>") {
         json!({ "identitytoken": secret, "serveraddress": server })
     } else {
-        json!({ "username": name, "password": secret, "serveraddress": server })
+        json!({ "username": username, "password": secret, "serveraddress": server })
     };
     Ok(Some(login))
 }
@@ -217,7 +250,10 @@ mod registry_auth_tests {
         .unwrap();
         std::fs::set_permissions(&helper, std::fs::Permissions::from_mode(0o700)).unwrap();
         let config = json!({
-            "auths": {"127.0.0.1:5000": {"auth": STANDARD.encode("ada:pw:x")}, "https://r.example/v1/": {"identitytoken": "t"}},
+            "auths": {
+                "127.0.0.1:5000": {"auth": STANDARD.encode("ada:pw:x")},
+                "https://r.example/v1/": {"identitytoken": "t"},
+            },
             "credHelpers": {"h.example": helper.to_str().unwrap().split("docker-credential-").last().unwrap()},
         });
         std::fs::write(folder.path().join("config.json"), config.to_string()).unwrap();

@@ -4,13 +4,16 @@ use std::fmt::Write as _;
 
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor};
+use wardroom_commands::time;
 use wardroom_docker::is_own_label;
-use wardroom_docker::settings::{SETTINGS, Setting};
+use wardroom_engine::settings::{SETTINGS, Setting};
 use wardroom_report::{Report, sanitize};
+use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::enum_names;
+use wardroom_spec::setting_text::{all_texts, texts};
 
-use crate::config::{CONFIG, shown};
-use crate::setting_text::{all_texts, texts};
-use crate::{Session, batch, enum_names, time};
+use crate::batch;
+use crate::session::Session;
 
 pub async fn services(references: &[String], session: &mut Session) -> Result<(), Report> {
     let mut gap = "";

@@ -6,15 +6,18 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor, Kind, TaskState};
+use wardroom_commands::arguments::{List, TaskListing};
+use wardroom_commands::output::{Table, natural_order};
+use wardroom_commands::time;
 use wardroom_docker::is_own_label;
 use wardroom_report::Report;
+use wardroom_spec::enum_names;
 use wardroom_view::format::{image_name, service_name};
 use wardroom_view::service_status;
 
-use crate::arguments::{List, TaskListing};
 use crate::filter::Filters;
-use crate::output::{Table, natural_order};
-use crate::{Session, enum_names, tasks, time};
+use crate::session::Session;
+use crate::tasks;
 
 pub const FILTERS: [&str; 4] = ["id", "name", "label", "mode"];
 
@@ -31,17 +34,17 @@ pub async fn print(
     filters: &Filters,
     is_quiet: bool,
     columns: &[&str],
-    document: fn(&v1::Service, &Running) -> Value,
+    document: fn(&v1::Service, &StatusByService) -> Value,
     session: &mut Session,
 ) -> Result<(), Report> {
-    services.retain(|service| is_meant(service, filters));
+    services.retain(|service| is_selected(service, filters));
     services.sort_by(|a, b| natural_order(service_name(a), service_name(b)));
-    let running = if is_quiet { Running::new() } else { running(session).await? };
+    let running = if is_quiet { StatusByService::new() } else { running(session).await? };
     let table = || table(&services, &running, columns);
     session.output.list(&services, is_quiet, |service| &service.id, |service| document(service, &running), table)
 }
 
-fn is_meant(service: &v1::Service, filters: &Filters) -> bool {
+fn is_selected(service: &v1::Service, filters: &Filters) -> bool {
     let spec = service.spec.clone().unwrap_or_default();
     filters.any("id", |id| service.id.starts_with(id))
         && filters.any("name", |name| spec.name.to_lowercase().starts_with(&name.to_lowercase()))
@@ -49,7 +52,7 @@ fn is_meant(service: &v1::Service, filters: &Filters) -> bool {
         && filters.labels("label", &spec.labels)
 }
 
-fn table(services: &[v1::Service], running: &Running, columns: &[&str]) -> Table {
+fn table(services: &[v1::Service], running: &StatusByService, columns: &[&str]) -> Table {
     let mut table = Table::new(columns);
     for service in services {
         let Some(spec) = &service.spec else { continue };
@@ -62,23 +65,23 @@ fn table(services: &[v1::Service], running: &Running, columns: &[&str]) -> Table
             "SECRETS" => grants(spec),
             "COMMAND" => abbreviated(&spec.command().join(" ")),
             "PORTS" => ports(spec),
-            _ => running.get(&service.id).map_or("", |standing| standing.state).to_owned(),
+            _ => running.get(&service.id).map_or("", |status| status.state).to_owned(),
         }));
     }
     table
 }
 
-pub fn document(service: &v1::Service, running: &Running) -> Value {
+pub fn document(service: &v1::Service, running: &StatusByService) -> Value {
     let spec = service.spec.clone().unwrap_or_default();
-    let standing = running.get(&service.id).cloned().unwrap_or_default();
+    let status = running.get(&service.id).cloned().unwrap_or_default();
     json!({
         "id": service.id,
         "name": spec.name,
         "mode": mode(&spec),
-        "replicas": if spec.global { standing.wanted.into() } else { Value::from(spec.replicas) },
-        "running": standing.up,
-        "state": standing.state,
-        "reason": standing.reason,
+        "replicas": if spec.global { status.wanted.into() } else { Value::from(spec.replicas) },
+        "running": status.up,
+        "state": status.state,
+        "reason": status.reason,
         "secrets": spec.grants.iter().map(|grant| grant.secret_name.clone()).collect::<Vec<_>>(),
         "executor": spec.executor().word(),
         "image": image_name(spec.run.as_ref().map_or("", |run| &run.image)),
@@ -91,7 +94,7 @@ pub fn document(service: &v1::Service, running: &Running) -> Value {
 
 /// How many tasks of a service run, and why not all.
 #[derive(Clone, Debug, Default)]
-pub struct Standing {
+pub struct ReplicaStatus {
     /// The running tasks.
     pub up: usize,
     pub wanted: usize,
@@ -101,38 +104,38 @@ pub struct Standing {
 }
 
 /// The state of each service, by its id.
-pub type Running = BTreeMap<String, Standing>;
+pub type StatusByService = BTreeMap<String, ReplicaStatus>;
 
-async fn running(session: &Session) -> Result<Running, Report> {
+async fn running(session: &Session) -> Result<StatusByService, Report> {
     let kinds = [Kind::Service, Kind::Task, Kind::Holding, Kind::Node];
     let view = session.view(&kinds).await?;
     let tasks = service_status::tasks_by_service(&view);
-    let standing = |service: &v1::Service| {
+    let status = |service: &v1::Service| {
         let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
         let verdict = service_status::verdict(&view, service, tasks, None, time::now_ms());
         let wanted = || tasks.iter().filter(|task| task.desired() == TaskState::Running);
-        Standing {
+        ReplicaStatus {
             up: wanted().filter(|task| task.state() == TaskState::Running).count(),
             wanted: wanted().count(),
             state: verdict.word(),
             reason: verdict.failure().map(|failure| failure.reason.clone()),
         }
     };
-    Ok(view.services.values().map(|service| (service.id.clone(), standing(service))).collect())
+    Ok(view.services.values().map(|service| (service.id.clone(), status(service))).collect())
 }
 
 /// `3/4`. A global service wants one task on each of its nodes. For a job, this also shows the completed tasks, as in
 /// Docker.
-fn replicas(service: &v1::Service, running: &Running) -> String {
-    let standing = running.get(&service.id).cloned().unwrap_or_default();
+fn replicas(service: &v1::Service, running: &StatusByService) -> String {
+    let status = running.get(&service.id).cloned().unwrap_or_default();
     let spec = service.spec.clone().unwrap_or_default();
     let most = match spec.max_per_node {
         0 => String::new(),
         most => format!(" (max {most} per node)"),
     };
-    let all = if spec.global { standing.wanted.to_string() } else { spec.replicas.to_string() };
-    let complete = if standing.state == "done" { format!(" ({all}/{all} completed)") } else { String::new() };
-    format!("{}/{all}{complete}{most}", standing.up)
+    let all = if spec.global { status.wanted.to_string() } else { spec.replicas.to_string() };
+    let complete = if status.state == "done" { format!(" ({all}/{all} completed)") } else { String::new() };
+    format!("{}/{all}{complete}{most}", status.up)
 }
 
 fn mode(spec: &v1::ServiceSpec) -> String {
@@ -174,8 +177,12 @@ fn ports(spec: &v1::ServiceSpec) -> String {
 }
 
 fn abbreviated(text: &str) -> String {
-    const MOST: usize = 40;
-    if text.chars().count() <= MOST { text.to_owned() } else { text.chars().take(MOST - 1).chain(['…']).collect() }
+    const CHARACTERS_MAX: usize = 40;
+    if text.chars().count() <= CHARACTERS_MAX {
+        text.to_owned()
+    } else {
+        text.chars().take(CHARACTERS_MAX - 1).chain(['…']).collect()
+    }
 }
 
 pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut Session) -> Result<(), Report> {
@@ -197,13 +204,13 @@ mod tests {
             spec: Some(v1::ServiceSpec { global, replicas: 4, max_per_node, ..v1::ServiceSpec::default() }),
             ..v1::Service::default()
         };
-        let standing = |up, state| Standing { up, wanted: 2, state, reason: None };
-        let running = Running::from([("s".to_owned(), standing(1, "starting"))]);
+        let status = |up, state| ReplicaStatus { up, wanted: 2, state, reason: None };
+        let running = StatusByService::from([("s".to_owned(), status(1, "starting"))]);
         assert_eq!(replicas(&service(false, 0), &running), "1/4");
         assert_eq!(replicas(&service(false, 2), &running), "1/4 (max 2 per node)");
         assert_eq!(replicas(&service(true, 0), &running), "1/2");
-        assert_eq!(replicas(&service(false, 0), &Running::new()), "0/4");
-        let done = Running::from([("s".to_owned(), standing(0, "done"))]);
+        assert_eq!(replicas(&service(false, 0), &StatusByService::new()), "0/4");
+        let done = StatusByService::from([("s".to_owned(), status(0, "done"))]);
         assert_eq!(replicas(&service(false, 0), &done), "0/4 (4/4 completed)");
     }
 

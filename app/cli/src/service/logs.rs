@@ -9,11 +9,13 @@ use jiff::tz::TimeZone;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, LogFeed};
+use wardroom_commands::arguments::{ServiceLogs, Tail};
+use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};
+use wardroom_spec::duration;
 
-use crate::arguments::ServiceLogs;
 use crate::session::{ServiceOrTask, Session};
-use crate::{duration, tasks, time};
+use crate::tasks;
 
 pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Report> {
     let since_ms = match &logs.since {
@@ -40,7 +42,8 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
         return Ok(());
     }
     // Prints the lines at the end, sorted by time, because the workers send one task after another.
-    let (mut lines, mut ended) = (Vec::new(), Ok(()));
+    let mut lines = Vec::new();
+    let mut ended = Ok(());
     while let Some(line) = feed.line().await {
         match line {
             Ok(line) => lines.push(line),
@@ -66,11 +69,11 @@ impl<'a> Prefix<'a> {
     async fn of(subject: &ServiceOrTask, options: &'a ServiceLogs, session: &Session) -> Result<Self, Report> {
         let nodes = session.view(&[Kind::Node]).await?;
         let mut prefix = Self { options, service_id: subject.service_id.clone(), nodes, width: 0 };
-        let ask = v1::ListRequest { service: subject.service_id.clone(), ..Default::default() };
-        let tasks = tasks::listed(session, ask).await?;
-        let meant = tasks.iter().filter(|task| subject.task_id.as_ref().is_none_or(|id| *id == task.id));
+        let request = v1::ListRequest { service: subject.service_id.clone(), ..Default::default() };
+        let tasks = tasks::listed(session, request).await?;
+        let selected = tasks.iter().filter(|task| subject.task_id.as_ref().is_none_or(|id| *id == task.id));
         prefix.width =
-            meant.map(|task| prefix.place(&task.name, &task.id, &task.node_id).chars().count()).max().unwrap_or(0);
+            selected.map(|task| prefix.place(&task.name, &task.id, &task.node_id).chars().count()).max().unwrap_or(0);
         Ok(prefix)
     }
 
@@ -136,7 +139,7 @@ fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Resu
     let mut text = prefix.text(line).into_bytes();
     let terminal = if line.error { io::stderr().is_terminal() } else { io::stdout().is_terminal() };
     if terminal {
-        text.extend_from_slice(harmless(&line.text).as_bytes());
+        text.extend_from_slice(without_controls(&line.text).as_bytes());
     } else {
         text.extend_from_slice(&line.text);
     }
@@ -148,27 +151,9 @@ fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Resu
 }
 
 /// Removes control characters except tabs.
-fn harmless(text: &[u8]) -> String {
+fn without_controls(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     text.split('\t').map(sanitize).collect::<Vec<_>>().join("\t")
-}
-
-/// How many of the last lines to print.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Tail {
-    #[default]
-    All,
-    Last(u32),
-}
-
-pub fn tail(text: &str) -> Result<Tail, String> {
-    match text {
-        "all" => Ok(Tail::All),
-        text => text
-            .parse()
-            .map(Tail::Last)
-            .map_err(|_| format!("invalid number of lines {text:?}: write a number, or all")),
-    }
 }
 
 /// Returns Unix milliseconds. Accepts a time, a number of seconds since 1970, or a duration before now.
@@ -195,10 +180,11 @@ pub fn since(text: &str, now_ms: i64) -> Result<i64, Report> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn prefix(options: &ServiceLogs, width: usize) -> Prefix<'_> {
-        let nodes = crate::holders::tests::nodes(&[("n", "worker-1")]);
+        let nodes = crate::fixture::nodes(&[("n", "worker-1")]);
         Prefix { options, service_id: "s".into(), nodes, width }
     }
 
@@ -232,7 +218,7 @@ mod tests {
 
     #[test]
     fn escape_codes_are_removed() {
-        assert_eq!(harmless(b"a\tb\x1b[2J"), "a\tb\u{fffd}[2J");
+        assert_eq!(without_controls(b"a\tb\x1b[2J"), "a\tb\u{fffd}[2J");
     }
 }
 
@@ -245,12 +231,10 @@ mod log_range_tests {
     use super::*;
 
     #[test]
-    fn times_durations_and_line_counts_are_parsed() {
+    fn times_and_durations_are_parsed() {
         assert_eq!(since("1970-01-01T00:00:05Z", 0).unwrap(), 5_000);
         assert_eq!(since("1m", 100_000).unwrap(), 40_000);
         assert_eq!(since("12", 100_000).unwrap(), 12_000);
         assert_eq!(since("yesterday", 0).unwrap_err().exit, Exit::Usage);
-        assert_eq!((tail("all"), tail("3")), (Ok(Tail::All), Ok(Tail::Last(3))));
-        assert!(tail("-1").is_err());
     }
 }

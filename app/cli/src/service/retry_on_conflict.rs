@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use wardroom_api::CallKind;
 use wardroom_api::v1::{self, Kind};
+use wardroom_commands::inspect;
 use wardroom_report::{Exit, Report};
 
-use crate::follow_service::Change;
-use crate::{Session, inspect_service};
+use crate::follow::service::ServiceChange;
+use crate::session::Session;
 
 /// After this many conflicts, another program is probably changing the service all the time.
 const ATTEMPTS: usize = 10;
@@ -22,7 +23,7 @@ pub async fn update_with_retry(
     plan_only: bool,
     login: Option<v1::Confidential>,
     change: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
-) -> Result<(Change, Option<v1::Plan>), Report> {
+) -> Result<(ServiceChange, Option<v1::Plan>), Report> {
     let mut service = session.service(reference).await?;
     for _ in 0..ATTEMPTS {
         let spec = change(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
@@ -38,7 +39,8 @@ pub async fn update_with_retry(
         let answer = session.call(message).await;
         match answer {
             Ok(answer) => {
-                let change = Change { service_id: answer.id, index: answer.index, before: service.update_status };
+                let change =
+                    ServiceChange { service_id: answer.id, index: answer.index, before: service.update_status };
                 return Ok((change, answer.plan));
             }
             Err(error) if error.kind() == CallKind::Conflict => {
@@ -75,18 +77,25 @@ fn check_conflict(before: &v1::Service, wanted: &v1::ServiceSpec, now: &v1::Serv
 
 /// The parts in which two specs differ, such as `Labels.team` or `Env A`.
 fn diff(one: &v1::ServiceSpec, other: &v1::ServiceSpec) -> BTreeSet<String> {
-    let (one, other) = (parts(one), parts(other));
-    one.symmetric_difference(&other).map(|(part, _)| part.clone()).collect()
+    let one = parts(one);
+    let other = parts(other);
+    one.symmetric_difference(&other).map(|leaf| leaf.path.clone()).collect()
 }
 
-/// Every leaf of the spec, with its path and value.
-fn parts(spec: &v1::ServiceSpec) -> BTreeSet<(String, String)> {
+/// A part of a spec that is compared as a whole.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Leaf {
+    path: String,
+    json: String,
+}
+
+fn parts(spec: &v1::ServiceSpec) -> BTreeSet<Leaf> {
     let mut parts = BTreeSet::new();
-    collect(&inspect_service::spec(spec), String::new(), &mut parts);
+    collect(&inspect::service::spec(spec), String::new(), &mut parts);
     parts
 }
 
-fn collect(value: &Value, path: String, parts: &mut BTreeSet<(String, String)>) {
+fn collect(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
     let below = |key: &str| {
         if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
     };
@@ -94,15 +103,15 @@ fn collect(value: &Value, path: String, parts: &mut BTreeSet<(String, String)>) 
         Value::Object(fields) => fields.iter().for_each(|(key, value)| collect(value, below(key), parts)),
         // The order of arguments matters, so a command counts as one part.
         Value::Array(_) if path.ends_with("Command") || path.ends_with("Test") => {
-            parts.insert((path, value.to_string()));
+            parts.insert(Leaf { path, json: value.to_string() });
         }
         Value::Array(elements) => {
             for element in elements {
-                parts.insert((format!("{path} {}", name(element)), element.to_string()));
+                parts.insert(Leaf { path: format!("{path} {}", name(element)), json: element.to_string() });
             }
         }
         leaf => {
-            parts.insert((path, leaf.to_string()));
+            parts.insert(Leaf { path, json: leaf.to_string() });
         }
     }
 }

@@ -4,13 +4,16 @@ use std::cell::RefCell;
 
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
+use wardroom_commands::arguments::{ServiceRollback, ServiceScale, ServiceUpdate, SpecChanges, Waiting};
+use wardroom_commands::requests::service::scale::{resized, size};
+use wardroom_commands::requests::service::update_spec;
 use wardroom_report::Report;
 
+use super::image;
 use super::retry_on_conflict::update_with_retry;
-use super::{image, update_spec};
-use crate::arguments::{ServiceRollback, ServiceScale, ServiceUpdate, SpecChanges, Waiting};
-use crate::follow_service::{self, Change};
-use crate::{Session, batch, plan};
+use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::session::Session;
+use crate::{batch, follow, plan};
 
 pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(), Report> {
     if update.rollback {
@@ -48,8 +51,8 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         return plan::show(&plan, &plan::plain_text(&plan), session);
     }
     session.output.line_before_end(&update.reference)?;
-    let outcome = outcome_of(&change, &update.waiting, session).await;
-    tell(document(&change), outcome, session)
+    let outcome = outcome_of(&change, &update.waiting, &mut ServiceWatch::default(), session).await;
+    print_result(document(&change), outcome, session)
 }
 
 /// Implements `service update --rollback`, Docker's second form of `service rollback`.
@@ -76,10 +79,15 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
         let plan = answer.plan.unwrap_or_default();
         return plan::show(&plan, &plan::plain_text(&plan), session);
     }
+    // On a Docker Swarm, old versions of secrets come back with the previous spec.
+    let warnings = answer.plan.iter().flat_map(|plan| &plan.checks).filter(|_| session.target.is_swarm());
+    for warning in warnings {
+        session.output.note(&format!("note: {}", warning.text));
+    }
     session.output.line_before_end(&rollback.reference)?;
-    let change = Change { service_id: answer.id, index: answer.index, before: before.update_status };
-    let outcome = outcome_of(&change, &rollback.waiting, session).await;
-    tell(document(&change), outcome, session)
+    let change = ServiceChange { service_id: answer.id, index: answer.index, before: before.update_status };
+    let outcome = outcome_of(&change, &rollback.waiting, &mut ServiceWatch::default(), session).await;
+    print_result(document(&change), outcome, session)
 }
 
 pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Report> {
@@ -100,10 +108,11 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     }
     session.output.flush()?;
     let waiting = Waiting { detach: scale.detach, quiet: false };
+    let mut watch = ServiceWatch::default();
     let mut documents = Vec::new();
     for change in &scaled {
-        let outcome = outcome_of(change, &waiting, session).await;
-        documents.push(follow_service::document(document(change), outcome.as_ref()));
+        let outcome = outcome_of(change, &waiting, &mut watch, session).await;
+        documents.push(follow::service::document(document(change), outcome.as_ref()));
         batch::keep(&mut refused, outcome.unwrap_or(Ok(())))?;
     }
     if session.output.is_json() {
@@ -112,71 +121,29 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     batch::combine_errors(refused)
 }
 
-/// `web=5`
-pub fn size(text: &str) -> Result<(&str, u32), Report> {
-    let wrong = |why: &str| {
-        Report::usage(format!("invalid scale specifier '{text}': {why}")).hint("write SERVICE=REPLICAS, e.g. web=5")
-    };
-    let (reference, number) = text.rsplit_once('=').ok_or_else(|| wrong("the number after = is missing"))?;
-    if reference.is_empty() {
-        return Err(wrong("the service before = is missing"));
-    }
-    let replicas = number.parse().map_err(|_| wrong("the number of replicas is invalid"))?;
-    Ok((reference, replicas))
-}
-
-pub fn resized(spec: &v1::ServiceSpec, replicas: u32) -> Result<v1::ServiceSpec, Report> {
-    if spec.global {
-        return Err(Report::usage(format!("{}: scale can only be used with replicated mode", spec.name))
-            .hint("a global service has one task on every node that its constraints allow"));
-    }
-    Ok(v1::ServiceSpec { replicas, ..spec.clone() })
-}
-
 /// Waits for the result of the change; `None` with `--detach`.
-pub async fn outcome_of(change: &Change, waiting: &Waiting, session: &mut Session) -> Option<Result<(), Report>> {
+pub async fn outcome_of(
+    change: &ServiceChange,
+    waiting: &Waiting,
+    watch: &mut ServiceWatch,
+    session: &mut Session,
+) -> Option<Result<(), Report>> {
     if waiting.detach {
         let command = format!("wardroom service ps {}", change.service_id);
-        follow_service::accepted(session, &command, waiting.quiet);
+        follow::service::accepted(session, &command, waiting.quiet);
         return None;
     }
-    Some(follow_service::wait(session, change, waiting.quiet).await)
+    Some(follow::service::wait(change, watch, waiting.quiet, session).await)
 }
 
-fn document(change: &Change) -> Value {
+fn document(change: &ServiceChange) -> Value {
     json!({ "id": change.service_id, "index": change.index })
 }
 
 /// Prints the JSON document, also if the change failed.
-pub fn tell(document: Value, outcome: Option<Result<(), Report>>, session: &mut Session) -> Result<(), Report> {
+pub fn print_result(document: Value, outcome: Option<Result<(), Report>>, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
-        session.output.json(&follow_service::document(document, outcome.as_ref()))?;
+        session.output.json(&follow::service::document(document, outcome.as_ref()))?;
     }
     outcome.unwrap_or(Ok(()))
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
-    use wardroom_report::Exit;
-
-    use super::*;
-
-    #[test]
-    fn scale_arguments_are_parsed_or_refused() {
-        assert_eq!(size("web=5").unwrap(), ("web", 5));
-        for wrong in ["web", "=5", "web=", "web=x", "web=-1", "web=99999999999"] {
-            let report = size(wrong).unwrap_err();
-            assert_eq!(report.exit, Exit::Usage);
-            assert!(report.message.starts_with("invalid scale specifier"), "{}", report.message);
-        }
-    }
-
-    #[test]
-    fn a_global_service_cannot_be_scaled() {
-        let global = v1::ServiceSpec { global: true, ..v1::ServiceSpec::default() };
-        assert_eq!(resized(&global, 3).unwrap_err().exit, Exit::Usage);
-        assert_eq!(resized(&v1::ServiceSpec::default(), 3).unwrap().replicas, 3);
-    }
 }

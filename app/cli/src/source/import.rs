@@ -5,47 +5,52 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use wardroom_api::v1::{self, Follow, schedule};
+use wardroom_commands::arguments::SourceImport;
+use wardroom_commands::output::Table;
+use wardroom_commands::requests;
 use wardroom_report::{Exit, Report, sanitize};
+use wardroom_spec::duration::millis;
 
-use super::{ask, question};
-use crate::arguments::SourceImport;
-use crate::duration::millis;
-use crate::output::Table;
-use crate::{Session, batch, plan, secret_policy};
+use super::{call_test, test_request};
+use crate::session::Session;
+use crate::{batch, plan};
 
 /// A limit that detects a wrong prefix. The managers do not list more values either.
-const MOST: usize = 1_000;
+const VALUES_MAX: usize = 1_000;
 
 pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Report> {
     let Some((_, prefix)) = import.from.split_once(':') else {
         return Err(Report::usage(format!("{} has no path", sanitize(&import.from))).hint("write SOURCE:PREFIX"));
     };
-    plan::check_confirmable(import.asking)?;
-    let list = v1::TestSourceRequest { list: true, ..question(&import.from) };
-    let mut places = ask(list, session).await?.places;
+    plan::check_confirmable(import.confirmation)?;
+    let list = v1::TestSourceRequest { list: true, ..test_request(&import.from) };
+    let mut places = call_test(list, session).await?.places;
     if places.is_empty() {
         places.push(single(&import.from, session).await?);
     }
-    if places.len() > MOST {
-        return Err(Report::failure(format!("there are more than {MOST} values below {}", sanitize(&import.from)))
-            .hint("use a longer prefix, and import the parts one after another"));
+    if places.len() > VALUES_MAX {
+        return Err(Report::failure(format!(
+            "there are more than {VALUES_MAX} values below {}",
+            sanitize(&import.from)
+        ))
+        .hint("use a longer prefix, and import the parts one after another"));
     }
     let secrets = session.secrets().await?;
-    let followed = secrets.iter().filter_map(secret_policy::followed);
+    let followed = secrets.iter().filter_map(requests::secret::followed);
     let followed: BTreeSet<String> = followed.map(|follow| follow.from.clone()).collect();
     let mut found: BTreeMap<String, String> = BTreeMap::new();
     let mut missed = Vec::new();
     let mut unread = Vec::new();
     for place in &places {
-        let read = match ask(question(place), session).await {
+        let read = match call_test(test_request(place), session).await {
             Ok(read) => read,
             Err(mut report) if concerns_value(&report) => {
                 // Skips only this entry, unless the source itself fails.
                 let source = place.split(':').next().unwrap_or_default();
-                ask(question(source), session).await?;
-                let why = format!("cannot be read: {}", sanitize(&report.message));
-                report.message = format!("{place} {why}");
-                unread.push((place, why));
+                call_test(test_request(source), session).await?;
+                let reason = format!("cannot be read: {}", sanitize(&report.message));
+                report.message = format!("{place} {reason}");
+                unread.push((place, reason));
                 missed.push(report);
                 continue;
             }
@@ -85,21 +90,21 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
         }
     }
     let present: Vec<String> = secrets.into_iter().map(|secret| secret.name).collect();
-    let is_there = |name: &str| present.iter().any(|there| there.eq_ignore_ascii_case(name));
+    let is_there = |name: &str| present.iter().any(|existing| existing.eq_ignore_ascii_case(name));
     let mut table = Table::new(&["SECRET", "FROM", "STATE"]);
     for (name, from) in &found {
         let state = if is_there(name) { "exists already" } else { "new" };
         table.row([name.as_str(), from, state]);
     }
-    for (place, why) in &unread {
-        table.row(["-", place, why]);
+    for (place, reason) in &unread {
+        table.row(["-", place, reason]);
     }
-    if !plan::confirm_list(import.asking, &table, &import.from, "import", session)? {
+    if !plan::confirm_list(import.confirmation, &table, &import.from, "import", session)? {
         return Ok(());
     }
     for (name, from) in found.iter().filter(|(name, _)| !is_there(name)) {
         match create(name, from, import, session).await {
-            Ok(index) => session.output.tell(name, &json!({ "name": name, "from": from, "index": index }))?,
+            Ok(index) => session.output.line_or_json(name, &json!({ "name": name, "from": from, "index": index }))?,
             Err(report) => missed.push(report),
         }
     }
@@ -114,14 +119,14 @@ fn concerns_value(report: &Report) -> bool {
 /// Checks that the path itself has a value, because a list contains only the paths below.
 async fn single(from: &str, session: &Session) -> Result<String, Report> {
     let from = from.trim_end_matches('/');
-    let missing = |why: &str| {
-        Report::new(Exit::NotFound, format!("{} has no values{why}", sanitize(from)))
+    let missing = |reason: &str| {
+        Report::new(Exit::NotFound, format!("{} has no values{reason}", sanitize(from)))
             .hint("check the path; `wardroom source test SOURCE:PATH` reads a single value")
     };
     if from.ends_with(':') {
         return Err(missing(""));
     }
-    match ask(question(from), session).await {
+    match call_test(test_request(from), session).await {
         Ok(_) => Ok(from.to_owned()),
         Err(report) if concerns_value(&report) => Err(missing(&format!(": {}", report.message))),
         Err(report) => Err(report),

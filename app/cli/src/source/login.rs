@@ -3,16 +3,12 @@
 
 use std::path::{Path, PathBuf};
 
-use wardroom_keys::saved_text;
+use wardroom_commands::arguments::SourceAdd;
 use wardroom_report::Report;
 use wardroom_sources::{Definition, Key, Kind};
 use zeroize::Zeroizing;
 
-use crate::arguments::SourceAdd;
-use crate::password_prompt;
-
-/// The size limit of a file with a login or with certificates.
-const MOST: usize = 1024 * 1024;
+use crate::input::text_file;
 
 type Text = Zeroizing<String>;
 
@@ -55,7 +51,7 @@ fn described(add: &SourceAdd, variable: Variables<'_>) -> Result<Definition, Rep
     set(&mut definition, Key::Role, given(add.role.as_deref()));
     set(&mut definition, Key::RoleEndpoint, given(add.role_endpoint.as_deref()));
     if let Some(path) = &add.ca_file {
-        definition.set(Key::Roots, text(path)?);
+        definition.set(Key::Roots, text_file::read(path)?);
     }
     match kind {
         Kind::Vault => vault(add, variable, &mut definition)?,
@@ -70,7 +66,7 @@ fn described(add: &SourceAdd, variable: Variables<'_>) -> Result<Definition, Rep
         }
         Kind::Postgres | Kind::Mariadb => database(add, variable, &mut definition)?,
         Kind::Certificate => {
-            let made = wardroom_sources::authority(&add.name).map_err(Report::failure)?;
+            let made = wardroom_sources::authority(&add.name).map_err(|error| Report::failure(error.to_string()))?;
             definition.set(Key::Certificate, made);
         }
     }
@@ -94,7 +90,7 @@ fn set(definition: &mut Definition, key: Key, value: Option<Text>) {
 fn database(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Result<(), Report> {
     let is_postgres = add.kind == Kind::Postgres;
     let home = variable(&["HOME"]).map(|home| PathBuf::from(home.as_str()));
-    let options = home.as_ref().and_then(|home| text(&home.join(".my.cnf")).ok()).filter(|_| !is_postgres);
+    let options = home.as_ref().and_then(|home| text_file::read(&home.join(".my.cnf")).ok()).filter(|_| !is_postgres);
     let option = |key: &str| options.as_ref().and_then(|file| mariadb_option(file, key));
     let found = |names: &[&str], key: &str| if is_postgres { variable(names) } else { option(key) };
     if to.get(Key::Endpoint).is_none() {
@@ -110,10 +106,10 @@ fn database(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Re
     let in_file = || {
         let path = variable(&["PGPASSFILE"]).map(|path| PathBuf::from(path.as_str()));
         let path = path.or_else(|| home.as_ref().map(|home| home.join(".pgpass")))?;
-        in_pgpass(&text(&path).ok().filter(|_| is_postgres)?, to.get(Key::Endpoint)?, &user)
+        in_pgpass(&text_file::read(&path).ok().filter(|_| is_postgres)?, to.get(Key::Endpoint)?, &user)
     };
     let password = match &add.password_file {
-        Some(path) => Some(text(path)?),
+        Some(path) => Some(text_file::read(path)?),
         None => found(&["PGPASSWORD"], "password").or_else(in_file),
     };
     let missing = || {
@@ -158,18 +154,18 @@ fn vault(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Resul
     if add.ca_file.is_none()
         && let Some(path) = variable(&["VAULT_CACERT", "BAO_CACERT"])
     {
-        to.set(Key::Roots, text(Path::new(path.as_str()))?);
+        to.set(Key::Roots, text_file::read(Path::new(path.as_str()))?);
     }
     let namespace = || variable(&["VAULT_NAMESPACE", "BAO_NAMESPACE"]);
     set(to, Key::Namespace, given(add.namespace.as_deref()).or_else(namespace));
     set(to, Key::KvVersion, given(add.kv.as_deref()));
     if let (Some(role), Some(path)) = (&add.role_id, &add.secret_id_file) {
         to.set(Key::RoleId, Zeroizing::new(role.clone()));
-        to.set(Key::SecretId, text(path)?);
+        to.set(Key::SecretId, text_file::read(path)?);
         return Ok(());
     }
     if let Some(path) = &add.token_file {
-        to.set(Key::Token, text(path)?);
+        to.set(Key::Token, text_file::read(path)?);
         return Ok(());
     }
     let given = add.cert_file.clone().zip(add.key_file.clone());
@@ -179,13 +175,13 @@ fn vault(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Resul
         Some((certificate, path_in(&["VAULT_CLIENT_KEY", "BAO_CLIENT_KEY"])?))
     });
     if let Some((certificate, key)) = certificate {
-        let both = format!("{}\n{}", text(&certificate)?.as_str(), text(&key)?.as_str());
+        let both = format!("{}\n{}", text_file::read(&certificate)?.as_str(), text_file::read(&key)?.as_str());
         to.set(Key::Certificate, Zeroizing::new(both));
         return Ok(());
     }
     let in_home = || {
         let home = variable(&["HOME"])?;
-        text(&Path::new(home.as_str()).join(".vault-token")).ok()
+        text_file::read(&Path::new(home.as_str()).join(".vault-token")).ok()
     };
     let missing = || {
         Report::usage("no login to the store was found").hint(
@@ -204,7 +200,7 @@ fn aws(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Result<
     let file = |names: &[&str], name: &str| {
         let path = variable(names).map(|path| PathBuf::from(path.as_str()));
         let path = path.or_else(|| home.as_ref().map(|home| home.join(name)));
-        path.and_then(|path| text(&path).ok()).unwrap_or_default()
+        path.and_then(|path| text_file::read(&path).ok()).unwrap_or_default()
     };
     let profile = given(add.profile.as_deref());
     let is_named = profile.is_some();
@@ -220,8 +216,8 @@ fn aws(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Result<
     };
     // As in `aws`, an explicit profile has priority over the environment.
     let of_login = |names: &[&str], key: &str| {
-        let there = if is_named { None } else { variable(names) };
-        there.or_else(|| kept(key))
+        let existing = if is_named { None } else { variable(names) };
+        existing.or_else(|| kept(key))
     };
     let region = given(add.region.as_deref());
     let region = region.or_else(|| variable(&["AWS_REGION", "AWS_DEFAULT_REGION"])).or_else(|| kept("region"));
@@ -251,7 +247,8 @@ fn aws(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Result<
     else {
         let missing = || {
             Report::usage(format!("no login to AWS was found in the environment or in profile {profile}")).hint(
-                "create a permanent login with `aws configure`, or use that of the managers' machines with --role instance",
+                "create a permanent login with `aws configure`, or use that of the managers' machines with --role \
+                 instance",
             )
         };
         return Err(unsupported(&["credential_process", "login_session"]).unwrap_or_else(missing));
@@ -297,22 +294,6 @@ fn in_section(file: &str, section: &str, key: &str) -> Option<Text> {
     Some(Zeroizing::new(value.trim().to_owned()))
 }
 
-/// Reads a text file in any encoding that editors use, without surrounding white space.
-fn text(path: &Path) -> Result<Text, Report> {
-    let shown = path.display();
-    let failed = |why: &str| Report::failure(format!("cannot read {shown}: {why}")).hint("name a text file");
-    let bytes = password_prompt::read(path, MOST).map_err(|error| failed(&error.to_string()))?;
-    if bytes.len() > MOST {
-        return Err(failed("it is larger than 1 MiB"));
-    }
-    let text = saved_text(&bytes).ok_or_else(|| failed("the file is not text"))?;
-    let text = std::str::from_utf8(text.expose()).map_err(|_| failed("save it as UTF-8"))?;
-    if text.trim().is_empty() {
-        return Err(failed("the file is empty"));
-    }
-    Ok(Zeroizing::new(text.trim().to_owned()))
-}
-
 /// The groups that `mariadb` reads.
 const GROUPS: [&str; 5] = ["client", "client-server", "client-mariadb", "mariadb-client", "mysql"];
 
@@ -336,7 +317,8 @@ fn mariadb_option(file: &str, option: &str) -> Option<Zeroizing<String>> {
 
 /// Cuts the line at the first `#` outside quotes.
 fn without_comment(line: &str) -> &str {
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut quote = None;
+    let mut is_escaped = false;
     for (at, letter) in line.char_indices() {
         match letter {
             '#' if quote.is_none() => return &line[..at],

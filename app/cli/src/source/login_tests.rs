@@ -4,9 +4,9 @@
 use std::fs;
 
 use clap::Parser;
+use wardroom_commands::arguments::{Arguments, Noun, Sources};
 
 use super::*;
-use crate::arguments::{Arguments, Noun, Sources};
 
 fn add(line: &str) -> SourceAdd {
     let words = ["wardroom", "source", "add"].into_iter().chain(line.split(' '));
@@ -46,7 +46,8 @@ fn vault_logins_come_from_its_variables_and_files() {
 fn aws_logins_come_from_variables_and_profiles() {
     let home = tempfile::tempdir().unwrap();
     fs::create_dir(home.path().join(".aws")).unwrap();
-    let credentials = "\u{feff}[default]\r\naws_access_key_id = A\r\naws_secret_access_key=B\r\n[ci]\naws_access_key_id=C\n\
+    let credentials = "\u{feff}[default]\r\naws_access_key_id = A\r\naws_secret_access_key=B\r\n[ci]\n\
+                       aws_access_key_id=C\n\
                        aws_secret_access_key=D=\naws_session_token=E\n";
     fs::write(home.path().join(".aws/credentials"), credentials).unwrap();
     fs::write(home.path().join(".aws/config"), "[profile ci]\nregion = eu-west-1\n").unwrap();

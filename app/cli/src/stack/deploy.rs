@@ -5,29 +5,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
+use wardroom_commands::arguments::StackDeploy;
+use wardroom_commands::connection::endpoint;
+use wardroom_commands::inspect;
 use wardroom_docker::earlier_values::{DEPLOYED, last_deployed};
 use wardroom_report::{Exit, Report};
+use wardroom_spec::compose::Stack;
 
-use super::steps::{LabelChange, Present, Step, check_networks, steps};
-use super::{Comparison, StepRow, check_name, compared, files, remove, show_steps, told};
-use crate::arguments::StackDeploy;
-use crate::compose::Stack;
-use crate::follow_rotation::{self, ExpectedEnd};
-use crate::follow_service::{self, Change};
+use super::check::check;
+use super::compare::{Comparison, summary};
+use super::steps::{ExistingObjects, LabelChange, Step, steps, unknown_networks};
+use super::{StepRow, check_name, files, remove, show_steps};
+use crate::follow::rotation::ExpectedEnd;
+use crate::follow::service::{ServiceChange, ServiceWatch};
 use crate::service::image;
-use crate::{Session, batch, connect};
+use crate::session::Session;
+use crate::{batch, follow};
+
+const STILL_IN_USE: &str = "a service has it until its update is over; the next deployment with --prune removes it";
 
 pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
     let (files, mut problems) = files::load(&deploy.files.paths, false)?;
     let mut stack = files.stack(&deploy.name, &mut problems)?;
     let values = files::values(&stack.secrets, &files.folder, &mut problems);
-    files::tell_remarks(&problems, &mut session.output);
+    files::note_warnings(&problems, &mut session.output);
     problems.check()?;
 
-    let (services, secrets) = (session.services().await?, session.secrets().await?);
-    let present = Present { services: &services, secrets: &secrets };
-    if deploy.resolve_image.as_deref() != Some("never") {
+    let services = session.services().await?;
+    let secrets = session.secrets().await?;
+    let present = ExistingObjects { services: &services, secrets: &secrets };
+    let resolves = deploy.resolve_image.as_deref() != Some("never");
+    if resolves {
         let mut known: BTreeMap<String, String> = BTreeMap::new();
         for service in &mut stack.services {
             let name = &service.value.name;
@@ -45,14 +54,25 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
             known.insert(written, run.image.clone());
         }
     }
-    check_networks(&stack, &services, &session.cluster().await?, &mut problems);
     let steps = steps(&mut stack, &deploy.name, &present, deploy.prune, &mut problems);
     problems.check()?;
-    let mut work = Work {
+    for name in unknown_networks(&stack, &services, &session.cluster().await?) {
+        session.output.note(&format!(
+            "note: the cluster has no network {name}, so its tasks start only on machines whose engine has one; \
+             `docker network create --driver overlay {name}` at the cluster's docker.sock creates it for all"
+        ));
+    }
+    // The logins are read here, too, so that one that cannot be read stops the deployment before its first step.
+    for run in stack.services.iter().filter_map(|service| service.value.run.as_ref()).filter(|_| !resolves) {
+        login(&run.image, deploy.with_registry_auth)?;
+    }
+    let comparisons = check(&stack, &steps, &values, &secrets, session).await?;
+    let mut work = Deployment {
         name: &deploy.name,
         stack: &stack,
         secrets: &secrets,
         values,
+        comparisons,
         done: Vec::new(),
         kept: Vec::new(),
         with_login: deploy.with_registry_auth,
@@ -64,56 +84,61 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
     work.finish(deploy.detach, session).await
 }
 
-struct Work<'a> {
+struct Deployment<'a> {
     name: &'a str,
     stack: &'a Stack,
     /// The secrets in the cluster before the deployment.
     secrets: &'a [v1::Secret],
     /// The values, by the indexes of the stack's secrets. The step that sends a value takes it out.
     values: Vec<Option<v1::Value>>,
-    done: Vec<Done>,
+    /// How the values relate to the existing secrets, by the same indexes.
+    comparisons: BTreeMap<usize, Comparison>,
+    done: Vec<CompletedStep>,
     /// The ids of services that need no change.
     kept: Vec<String>,
     /// Whether the workers get the caller's registry logins.
     with_login: bool,
 }
 
-impl Work<'_> {
-    fn words(&self, step: &Step) -> StepRow {
+impl Deployment<'_> {
+    fn describe(&self, step: &Step) -> StepRow {
         let secret = |index: &usize| format!("secret {}", self.stack.secrets[*index].name);
         let service = |index: &usize| format!("service {}", self.stack.services[*index].value.name);
-        let none = String::new;
+        let row = |action, subject, detail: &str| StepRow { action, subject, detail: detail.to_owned() };
         match step {
-            Step::CreateSecret(index) => ("create", secret(index), none()),
-            Step::CompareSecret(index) => ("compare", secret(index), "a new version if the value has changed".into()),
-            Step::LabelSecret(index, change) => ("label", secret(index), change.words()),
-            Step::CreateService(index) => ("create", service(index), none()),
-            Step::UpdateService { index, .. } => ("update", service(index), none()),
-            Step::KeepService(index, _) => ("keep", service(index), "no change".into()),
-            Step::RemoveService(name) => ("remove", format!("service {name}"), none()),
-            Step::RemoveSecret(name) => ("remove", format!("secret {name}"), none()),
+            Step::CreateSecret(index) => row("create", secret(index), ""),
+            Step::CompareSecret(index) => row("compare", secret(index), "a new version if the value has changed"),
+            Step::LabelSecret(index, change) => row("label", secret(index), &change.describe()),
+            Step::CreateService(index) => row("create", service(index), ""),
+            Step::UpdateService { index, .. } => row("update", service(index), ""),
+            Step::KeepService(index, _) => row("keep", service(index), "no change"),
+            Step::RemoveService(name) => row("remove", format!("service {name}"), ""),
+            Step::RemoveSecret(name) => row("remove", format!("secret {name}"), ""),
+            Step::KeepSecret(name) => row("keep", format!("secret {name}"), STILL_IN_USE),
         }
     }
 
     /// Prints the answer to `--plan`.
-    async fn show(&mut self, steps: &[Step], session: &mut Session) -> Result<(), Report> {
+    async fn show(&self, steps: &[Step], session: &mut Session) -> Result<(), Report> {
         let mut rows = Vec::new();
         for step in steps {
-            let (mut action, subject, mut detail) = self.words(step);
+            let mut row = self.describe(step);
             match step {
                 Step::UpdateService { index, id, expected, .. } => {
-                    detail = self.planned(*index, id, *expected, session).await?;
+                    row.detail = self.planned(*index, id, *expected, session).await?;
                 }
                 Step::CompareSecret(index) => {
-                    (action, detail) = match self.compared(*index, session).await?.0 {
-                        Comparison::Current => ("keep", "the value has not changed".to_owned()),
-                        Comparison::Replaced(text) => ("keep", text),
-                        Comparison::Changed(text) => ("rotate", text),
-                    }
+                    let comparison = self.comparisons.get(index);
+                    row.action = if matches!(comparison, Some(Comparison::Changed(_))) { "rotate" } else { "keep" };
+                    row.detail = match comparison {
+                        None | Some(Comparison::Current) => "the value has not changed".to_owned(),
+                        Some(Comparison::Replaced(text)) => text.clone(),
+                        Some(Comparison::Changed(answer)) => summary(answer.plan.as_ref()),
+                    };
                 }
                 _ => {}
             }
-            rows.push((action, subject, detail));
+            rows.push(row);
         }
         show_steps(self.name, &rows, session)
     }
@@ -122,22 +147,13 @@ impl Work<'_> {
     /// create.
     async fn planned(&self, index: usize, id: &str, expected: u64, session: &Session) -> Result<String, Report> {
         let spec = &self.stack.services[index].value;
-        let secrets = session.secrets().await?;
-        let is_known = |grant: &v1::Grant| secrets.iter().any(|secret| secret.name == grant.secret_name);
+        let is_known = |grant: &v1::Grant| self.secrets.iter().any(|secret| secret.name == grant.secret_name);
         if !spec.grants.iter().all(is_known) {
             return Ok("with new secrets".to_owned());
         }
         let message = v1::UpdateServiceRequest { plan_only: true, ..update_request(spec, id, expected) };
         let answer = session.call(message).await?;
-        Ok(told(&answer.plan.unwrap_or_default()))
-    }
-
-    /// Compares a file's value with the versions of its secret. Returns also the secret as it was before the deployment.
-    async fn compared(&self, index: usize, session: &Session) -> Result<(Comparison, v1::Secret), Report> {
-        let name = &self.stack.secrets[index].name;
-        let mut secrets = self.secrets.iter();
-        let secret = secrets.find(|secret| secret.name.eq_ignore_ascii_case(name)).cloned().unwrap_or_default();
-        Ok((compared(name, &secret, self.values[index].as_ref(), session).await?.0, secret))
+        Ok(summary(answer.plan.as_ref()))
     }
 
     async fn all(&mut self, steps: &[Step], session: &mut Session) -> Result<(), Report> {
@@ -154,9 +170,9 @@ impl Work<'_> {
         let done: Vec<String> = self.done.iter().map(|done| format!("{} {}", done.what, done.name)).collect();
         let left: Vec<String> = left
             .iter()
-            .filter(|step| !matches!(step, Step::KeepService(..)))
-            .map(|step| self.words(step))
-            .map(|(action, subject, _)| format!("{action} {subject}"))
+            .filter(|step| !matches!(step, Step::KeepService(..) | Step::KeepSecret(_)))
+            .map(|step| self.describe(step))
+            .map(|row| format!("{} {}", row.action, row.subject))
             .collect();
         let done = if done.is_empty() { "nothing".to_owned() } else { done.join(", ") };
         let message = format!("{}\ndone: {done}\nnot done: {}", report.message, left.join(", "));
@@ -172,16 +188,16 @@ impl Work<'_> {
         let outcome = if detach {
             if !self.done.is_empty() {
                 let command = format!("wardroom stack ps {}", self.name);
-                follow_service::accepted(session, &command, false);
+                follow::service::accepted(session, &command, false);
             }
             None
         } else {
             Some(self.wait(session).await)
         };
         if session.output.is_json() {
-            let steps: Value = self.done.iter().map(Done::json).collect();
+            let steps: Value = self.done.iter().map(CompletedStep::json).collect();
             let document = json!({ "stack": self.name, "done": steps });
-            session.output.json(&follow_service::document(document, outcome.as_ref()))?;
+            session.output.json(&follow::service::document(document, outcome.as_ref()))?;
         }
         outcome.unwrap_or(Ok(()))
     }
@@ -192,8 +208,8 @@ impl Work<'_> {
         let mut failed = Vec::new();
         for done in self.done.iter().filter(|done| !done.rotation.is_empty()) {
             let (followed, ended) =
-                follow_rotation::follow(&done.rotation, done.index, ExpectedEnd::Forward, session).await;
-            let is_over = followed.is_some_and(|followed| follow_rotation::is_over(&followed.rotation));
+                follow::rotation::wait(&done.rotation, done.index, ExpectedEnd::Forward, session).await;
+            let is_over = followed.is_some_and(|followed| inspect::rotation::is_over(&followed.rotation));
             let ended = ended.map_err(|report| match report.exit {
                 Exit::Failure if is_over => report.hint(format!(
                     "find the cause with `wardroom secret holders {}`, correct the file, then deploy again",
@@ -207,12 +223,16 @@ impl Work<'_> {
         }
         let services = ["service created", "service updated"];
         let changed = self.done.iter().filter(|done| services.contains(&done.what));
-        let changed =
-            changed.map(|done| Change { service_id: done.id.clone(), index: done.index, before: done.before.clone() });
+        let changed = changed.map(|done| ServiceChange {
+            service_id: done.id.clone(),
+            index: done.index,
+            before: done.before.clone(),
+        });
         // Services without a change may still not run.
-        let kept = self.kept.iter().map(|id| Change { service_id: id.clone(), index: 0, before: None });
+        let kept = self.kept.iter().map(|id| ServiceChange { service_id: id.clone(), index: 0, before: None });
+        let mut watch = ServiceWatch::default();
         for change in changed.chain(kept) {
-            batch::keep(&mut failed, follow_service::wait(session, &change, false).await)?;
+            batch::keep(&mut failed, follow::service::wait(&change, &mut watch, false, session).await)?;
         }
         self.note_network_hosts(session).await?;
         batch::combine_errors(failed)
@@ -251,7 +271,7 @@ impl Work<'_> {
             Step::CreateService(index) => self.create_service(*index, session).await,
             Step::UpdateService { index, id, expected, before } => {
                 let done = self.update_service(*index, id, *expected, session).await?;
-                self.done.push(Done { before: before.clone(), ..done });
+                self.done.push(CompletedStep { before: before.clone(), ..done });
                 Ok(())
             }
             Step::KeepService(index, id) => {
@@ -259,14 +279,18 @@ impl Work<'_> {
                 let name = &self.stack.services[*index].value.name;
                 session.output.line_before_end(&format!("Service {name} is up to date"))
             }
+            Step::KeepSecret(name) => {
+                session.output.note(&format!("note: secret {name} stays: {STILL_IN_USE}"));
+                Ok(())
+            }
             Step::RemoveService(name) => {
                 remove::object("service", name, name, session).await?;
-                self.done.push(Done::of("service removed", name));
+                self.done.push(CompletedStep::of("service removed", name));
                 Ok(())
             }
             Step::RemoveSecret(name) => {
                 remove::object("secret", name, name, session).await?;
-                self.done.push(Done::of("secret removed", name));
+                self.done.push(CompletedStep::of("secret removed", name));
                 Ok(())
             }
         }
@@ -284,24 +308,28 @@ impl Work<'_> {
             template_driver: wanted.template_driver.clone(),
             ..Default::default()
         };
-        let made = session.call(message).await.map_err(failed("create secret", &wanted.name))?;
-        self.done.push(Done { id: made.id, index: made.index, version: 1, ..Done::of("secret created", &wanted.name) });
+        let response = session.call(message).await.map_err(failed("create secret", &wanted.name))?;
+        self.done.push(CompletedStep {
+            id: response.id,
+            index: response.index,
+            version: 1,
+            ..CompletedStep::of("secret created", &wanted.name)
+        });
         Ok(())
     }
 
     /// Creates a new version if the file has a new value. Docker refuses changed values here.
     async fn compare_secret(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
         let name = &self.stack.secrets[index].name;
-        let (comparison, before) = self.compared(index, session).await.map_err(failed("update secret", name))?;
-        match comparison {
-            Comparison::Current if last_deployed(&before) == before.current => return Ok(()),
-            Comparison::Current => return note_deployed(name, before.current, session).await,
-            Comparison::Replaced(text) => {
-                let restore = format!("to use the file's value, run `wardroom secret rotate {name} FILE`");
-                session.output.note(&format!("note: secret {name}: {text}; {restore}"));
-                return Ok(());
+        let Some(before) = self.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(name)) else {
+            return Ok(());
+        };
+        match self.comparisons.get(&index) {
+            Some(Comparison::Changed(_)) => {}
+            Some(Comparison::Current) if last_deployed(before) != before.current => {
+                return note_deployed(name, before.current, session).await;
             }
-            Comparison::Changed(_) => {}
+            _ => return Ok(()),
         }
         let message = v1::RotateSecretRequest {
             reference: name.clone(),
@@ -309,18 +337,18 @@ impl Work<'_> {
             if_changed: true,
             ..Default::default()
         };
-        let made = session.call(message).await.map_err(failed("update secret", name))?;
-        if made.version == 0 {
+        let response = session.call(message).await.map_err(failed("update secret", name))?;
+        if response.version == 0 {
             return Ok(());
         }
-        session.output.line_before_end(&format!("Updating secret {name} (version {})", made.version))?;
-        self.done.push(Done {
-            index: made.index,
-            version: made.version,
-            rotation: made.rotation_id,
-            ..Done::of("secret updated", name)
+        session.output.line_before_end(&format!("Updating secret {name} (version {})", response.version))?;
+        self.done.push(CompletedStep {
+            index: response.index,
+            version: response.version,
+            rotation: response.rotation_id,
+            ..CompletedStep::of("secret updated", name)
         });
-        note_deployed(name, made.version, session).await
+        note_deployed(name, response.version, session).await
     }
 
     async fn label_secret(&mut self, index: usize, change: &LabelChange, session: &mut Session) -> Result<(), Report> {
@@ -331,8 +359,12 @@ impl Work<'_> {
             label_rm: change.remove.clone(),
             ..Default::default()
         };
-        let made = session.call(message).await.map_err(failed("update secret", name))?;
-        self.done.push(Done { id: made.id, index: made.index, ..Done::of("secret labelled", name) });
+        let response = session.call(message).await.map_err(failed("update secret", name))?;
+        self.done.push(CompletedStep {
+            id: response.id,
+            index: response.index,
+            ..CompletedStep::of("secret labelled", name)
+        });
         Ok(())
     }
 
@@ -344,8 +376,12 @@ impl Work<'_> {
             registry_login: self.login(spec)?,
             ..Default::default()
         };
-        let made = session.call(message).await.map_err(failed("create service", &spec.name))?;
-        self.done.push(Done { id: made.id, index: made.index, ..Done::of("service created", &spec.name) });
+        let response = session.call(message).await.map_err(failed("create service", &spec.name))?;
+        self.done.push(CompletedStep {
+            id: response.id,
+            index: response.index,
+            ..CompletedStep::of("service created", &spec.name)
+        });
         Ok(())
     }
 
@@ -355,18 +391,18 @@ impl Work<'_> {
         id: &str,
         expected: u64,
         session: &mut Session,
-    ) -> Result<Done, Report> {
+    ) -> Result<CompletedStep, Report> {
         let spec = &self.stack.services[index].value;
         session.output.line_before_end(&format!("Updating service {} (id: {id})", spec.name))?;
         let message =
             v1::UpdateServiceRequest { registry_login: self.login(spec)?, ..update_request(spec, id, expected) };
-        let made = session.call(message).await.map_err(failed("update service", &spec.name))?;
-        Ok(Done { id: made.id, index: made.index, ..Done::of("service updated", &spec.name) })
+        let response = session.call(message).await.map_err(failed("update service", &spec.name))?;
+        Ok(CompletedStep { id: response.id, index: response.index, ..CompletedStep::of("service updated", &spec.name) })
     }
 }
 
 #[derive(Default)]
-struct Done {
+struct CompletedStep {
     /// What the step did, such as `secret created`. Also used in the JSON output.
     what: &'static str,
     name: String,
@@ -380,7 +416,7 @@ struct Done {
     before: Option<v1::UpdateStatus>,
 }
 
-impl Done {
+impl CompletedStep {
     fn of(what: &'static str, name: &str) -> Self {
         Self { what, name: name.to_owned(), ..Self::default() }
     }
@@ -404,7 +440,7 @@ fn update_request(spec: &v1::ServiceSpec, id: &str, expected: u64) -> v1::Update
 }
 
 /// Records the version that has the file's value, so that the next deployment knows whether the file has changed.
-async fn note_deployed(name: &str, version: u32, session: &Session) -> Result<(), Report> {
+pub async fn note_deployed(name: &str, version: u32, session: &Session) -> Result<(), Report> {
     let message = v1::UpdateSecretRequest {
         reference: name.to_owned(),
         label_add: [(DEPLOYED.to_owned(), version.to_string())].into(),
@@ -423,13 +459,40 @@ fn login(image: &str, is_wanted: bool) -> Result<Option<v1::Confidential>, Repor
     if !is_wanted || image.is_empty() {
         return Ok(None);
     }
-    image::registry_login(image, &connect::environment)
+    image::registry_login(image, &endpoint::environment)
 }
 
 impl LabelChange {
-    fn words(&self) -> String {
+    fn describe(&self) -> String {
         let added = self.add.keys().map(|key| format!("+{key}"));
         let removed = self.remove.iter().map(|key| format!("-{key}"));
         added.chain(removed).collect::<Vec<_>>().join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_deployment_lists_finished_and_missing_steps() {
+        let work = Deployment {
+            name: "shop",
+            stack: &Stack::default(),
+            secrets: &[],
+            values: Vec::new(),
+            comparisons: BTreeMap::new(),
+            done: vec![
+                CompletedStep::of("secret created", "shop_db"),
+                CompletedStep::of("service created", "shop_web"),
+            ],
+            kept: Vec::new(),
+            with_login: false,
+        };
+        let left = [Step::RemoveService("shop_old".into()), Step::KeepSecret("shop_key".into())];
+        assert_eq!(
+            work.stopped(Report::failure("no leader"), &left).message,
+            "no leader\ndone: secret created shop_db, service created shop_web\nnot done: remove service shop_old"
+        );
     }
 }

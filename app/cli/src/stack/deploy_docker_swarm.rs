@@ -2,24 +2,26 @@
 //! supports every key of a compose file, but cannot change a secret. So a changed secret gets a new version, and a
 //! second compose file that names it.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::AsRawFd;
 use std::process::{Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use wardroom_api::{EngineHost, v1};
+use wardroom_api::EngineHost;
+use wardroom_commands::arguments::StackDeploy;
+use wardroom_engine::{Engine, escaped};
 use wardroom_report::{Exit, Report};
+use wardroom_spec::compose::{Problems, Stack, override_file};
 
-use super::{Comparison, StepRow, check_name, compared, files, show_steps};
-use crate::Session;
-use crate::arguments::StackDeploy;
-use crate::compose::{Problems, StackSecret, Version, override_file};
-use crate::config::CONFIG;
+use super::steps::external_networks;
+use super::{StepRow, check_name, files, show_steps, swarm_versions};
+use crate::session::Session;
 
 /// The first version of Docker's client that can wait for a stack.
-const WAITS: u32 = 26;
+const FIRST_WITH_DETACH: u32 = 26;
+/// The first version of Docker's client that has `docker stack config`.
+const FIRST_WITH_CONFIG: u32 = 23;
 
 pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
@@ -30,25 +32,28 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     // Problems with other keys are ignored here, because Docker's client checks them.
     let stack = files.stack(&deploy.name, &mut Problems::default())?;
     let values = files::values(&stack.secrets, &files.folder, &mut problems);
-    files::tell_remarks(&problems, &mut session.output);
+    files::note_warnings(&problems, &mut session.output);
     problems.check()?;
 
-    let (versions, mut steps) = versions(&stack.secrets, values, session).await?;
+    let engine = session.target.engine()?;
+    check_networks(&stack, &engine).await?;
+    let (versions, mut steps) = swarm_versions::choose(&stack, &values, session).await?;
+    drop(values);
+    session.output.flush()?;
+    if let Some(input) = &mut input {
+        input.rewind().map_err(|error| Report::failure(format!("cannot read standard input again: {error}")))?;
+    }
     if deploy.plan {
-        steps.push((
-            "deploy",
-            format!("stack {}", deploy.name),
-            "Docker prints the changes during the deployment".to_owned(),
-        ));
+        if client >= FIRST_WITH_CONFIG {
+            check_files(deploy)?;
+        }
+        let detail = "Docker checks the services and prints the changes only during the deployment";
+        steps.push(StepRow { action: "deploy", subject: format!("stack {}", deploy.name), detail: detail.to_owned() });
         return show_steps(&deploy.name, &steps, session);
     }
     let tree = files.tree.as_ref();
     let second = tree.and_then(|tree| override_file(tree, &files.folder, &versions));
     let second = second.map(|text| in_memory(&text)).transpose()?;
-    session.output.flush()?;
-    if let Some(input) = &mut input {
-        input.rewind().map_err(|error| Report::failure(format!("cannot read standard input again: {error}")))?;
-    }
     let mut docker = command(deploy, host, client);
     if let Some(second) = &second {
         docker.arg("-c").arg(format!("/proc/self/fd/{}", second.as_raw_fd()));
@@ -61,12 +66,11 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
         return Err(Report::failure(format!("`docker stack deploy` failed: {ended}"))
             .hint("see its output above; completed steps remain, and another deployment continues from there"));
     }
-    let engine = session.target.engine()?;
     wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
     if session.output.is_json() {
         return show_steps(&deploy.name, &steps, session);
     }
-    if client < WAITS && !deploy.detach {
+    if client < FIRST_WITH_DETACH && !deploy.detach {
         let text = format!(
             "this version of docker cannot wait for a stack; `wardroom stack ps {}` shows its tasks",
             deploy.name
@@ -76,58 +80,29 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     Ok(())
 }
 
-type Versions = BTreeMap<(&'static str, String), Version>;
-
-/// The current name of each secret in the files. Changed secrets get the next version's name.
-async fn versions(
-    wanted: &[StackSecret],
-    values: Vec<Option<v1::Value>>,
-    session: &mut Session,
-) -> Result<(Versions, Vec<StepRow>), Report> {
-    let present = session.secrets().await?;
-    let (mut versions, mut steps) = (BTreeMap::new(), Vec::new());
-    for (one, value) in wanted.iter().zip(values) {
-        let (kind, noun, plain) = match one.name.strip_prefix(CONFIG) {
-            Some(plain) => ("configs", "config", plain),
-            None => ("secrets", "secret", one.name.as_str()),
-        };
-        let subject = format!("{noun} {plain}");
-        let there = present.iter().find(|secret| secret.name == one.name);
-        let (Some(value), Some(there)) = (value, there) else {
-            let is_new = there.is_none();
-            steps.push((if is_new { "create" } else { "keep" }, subject, String::new()));
-            continue;
-        };
-        let (comparison, answer) = compared(&there.id, there, Some(&value), session).await?;
-        let current = there.versions.iter().find(|version| version.number == there.current);
-        let current = current.map_or_else(Default::default, |current| (current.name.clone(), current.number));
-        let ((name, number), uses_file) = match comparison {
-            Comparison::Current => {
-                steps.push(("keep", subject, "the value has not changed".to_owned()));
-                (current, true)
-            }
-            Comparison::Replaced(text) if there.current == 0 => {
-                let hint =
-                    format!("put a new value into the file, or remove the {noun} with `wardroom {noun} rm {plain}`");
-                return Err(Report::new(Exit::Conflict, format!("{subject}: {text}")).hint(hint));
-            }
-            Comparison::Replaced(text) => {
-                let restore = format!("to use the file's value, run `wardroom {noun} rotate {plain} FILE`");
-                session.output.note(&format!("note: {subject}: {text}; {restore}"));
-                steps.push(("keep", subject, text));
-                (current, false)
-            }
-            Comparison::Changed(_) => {
-                steps.push(("rotate", subject, format!("becomes {}", answer.version_name)));
-                ((answer.version_name, answer.version), true)
-            }
-        };
-        if name != plain || !uses_file {
-            let labels = uses_file.then(|| wardroom_docker::labels_of(plain, number));
-            versions.insert((kind, one.key.clone()), Version { name, labels });
+/// Refuses an external network that the swarm lacks, as Docker's client would.
+async fn check_networks(stack: &Stack, engine: &Engine) -> Result<(), Report> {
+    for name in external_networks(stack) {
+        if engine.get(&format!("/networks/{}", escaped(name))).await.is_err_and(|error| error.is_not_found()) {
+            return Err(Report::usage(format!("network not found: {name}")).hint(format!(
+                "nothing was changed; it is external, so create it with `docker network create --driver overlay {name}`"
+            )));
         }
     }
-    Ok((versions, steps))
+    Ok(())
+}
+
+/// Has Docker's client read the files, with which it also begins a deployment.
+fn check_files(deploy: &StackDeploy) -> Result<(), Report> {
+    let mut docker = Command::new("docker");
+    docker.args(["stack", "config"]).stdout(Stdio::null());
+    for path in &deploy.files.paths {
+        docker.arg("-c").arg(path);
+    }
+    if docker.status().map_err(|error| no_client(&error))?.success() {
+        return Ok(());
+    }
+    Err(Report::failure("Docker's client refuses the compose file").hint("correct what it names above"))
 }
 
 fn command(deploy: &StackDeploy, host: &EngineHost, client: u32) -> Command {
@@ -144,7 +119,7 @@ fn command(deploy: &StackDeploy, host: &EngineHost, client: u32) -> Command {
     if let Some(when) = &deploy.resolve_image {
         docker.args(["--resolve-image", when]);
     }
-    if client >= WAITS {
+    if client >= FIRST_WITH_DETACH {
         docker.arg(format!("--detach={}", deploy.detach));
     }
     docker
@@ -164,9 +139,9 @@ fn variables(host: &EngineHost) -> Vec<(&'static str, String)> {
 
 /// Parses the major version: 28 for `Docker version 28.2.2, build e6534b4`.
 fn version() -> Result<u32, Report> {
-    let said = Command::new("docker").arg("--version").output().map_err(|error| no_client(&error))?;
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    let number = said.split_whitespace().nth(2).and_then(|version| version.split('.').next());
+    let printed = Command::new("docker").arg("--version").output().map_err(|error| no_client(&error))?;
+    let printed = String::from_utf8_lossy(&printed.stdout).into_owned();
+    let number = printed.split_whitespace().nth(2).and_then(|version| version.split('.').next());
     Ok(number.and_then(|number| number.parse().ok()).unwrap_or(0))
 }
 

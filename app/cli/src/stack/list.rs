@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use wardroom_api::v1;
+use wardroom_commands::arguments::{List, TaskListing};
+use wardroom_commands::output::{Table, natural_order};
 use wardroom_report::{Exit, Report};
+use wardroom_spec::compose::NAMESPACE;
 
 use super::{check_name, labels, members};
-use crate::arguments::{List, TaskListing};
-use crate::compose::NAMESPACE;
 use crate::filter::Filters;
-use crate::output::{Table, natural_order};
-use crate::service::list::{self, Running};
-use crate::{Session, tasks};
+use crate::service::list::{self, StatusByService};
+use crate::session::Session;
+use crate::tasks;
 
 /// Lists the stacks. A stack without services is listed as long as it has secrets.
 pub async fn stacks(session: &mut Session) -> Result<(), Report> {
@@ -52,8 +53,8 @@ pub async fn tasks(stack: &str, listing: &TaskListing, session: &mut Session) ->
     let mut found = Vec::new();
     let services = of(stack, session).await?;
     for service in &services {
-        let ask = v1::ListRequest { service: service.id.clone(), ..Default::default() };
-        found.extend(tasks::listed(session, ask).await?);
+        let request = v1::ListRequest { service: service.id.clone(), ..Default::default() };
+        found.extend(tasks::listed(session, request).await?);
     }
     tasks::print(found, listing, !services.is_empty(), session).await
 }
@@ -69,7 +70,7 @@ async fn of(stack: &str, session: &mut Session) -> Result<Vec<v1::Service>, Repo
     Ok(services)
 }
 
-fn document(service: &v1::Service, running: &Running) -> Value {
+fn document(service: &v1::Service, running: &StatusByService) -> Value {
     let mut document = list::document(service, running);
     document["image"] = list::image(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default())).into();
     document

@@ -1,26 +1,30 @@
-//! `wardroom stack`: runs its subcommands. [`crate::compose`] interprets the compose files; this module reads them and
-//! changes the cluster.
+//! `wardroom stack`: runs its subcommands. [`wardroom_spec::compose`] interprets the compose files; this module reads
+//! them and changes the cluster.
 
+mod check;
+pub mod compare;
 mod deploy;
 mod deploy_docker_swarm;
 mod files;
 pub mod list;
 pub mod remove;
 mod steps;
+mod swarm_versions;
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 use wardroom_api::v1;
-use wardroom_docker::earlier_values::{Replaced, replaced};
+use wardroom_commands::arguments::{StackConfig, StackDeploy};
+use wardroom_commands::connection::endpoint::EndpointKind;
+use wardroom_commands::output::{Output, Table, natural_order};
 use wardroom_report::Report;
+use wardroom_spec::compose::{NAMESPACE, absolute_paths, emit, escape, is_name, shape};
 use wardroom_view::format::service_name;
 
-use crate::Session;
-use crate::arguments::{StackConfig, StackDeploy};
-use crate::compose::{NAMESPACE, absolute_paths, emit, escape, is_name, shape};
-use crate::connect::EndpointKind;
-use crate::output::{Output, Table, natural_order};
+use crate::session::Session;
+
+pub(crate) use self::deploy::note_deployed;
 
 /// On a Docker Swarm, Docker's client handles the whole deployment, because a stack file can contain everything that
 /// Docker knows.
@@ -37,7 +41,7 @@ pub fn config(config: &StackConfig, output: &mut Output) -> Result<(), Report> {
     if let Some(tree) = files.tree.as_ref().filter(|_| !config.skip_interpolation) {
         shape(tree, &mut problems);
     }
-    files::tell_remarks(&problems, output);
+    files::note_warnings(&problems, output);
     problems.check()?;
     match files.tree {
         Some(tree) if config.skip_interpolation => output.text(&emit(&tree)),
@@ -46,12 +50,17 @@ pub fn config(config: &StackConfig, output: &mut Output) -> Result<(), Report> {
     }
 }
 
-/// What a step of a deployment does, to what, and a detail.
-type StepRow = (&'static str, String, String);
+/// A step of a deployment, as `--plan` shows it.
+pub struct StepRow {
+    action: &'static str,
+    /// Such as `service web`.
+    subject: String,
+    detail: String,
+}
 
 fn show_steps(stack: &str, steps: &[StepRow], session: &mut Session) -> Result<(), Report> {
     let mut table = Table::new(&["ACTION", "SUBJECT", "DETAIL"]);
-    for (action, subject, detail) in steps {
+    for StepRow { action, subject, detail } in steps {
         table.row([*action, subject, detail]);
     }
     if session.output.is_json() {
@@ -85,57 +94,4 @@ async fn members(stack: &str, session: &Session) -> Result<(Vec<v1::Service>, Ve
     secrets.retain(|secret| is_of(&secret.labels, stack));
     secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
     Ok((services, secrets))
-}
-
-/// How a file's value relates to its secret.
-enum Comparison {
-    /// The current version has the value.
-    Current,
-    /// The secret was rotated or revoked since the last deployment, and the file was not changed. The text says so.
-    Replaced(String),
-    /// The file has a new value. The text summarizes the manager's plan.
-    Changed(String),
-}
-
-/// Compares a file's value with the versions of the secret, which only the managers can do. Returns also their answer.
-async fn compared(
-    reference: &str,
-    secret: &v1::Secret,
-    value: Option<&v1::Value>,
-    session: &Session,
-) -> Result<(Comparison, v1::RotateSecretResponse), Report> {
-    let value = match value.and_then(|value| value.source.as_ref()) {
-        Some(v1::value::Source::Bytes(bytes)) => Some(v1::Value::from_bytes(bytes.clone())),
-        _ => None,
-    };
-    let reference = reference.to_owned();
-    let message = v1::RotateSecretRequest { reference, value, plan_only: true, if_changed: true, ..Default::default() };
-    let answer = session.call(message).await?;
-    // There is no plan if the current version has the value.
-    Ok((answer.plan.as_ref().map_or(Comparison::Current, |plan| compare(secret, plan)), answer))
-}
-
-fn compare(secret: &v1::Secret, plan: &v1::Plan) -> Comparison {
-    let stays = match secret.current {
-        0 => "the secret is revoked".to_owned(),
-        current => format!("version {current} stays"),
-    };
-    match replaced(secret, plan) {
-        None => Comparison::Changed(told(plan)),
-        Some(Replaced::Since(version)) => Comparison::Replaced(format!(
-            "the file still has the value of version {version}, which was replaced since; {stays}"
-        )),
-        Some(Replaced::Unknown(version)) => Comparison::Replaced(format!(
-            "the secret was rotated, and version {version}, which had the file's value, was deleted, so it is unknown \
-             whether the file has changed; {stays}"
-        )),
-    }
-}
-
-/// Summarizes a manager's plan in one line.
-fn told(plan: &v1::Plan) -> String {
-    let steps = plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail));
-    let blocked = plan.checks.iter().filter(|check| check.level() == v1::CheckLevel::Blocked);
-    let texts: Vec<String> = steps.chain(blocked.map(|check| format!("blocked: {}", check.text))).collect();
-    texts.join("; ")
 }

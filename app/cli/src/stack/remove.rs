@@ -7,7 +7,8 @@ use wardroom_report::{Exit, Report};
 use wardroom_view::format::service_name;
 
 use super::{check_name, is_of, members};
-use crate::{Session, batch};
+use crate::batch;
+use crate::session::Session;
 
 pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
     stacks.iter().try_for_each(|stack| check_name(stack))?;
@@ -40,8 +41,8 @@ async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Re
         return Ok(());
     }
     let exit = failed.first().map_or(Exit::Failure, |report| report.exit);
-    let whys: Vec<&str> = failed.iter().map(|report| report.message.as_str()).collect();
-    let text = format!("failed to remove some resources from stack: {stack}\n{}", whys.join("\n"));
+    let messages: Vec<&str> = failed.iter().map(|report| report.message.as_str()).collect();
+    let text = format!("failed to remove some resources from stack: {stack}\n{}", messages.join("\n"));
     Err(Report::new(exit, text)
         .hint("everything else was removed; resolve the errors above, then remove the stack again"))
 }
@@ -51,7 +52,9 @@ async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Re
 async fn networks(stack: &str, session: &mut Session) -> Result<Vec<Value>, Report> {
     let networks = if session.target.is_swarm() {
         let engine = session.target.engine()?;
-        wardroom_docker::remove_stack_networks(&engine, stack).await.map_err(Report::failure)?
+        wardroom_docker::remove_stack_networks(&engine, stack)
+            .await
+            .map_err(|error| Report::failure(error.to_string()))?
     } else {
         let mut networks = session.cluster().await?.networks;
         networks.retain(|created| created.network.as_ref().is_some_and(|network| is_of(&network.labels, stack)));

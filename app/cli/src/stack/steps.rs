@@ -1,14 +1,14 @@
-//! Lists the steps that change the cluster to what the compose files describe, and refuses external networks that do
-//! not exist. This module changes nothing itself.
+//! Lists the steps that change the cluster to what the compose files describe, and the external networks that it
+//! does not know. This module changes nothing itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1;
 use wardroom_docker::earlier_values::DEPLOYED;
+use wardroom_spec::compose::{At, NAMESPACE, OF_EVERY_ENGINE, Origin, Problems, Stack, StackSecret};
 use wardroom_view::format::service_name;
 
 use super::{is_of, labels};
-use crate::compose::{At, NAMESPACE, OF_EVERY_ENGINE, Origin, Problems, Stack, StackSecret};
 
 /// One change. The indexes refer to the stack's lists.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +30,8 @@ pub enum Step {
     KeepService(usize, String),
     RemoveService(String),
     RemoveSecret(String),
+    /// The files no longer name this secret, but it cannot be removed before an update is over.
+    KeepSecret(String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,16 +40,25 @@ pub struct LabelChange {
     pub remove: Vec<String>,
 }
 
-pub struct Present<'a> {
+pub struct ExistingObjects<'a> {
     pub services: &'a [v1::Service],
     pub secrets: &'a [v1::Secret],
 }
 
 /// Lists the steps. Secrets come first, because services need them; removals come last.
-pub fn steps(stack: &mut Stack, name: &str, present: &Present<'_>, prune: bool, problems: &mut Problems) -> Vec<Step> {
+pub fn steps(
+    stack: &mut Stack,
+    name: &str,
+    present: &ExistingObjects<'_>,
+    prune: bool,
+    problems: &mut Problems,
+) -> Vec<Step> {
     let mut steps = Vec::new();
     for (index, wanted) in stack.secrets.iter().enumerate() {
-        secret(index, wanted, name, present, &mut steps, problems);
+        // As in Docker, an external secret has to exist only if a service uses it.
+        if wanted.origin != Origin::External || is_used(stack, &wanted.name) {
+            secret(index, wanted, name, present, &mut steps, problems);
+        }
     }
     for (index, wanted) in stack.services.iter_mut().enumerate() {
         steps.extend(service(index, wanted, name, present, problems));
@@ -58,11 +69,16 @@ pub fn steps(stack: &mut Stack, name: &str, present: &Present<'_>, prune: bool, 
     steps
 }
 
+/// Whether a service of the stack has a grant of the secret with this name.
+pub fn is_used(stack: &Stack, secret: &str) -> bool {
+    stack.services.iter().flat_map(|service| &service.value.grants).any(|grant| grant.secret_name == secret)
+}
+
 fn secret(
     index: usize,
     wanted: &StackSecret,
     stack: &str,
-    present: &Present<'_>,
+    present: &ExistingObjects<'_>,
     steps: &mut Vec<Step>,
     problems: &mut Problems,
 ) {
@@ -110,7 +126,7 @@ fn service(
     index: usize,
     wanted: &mut At<v1::ServiceSpec>,
     stack: &str,
-    present: &Present<'_>,
+    present: &ExistingObjects<'_>,
     problems: &mut Problems,
 ) -> Option<Step> {
     let spec = &mut wanted.value;
@@ -134,7 +150,8 @@ fn service(
     for grant in spec.grants.iter_mut().filter(|grant| grant.on_change() == v1::OnChange::Unspecified) {
         let mut same = before.grants.iter().filter(|old| old.target == grant.target);
         if let Some(old) = same.find(|old| old.secret_name == grant.secret_name) {
-            (grant.on_change, grant.signal) = (old.on_change, old.signal.clone());
+            grant.on_change = old.on_change;
+            grant.signal = old.signal.clone();
         }
     }
     if bare(before) == bare(spec) {
@@ -165,7 +182,7 @@ fn bare(spec: &v1::ServiceSpec) -> v1::ServiceSpec {
 }
 
 /// Services that the files do not name, and such secrets unless a remaining service reads them.
-fn pruned(stack: &Stack, name: &str, present: &Present<'_>) -> Vec<Step> {
+fn pruned(stack: &Stack, name: &str, present: &ExistingObjects<'_>) -> Vec<Step> {
     let services: BTreeSet<String> = stack.services.iter().map(|spec| spec.value.name.to_lowercase()).collect();
     let secrets: BTreeSet<String> = stack.secrets.iter().map(|secret| secret.name.to_lowercase()).collect();
     let is_gone = |service: &&v1::Service| {
@@ -188,34 +205,36 @@ fn pruned(stack: &Stack, name: &str, present: &Present<'_>) -> Vec<Step> {
     });
     let mut steps: Vec<Step> =
         gone.iter().map(|service| Step::RemoveService(service_name(service).to_owned())).collect();
-    steps.extend(old.map(|secret| Step::RemoveSecret(secret.name.clone())));
+    let updated = present.services.iter().filter(stays).filter_map(|service| service.spec.as_ref());
+    let in_update: BTreeSet<&String> = updated.flat_map(|spec| &spec.grants).map(|grant| &grant.secret_name).collect();
+    steps.extend(
+        old.map(|secret| secret.name.clone())
+            .map(|name| if in_update.contains(&name) { Step::KeepSecret(name) } else { Step::RemoveSecret(name) }),
+    );
     steps
 }
 
 /// The format since which a cluster stores networks. Before, only the engines know which ones exist.
 const WITH_NETWORKS: u32 = 5;
 
-pub fn check_networks(stack: &Stack, present: &[v1::Service], cluster: &v1::Cluster, problems: &mut Problems) {
+/// The external networks that the cluster does not know. The engines of the workers may still have them.
+pub fn unknown_networks<'a>(stack: &'a Stack, present: &[v1::Service], cluster: &v1::Cluster) -> BTreeSet<&'a str> {
     if cluster.format < WITH_NETWORKS {
-        return;
+        return BTreeSet::new();
     }
     let runs = present.iter().filter_map(|service| service.spec.as_ref()?.run.as_ref());
     let created = cluster.networks.iter().map(|network| &network.name);
-    let mut known: BTreeSet<&str> = runs.flat_map(|run| &run.networks).chain(created).map(String::as_str).collect();
+    let known: BTreeSet<&str> = runs.flat_map(|run| &run.networks).chain(created).map(String::as_str).collect();
+    let mut networks = external_networks(stack);
+    networks.retain(|name| !known.contains(name));
+    networks
+}
+
+/// The networks that the services use, and that neither the stack nor every engine has.
+pub fn external_networks(stack: &Stack) -> BTreeSet<&str> {
+    let names = stack.services.iter().flat_map(|service| external(&service.value));
     // `network_mode: default` is a network of every engine, too.
-    known.extend(OF_EVERY_ENGINE.iter().chain(&["default"]));
-    for service in &stack.services {
-        for name in external(&service.value) {
-            // Each network is reported only once.
-            if known.insert(name) {
-                let text = format!(
-                    "network not found: {name}; it is external, so create it before the stack with `docker network \
-                     create --driver overlay {name}`, with DOCKER_HOST set to the docker.sock of this cluster"
-                );
-                problems.refuse(&service.place, text);
-            }
-        }
-    }
+    names.filter(|name| !OF_EVERY_ENGINE.contains(name) && *name != "default").collect()
 }
 
 /// The networks of a service that the stack does not define.

@@ -1,15 +1,16 @@
 //! Tests that only missing changes are made, and that objects of other stacks are not changed.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+use wardroom_spec::compose::{DeployContext, convert, read, shape};
+
 use super::*;
-use crate::compose::{DeployContext, convert, read, shape};
 
 fn stack(text: &str) -> Stack {
     let mut problems = Problems::default();
     let tree = read("c.yml", text.as_bytes(), &mut problems).unwrap();
     let compose = shape(&tree, &mut problems);
-    let around = DeployContext { stack: "shop", folder: "/", lookup: &|_| None, file: &|_| Ok(Vec::new()) };
-    let stack = convert(&compose, &around, &mut problems);
+    let context = DeployContext { stack: "shop", folder: "/", lookup: &|_| None, file: &|_| Ok(Vec::new()) };
+    let stack = convert(&compose, &context, &mut problems);
     assert_eq!(problems.lines(), Vec::<String>::new());
     stack
 }
@@ -42,7 +43,7 @@ fn deployed(stack: &Stack) -> (Vec<v1::Service>, Vec<v1::Secret>) {
 
 fn to_do(text: &str, services: &[v1::Service], secrets: &[v1::Secret], prune: bool) -> (Vec<Step>, Vec<String>) {
     let mut problems = Problems::default();
-    let present = Present { services, secrets };
+    let present = ExistingObjects { services, secrets };
     let steps = steps(&mut stack(text), "shop", &present, prune, &mut problems);
     (steps, problems.lines())
 }
@@ -95,7 +96,8 @@ fn objects_of_other_stacks_are_not_changed() {
 
 #[test]
 fn pruning_removes_only_unnamed_and_unused_objects() {
-    let old = "services: {web: {image: x, secrets: [db, kept]}, old: {image: x, secrets: [gone]}}\nsecrets: {db: {file: db}, kept: \
+    let old = "services: {web: {image: x, secrets: [db, kept]}, old: {image: x, secrets: [gone]}}\n\
+               secrets: {db: {file: db}, kept: \
                {file: k}, gone: {file: g}}\n";
     let (mut services, secrets) = deployed(&stack(old));
     services.push(v1::Service {
@@ -118,24 +120,34 @@ fn pruning_removes_only_unnamed_and_unused_objects() {
 }
 
 #[test]
-fn external_networks_must_exist() {
+fn external_networks_that_the_cluster_lacks_are_listed() {
     let own = stack(
         "services:\n  api: {image: x, networks: [edge, default]}\n  web: {image: x, networks: [edge, host]}\n\
          networks: {edge: {external: true}}",
     );
-    let refused = |present: &[v1::Service], cluster: &v1::Cluster| {
-        let mut problems = Problems::default();
-        check_networks(&own, present, cluster, &mut problems);
-        problems.lines()
+    let unknown = |present: &[v1::Service], cluster: &v1::Cluster| {
+        unknown_networks(&own, present, cluster).into_iter().collect::<Vec<_>>()
     };
     let empty = v1::Cluster { format: WITH_NETWORKS, ..v1::Cluster::default() };
-    let lines = refused(&[], &empty);
-    assert!(lines.len() == 1 && lines[0].starts_with("c.yml:2:3: network not found: edge; "), "{lines:?}");
+    assert_eq!(unknown(&[], &empty), ["edge"]);
 
     let created = v1::ClusterNetwork { name: "edge".into(), ..v1::ClusterNetwork::default() };
-    assert_eq!(refused(&[], &v1::Cluster { networks: vec![created], ..empty.clone() }), [""; 0]);
+    assert_eq!(unknown(&[], &v1::Cluster { networks: vec![created], ..empty.clone() }), [""; 0]);
     let other = stack("services: {proxy: {image: x, networks: [edge]}}\nnetworks: {edge: {name: edge}}");
     let other = v1::Service { spec: Some(other.services[0].value.clone()), ..v1::Service::default() };
-    assert_eq!(refused(&[other], &empty), [""; 0], "another stack defines it");
-    assert_eq!(refused(&[], &v1::Cluster::default()), [""; 0], "a network of the engines may exist");
+    assert_eq!(unknown(&[other], &empty), [""; 0], "another stack defines it");
+    assert_eq!(unknown(&[], &v1::Cluster::default()), [""; 0], "a network of the engines may exist");
+}
+
+#[test]
+fn an_external_secret_that_no_service_uses_need_not_exist() {
+    let text = "services: {web: {image: x}}\nsecrets: {out: {external: true}}\nconfigs: {site: {external: true}}\n";
+    assert_eq!(to_do(text, &[], &[], false), (vec![Step::CreateService(0)], Vec::new()));
+}
+
+#[test]
+fn a_secret_is_not_pruned_while_an_update_takes_it_away() {
+    let (services, secrets) = deployed(&stack(TEXT));
+    let (steps, _) = to_do("services: {web: {image: x}}", &services, &secrets, true);
+    assert_eq!(steps.last(), Some(&Step::KeepSecret("shop_db".into())));
 }

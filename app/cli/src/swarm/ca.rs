@@ -5,11 +5,14 @@ use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind, NodeState};
 use wardroom_api::{ClusterView, WatchFeed};
 use wardroom_ca::key_id_of;
+use wardroom_commands::arguments::SwarmCa;
+use wardroom_commands::time;
 use wardroom_report::Report;
+use wardroom_spec::duration;
 
-use crate::arguments::SwarmCa;
-use crate::wait::next_message;
-use crate::{Session, duration, plan, time};
+use crate::follow::wait::next_message;
+use crate::plan;
+use crate::session::Session;
 
 const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node, Kind::Operator];
 
@@ -20,30 +23,32 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
     }
     let mut request =
         v1::RotateRootRequest { certificate_life_ms: ca.cert_expiry.map(duration::millis), ..Default::default() };
-    if !plan::approve(&mut request, ca.asking, "rotate the root of", (Kind::Cluster, ""), session).await? {
+    if !plan::approve(&mut request, ca.confirmation, "rotate the root of", (Kind::Cluster, ""), session).await? {
         return Ok(());
     }
     let mut answer = session.call(request).await?;
     if ca.detach {
-        session
-            .output
-            .note("note: nodes get new certificates one after another; `wardroom swarm ca --format json` shows how many are left");
+        session.output.note(
+            "note: nodes get new certificates one after another; `wardroom swarm ca --format json` shows how \
+                   many are left",
+        );
         return finish(ca, &answer, None, session);
     }
     let progress = follow(ca, &answer, session).await?;
     if answer.root_certificate.is_empty() {
         let cluster = session.cluster().await?;
-        (answer.fingerprint, answer.root_certificate) = (cluster.root_fingerprint, cluster.root_certificate);
+        answer.fingerprint = cluster.root_fingerprint;
+        answer.root_certificate = cluster.root_certificate;
     }
     finish(ca, &answer, Some(&progress), session)
 }
 
 /// Refuses options that have no effect without `--rotate`, with Docker's message.
 fn check(ca: &SwarmCa) -> Result<(), Report> {
-    if ca.rotate || (ca.cert_expiry.is_none() && !ca.asking.plan) {
+    if ca.rotate || (ca.cert_expiry.is_none() && !ca.confirmation.plan) {
         return Ok(());
     }
-    let flag = if ca.asking.plan { "--plan" } else { "--cert-expiry" };
+    let flag = if ca.confirmation.plan { "--plan" } else { "--cert-expiry" };
     Err(Report::usage(format!("`{flag}` flag requires the `--rotate` flag to update the CA"))
         .hint("to change the validity of certificates without a new root, use `wardroom swarm update --cert-expiry`"))
 }
@@ -100,7 +105,7 @@ impl Progress {
                 progress.down.push(node.hostname.clone());
             }
         }
-        let operators = view.operators.values();
+        let operators = view.operators.values().filter(|operator| operator.unix_user.is_empty());
         progress.operators = operators.filter(|operator| !is_new(&operator.certificate_issuer)).count();
         progress.waiting.sort();
         progress.down.sort();
@@ -121,9 +126,9 @@ impl Progress {
 
 /// The first names, and how many more there are.
 fn abbreviated(names: &[String]) -> String {
-    const MOST: usize = 4;
-    let shown = names.iter().take(MOST).cloned().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(MOST) {
+    const NAMES_MAX: usize = 4;
+    let shown = names.iter().take(NAMES_MAX).cloned().collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
@@ -131,13 +136,13 @@ fn abbreviated(names: &[String]) -> String {
 
 /// Waits until every node that is up has a certificate of the new root. There is no deadline. If the command is
 /// interrupted, the rotation continues.
-async fn follow(ca: &SwarmCa, made: &v1::RotateRootResponse, session: &mut Session) -> Result<Progress, Report> {
-    let mut issuers = vec![made.fingerprint.clone()];
-    issuers.extend(key_id_of(&made.root_certificate));
+async fn follow(ca: &SwarmCa, response: &v1::RotateRootResponse, session: &mut Session) -> Result<Progress, Report> {
+    let mut issuers = vec![response.fingerprint.clone()];
+    issuers.extend(key_id_of(&response.root_certificate));
     // A Docker Swarm shows its new root only when the rotation has ended.
-    let is_shown = !made.root_certificate.is_empty();
+    let is_shown = !response.root_certificate.is_empty();
     if !ca.quiet && is_shown {
-        session.output.note(&format!("desired root digest: sha256:{}", made.fingerprint));
+        session.output.note(&format!("desired root digest: sha256:{}", response.fingerprint));
     }
     if !ca.quiet {
         session.output.note("note: the rotation continues without this command; Ctrl-C ends only the command");
@@ -147,7 +152,7 @@ async fn follow(ca: &SwarmCa, made: &v1::RotateRootResponse, session: &mut Sessi
     let mut shown = None;
     loop {
         let message = next_message(&mut feed, &mut session.output).await?;
-        if !view.apply(&message) || view.index < made.index {
+        if !view.apply(&message) || view.index < response.index {
             continue;
         }
         if !is_shown {
@@ -169,7 +174,7 @@ async fn follow(ca: &SwarmCa, made: &v1::RotateRootResponse, session: &mut Sessi
 /// Names the nodes that are left, and prints the new root.
 fn finish(
     ca: &SwarmCa,
-    made: &v1::RotateRootResponse,
+    response: &v1::RotateRootResponse,
     progress: Option<&Progress>,
     session: &mut Session,
 ) -> Result<(), Report> {
@@ -191,9 +196,9 @@ fn finish(
     }
     if session.output.is_json() {
         return session.output.json(&json!({
-            "fingerprint": made.fingerprint,
-            "certificate": made.root_certificate,
-            "index": made.index,
+            "fingerprint": response.fingerprint,
+            "certificate": response.root_certificate,
+            "index": response.index,
             "renewed": progress.map(|progress| progress.renewed),
             "down": progress.map(|progress| progress.down.clone()),
             "operators_left": progress.map(|progress| progress.operators),
@@ -202,7 +207,7 @@ fn finish(
     if ca.quiet || ca.detach {
         return Ok(());
     }
-    session.output.text(&pem_text(&made.root_certificate))
+    session.output.text(&pem_text(&response.root_certificate))
 }
 
 #[cfg(test)]

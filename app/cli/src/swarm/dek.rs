@@ -1,21 +1,26 @@
-//! `wardroom swarm dek`: rotates the DEKs of all managers, or lists them with the log and snapshots that each one encrypts.
-//! The facts come from the managers themselves. For managers that do not answer, they come from the cluster's last record.
+//! `wardroom swarm dek`: rotates the DEKs of all managers, or lists them with the log and snapshots that each one
+//! encrypts. The facts come from the managers themselves. For managers that do not answer, they come from the cluster's
+//! last record.
 
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind, Role};
+use wardroom_commands::arguments::SwarmDek;
+use wardroom_commands::output::{Table, natural_order};
+use wardroom_commands::{object, time};
 use wardroom_report::Report;
+use wardroom_spec::enum_names;
+use wardroom_view::format::size;
 
-use crate::arguments::SwarmDek;
-use crate::follow_keys::{self, KeyTarget};
-use crate::output::{Table, natural_order, object};
-use crate::{Session, enum_names, plan, swarm, time};
+use crate::follow::keys::KeyTarget;
+use crate::session::Session;
+use crate::{follow, plan, swarm};
 
 pub async fn run(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if dek.rotate {
         return rotate(dek, session).await;
     }
-    if dek.asking.plan {
+    if dek.confirmation.plan {
         return Err(Report::usage("`--plan` flag requires the `--rotate` flag")
             .hint("without --rotate the keys are only listed, and nothing changes"));
     }
@@ -38,17 +43,18 @@ async fn show(session: &mut Session) -> Result<(), Report> {
 
 async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateDekRequest::default();
-    if !plan::approve(&mut request, dek.asking, "rotate the DEKs of", (Kind::Cluster, ""), session).await? {
+    if !plan::approve(&mut request, dek.confirmation, "rotate the DEKs of", (Kind::Cluster, ""), session).await? {
         return Ok(());
     }
-    let made = session.call(request).await?;
-    let mut document = json!({ "order": made.order, "index": made.index });
+    let response = session.call(request).await?;
+    let mut document = json!({ "order": response.order, "index": response.index });
     if dek.detach {
-        let given = format!("DEK rotation {} has started; the managers complete it without this command.", made.order);
-        return session.output.tell(&given, &document);
+        let given =
+            format!("DEK rotation {} has started; the managers complete it without this command.", response.order);
+        return session.output.line_or_json(&given, &document);
     }
-    let aim = KeyTarget { index: made.index, order: made.order, ..KeyTarget::default() };
-    let parts = follow_keys::follow(aim, false, session).await;
+    let target = KeyTarget { index: response.index, order: response.order, ..KeyTarget::default() };
+    let parts = follow::keys::wait(target, false, session).await;
     if session.output.is_json() {
         document["complete"] = parts.is_complete().into();
         document["managers"] = parts.json();
@@ -60,7 +66,7 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if parts.is_complete() {
         return Ok(());
     }
-    Err(follow_keys::late(&format!("DEK rotation {} is not finished", made.order), &parts))
+    Err(follow::keys::incomplete_error(&format!("DEK rotation {} is not finished", response.order), &parts))
 }
 
 const HEADINGS: &[&str] =
@@ -186,7 +192,10 @@ impl Deks<'_> {
     }
 
     fn order_json(&self, order: &v1::DekOrder) -> Value {
-        let done = |done: &v1::DekOrderDone| json!({ "node_id": done.node_id, "hostname": self.view.hostname(&done.node_id), "at": time::rfc3339(done.at_ms) });
+        let done = |done: &v1::DekOrderDone| {
+            let hostname = self.view.hostname(&done.node_id);
+            json!({ "node_id": done.node_id, "hostname": hostname, "at": time::rfc3339(done.at_ms) })
+        };
         json!({
             "number": order.number,
             "reason": enum_names::dek_reason(order),
@@ -279,13 +288,13 @@ fn others(keys: &v1::KeyStatus) -> Vec<(v1::DekUse, &'static str)> {
 
 fn log(used: &v1::DekUse) -> String {
     let segments = enum_names::count(used.segments as usize, "segment");
-    format!("{segments}, {}", enum_names::bytes(used.log_bytes))
+    format!("{segments}, {}", size(used.log_bytes))
 }
 
 fn snapshots(used: &v1::DekUse) -> String {
     match used.snapshots {
         0 => "-".to_owned(),
-        number => format!("{number}, {}", enum_names::bytes(used.snapshot_bytes)),
+        number => format!("{number}, {}", size(used.snapshot_bytes)),
     }
 }
 

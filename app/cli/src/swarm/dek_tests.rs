@@ -91,23 +91,38 @@ fn nodes() -> ClusterView {
 
 #[test]
 fn every_dek_that_still_encrypts_data_has_a_line() {
-    let (status, cluster, nodes) = (status(), cluster(), nodes());
+    let status = status();
+    let cluster = cluster();
+    let nodes = nodes();
     let deks = Deks { status: &status, cluster: &cluster, view: &nodes };
+    let table = deks.table(181_000).render();
+    let cells = |line: &str| {
+        let cells = line.split("   ").map(str::trim).filter(|cell| !cell.is_empty());
+        cells.collect::<Vec<_>>().join("|")
+    };
     assert_eq!(
-        deks.table(181_000).render(),
-        "MANAGER   DEK   CHECK      AGE         RECORDS   LOG                 SNAPSHOTS   ORDER    UNLOCK KEY      STATE\n\
-         host-m1   4     0a0b0c0d   3 minutes   12        1 segment, 1 KiB    1, 512 B    3        epoch 2         ok\n\
-         host-m2   3     0a0b0c0d   3 minutes   12        2 segments, 2 KiB   1, 512 B    2 of 3   none            rotating: snapshot\n\
-         \u{20}         4                            0         0 segments, 0 B     -                                    new\n\
-         \u{20}         2                            7         1 segment, 1 KiB    -                                    old\n\
-         host-m3   3     01020304   3 minutes                                             2 of 3   epoch 1 (old)   does not answer: connection refused\n"
+        table.lines().map(cells).collect::<Vec<_>>(),
+        [
+            "MANAGER|DEK|CHECK|AGE|RECORDS|LOG|SNAPSHOTS|ORDER|UNLOCK KEY|STATE",
+            "host-m1|4|0a0b0c0d|3 minutes|12|1 segment, 1.0 KiB|1, 512 bytes|3|epoch 2|ok",
+            "host-m2|3|0a0b0c0d|3 minutes|12|2 segments, 2.0 KiB|1, 512 bytes|2 of 3|none|rotating: snapshot",
+            "4|0|0 segments, 0 bytes|-|new",
+            "2|7|1 segment, 1.0 KiB|-|old",
+            "host-m3|3|01020304|3 minutes|2 of 3|epoch 1 (old)|does not answer: connection refused",
+        ]
     );
+    let column = |text: &str| table.lines().find_map(|line| line.find(text));
+    for (heading, cell) in [("LOG", "0 segments"), ("ORDER", "2 of 3"), ("STATE", "new"), ("STATE", "does not")] {
+        assert_eq!(column(cell), column(heading), "{cell}");
+    }
     assert_eq!(deks.owed(), ["DEK rotation 3 (db v1 shredded) is not finished on host-m2, host-m3"]);
 }
 
 #[test]
 fn the_json_contains_the_same_facts_and_no_key() {
-    let (status, cluster, nodes) = (status(), cluster(), nodes());
+    let status = status();
+    let cluster = cluster();
+    let nodes = nodes();
     let document = Deks { status: &status, cluster: &cluster, view: &nodes }.json();
     assert_eq!(document["managers"][1]["uses"][1]["log_bytes"], 2048);
     assert_eq!((&document["managers"][0]["owes"], &document["managers"][1]["owes"]), (&json!([]), &json!([3])));
@@ -119,7 +134,8 @@ fn the_json_contains_the_same_facts_and_no_key() {
 
 #[test]
 fn a_cluster_without_dek_rotations_has_none_unfinished() {
-    let (status, nodes) = (v1::StatusResponse::default(), nodes());
+    let status = v1::StatusResponse::default();
+    let nodes = nodes();
     let cluster = v1::Cluster::default();
     let deks = Deks { status: &status, cluster: &cluster, view: &nodes };
     assert_eq!((deks.order(0), deks.order(2)), ("-".to_owned(), "2".to_owned()));

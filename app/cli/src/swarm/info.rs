@@ -5,22 +5,24 @@ use std::fmt::Write as _;
 use serde_json::{Value, json};
 use wardroom_api::Word;
 use wardroom_api::v1::{self, LocalState, Role};
+use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};
 
-use crate::swarm::{self, unlock};
-use crate::{Session, time};
+use super::unlock;
+use crate::session::Session;
+use crate::swarm;
 
 /// The state of the lock, which the daemon's answer does not contain.
 enum Lock {
     Unknown,
     /// The manager is locked.
-    Waits(v1::LockFacts),
+    Locked(v1::LockFacts),
     /// The manager is unlocked.
-    Open(Box<v1::Cluster>),
+    Unlocked(Box<v1::Cluster>),
 }
 
 pub async fn run(session: &mut Session) -> Result<(), Report> {
-    let info = session.ask_daemon(v1::InfoRequest {}).await?;
+    let info = session.call_daemon(v1::InfoRequest {}).await?;
     let lock = lock(&info, session).await;
     if session.output.is_json() {
         return session.output.json(&document(&info, &lock));
@@ -33,8 +35,8 @@ pub async fn run(session: &mut Session) -> Result<(), Report> {
 async fn lock(info: &v1::InfoResponse, session: &mut Session) -> Lock {
     session.stale = true;
     let known = match (info.state(), info.role()) {
-        (LocalState::Locked, _) => unlock::facts(session).await.map(Lock::Waits),
-        (LocalState::Active, Role::Manager) => session.cluster().await.map(|cluster| Lock::Open(Box::new(cluster))),
+        (LocalState::Locked, _) => unlock::facts(session).await.map(Lock::Locked),
+        (LocalState::Active, Role::Manager) => session.cluster().await.map(|cluster| Lock::Unlocked(Box::new(cluster))),
         _ => Ok(Lock::Unknown),
     };
     known.unwrap_or(Lock::Unknown)
@@ -61,8 +63,8 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
     });
     match lock {
         Lock::Unknown => {}
-        Lock::Waits(facts) => document["Lock"] = unlock::facts_json(facts),
-        Lock::Open(cluster) => {
+        Lock::Locked(facts) => document["Lock"] = unlock::facts_json(facts),
+        Lock::Unlocked(cluster) => {
             document["Cluster"]["Spec"] = json!({ "EncryptionConfig": { "AutoLockManagers": cluster.autolock } });
         }
     }
@@ -71,10 +73,11 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
 
 fn page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
     let role = if info.role() == Role::Unspecified { "" } else { info.role().word() };
-    let (waits, autolock) = match lock {
-        Lock::Unknown => (String::new(), String::new()),
-        Lock::Waits(facts) => (unlock::waits(facts), "on".to_owned()),
-        Lock::Open(cluster) => (String::new(), swarm::autolock(cluster)),
+    let waits = if let Lock::Locked(facts) = lock { unlock::waits(facts) } else { String::new() };
+    let autolock = match lock {
+        Lock::Unknown => String::new(),
+        Lock::Locked(_) => "on".to_owned(),
+        Lock::Unlocked(cluster) => swarm::autolock(cluster),
     };
     let lines = [
         ("Swarm", info.state().word()),
@@ -129,7 +132,7 @@ mod tests {
             role: Role::Manager.into(),
             ..v1::InfoResponse::default()
         };
-        let waits = Lock::Waits(v1::LockFacts {
+        let waits = Lock::Locked(v1::LockFacts {
             locked: true,
             managers: vec![v1::LockedManager {
                 hostname: "m1".into(),
@@ -155,7 +158,7 @@ mod tests {
             ..v1::InfoResponse::default()
         };
         let open = |autolock| {
-            Lock::Open(Box::new(v1::Cluster {
+            Lock::Unlocked(Box::new(v1::Cluster {
                 autolock,
                 keys: Some(v1::ClusterKeys { unlock_key_epoch: 3, ..v1::ClusterKeys::default() }),
                 ..v1::Cluster::default()

@@ -4,11 +4,14 @@ use std::path::Path;
 
 use serde_json::json;
 use wardroom_api::{Word, manager_address, v1};
+use wardroom_commands::arguments::{SwarmInit, SwarmJoin};
 use wardroom_report::{Report, sanitize};
+use wardroom_spec::duration;
 
-use crate::arguments::{SwarmInit, SwarmJoin};
-use crate::swarm::{self, join_token, unlock_key};
-use crate::{Session, duration, extract_key, password_prompt};
+use super::{join_token, unlock_key};
+use crate::input::{extract_key, password_prompt};
+use crate::session::Session;
+use crate::swarm;
 
 /// Longer than every join token.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
@@ -26,7 +29,7 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         name: init.name.clone().unwrap_or_default(),
         autolock: init.autolock,
     };
-    let answer = session.ask_daemon(message).await?;
+    let answer = session.call_daemon(message).await?;
     if session.output.is_json() {
         let token = answer.worker_token.as_ref().map(swarm::text_of).transpose()?;
         let document = json!({ "node_id": answer.node_id, "address": answer.address, "worker_token": token });
@@ -35,7 +38,7 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         }
         return session.output.json(&document);
     }
-    session.output.text(&welcome(&answer)?)?;
+    session.output.text(&init_message(&answer)?)?;
     if init.autolock {
         session.output.text("\n")?;
         show_unlock_key(answer.unlock_key.as_ref(), session).await?;
@@ -55,7 +58,7 @@ async fn show_unlock_key(key: Option<&v1::Confidential>, session: &mut Session) 
 }
 
 /// Docker's text after `swarm init`.
-fn welcome(answer: &v1::InitResponse) -> Result<String, Report> {
+fn init_message(answer: &v1::InitResponse) -> Result<String, Report> {
     let mut text = format!("Swarm initialized: current node ({}) is now a manager.\n\n", sanitize(&answer.node_id));
     if let Some(worker_token) = &answer.worker_token {
         text += &join_token::instruction("worker", swarm::text_of(worker_token)?, &answer.address);
@@ -72,10 +75,10 @@ pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report>
         availability: join.availability.into(),
         token: Some(join_token(join.token.as_deref(), join.token_file.as_deref())?),
     };
-    let answer = session.ask_daemon(message).await?;
+    let answer = session.call_daemon(message).await?;
     let role = answer.role().word();
     let document = json!({ "node_id": answer.node_id, "role": role });
-    session.output.tell(&format!("This node joined a swarm as a {role}."), &document)
+    session.output.line_or_json(&format!("This node joined a swarm as a {role}."), &document)
 }
 
 fn remotes(texts: &[String]) -> Result<Vec<String>, Report> {
@@ -108,8 +111,8 @@ fn token_in(text: &[u8]) -> v1::Confidential {
 }
 
 pub async fn leave(force: bool, session: &mut Session) -> Result<(), Report> {
-    session.ask_daemon(v1::LeaveRequest { force }).await?;
-    session.output.tell("Node left the swarm.", &json!({ "left": true }))
+    session.call_daemon(v1::LeaveRequest { force }).await?;
+    session.output.line_or_json("Node left the swarm.", &json!({ "left": true }))
 }
 
 #[cfg(test)]
@@ -129,7 +132,7 @@ mod tests {
             unlock_key: None,
         };
         assert_eq!(
-            welcome(&answer).unwrap(),
+            init_message(&answer).unwrap(),
             "Swarm initialized: current node (n8kdc5qz2w0x4v6b7m1l3j9fp) is now a manager.\n\
              \n\
              To add a worker to this swarm, run the following command:\n\

@@ -2,16 +2,19 @@
 
 use serde_json::{Value, json};
 use wardroom_api::{Word, v1};
+use wardroom_commands::arguments::SwarmJoinToken;
+use wardroom_commands::requests::swarm::{role, rotate_join_token_request};
+use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};
+use wardroom_spec::enum_names;
 
-use crate::arguments::SwarmJoinToken;
-use crate::swarm::text_of;
-use crate::{Session, duration, enum_names, time};
+use super::text_of;
+use crate::session::Session;
 
 pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<(), Report> {
     let role = role(&arguments.role)?;
     let answer = if arguments.rotate {
-        let message = rotate_request(arguments)?;
+        let message = rotate_join_token_request(arguments)?;
         session.call(message).await?
     } else {
         let message = v1::GetJoinTokenRequest { role: role.into() };
@@ -29,11 +32,11 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
             let rotated = format!("Successfully rotated {word} join token.\n\n");
             session.output.text(&rotated)?;
         }
-        let mut said = instruction(word, token, &answer.address);
+        let mut printed = instruction(word, token, &answer.address);
         if session.target.is_swarm() {
-            said = said.replace("wardroom swarm join", "docker swarm join");
+            printed = printed.replace("wardroom swarm join", "docker swarm join");
         }
-        session.output.text(&said)?;
+        session.output.text(&printed)?;
     }
     match limits(&facts, time::now_ms()) {
         Some(limits) if !arguments.quiet && !session.output.is_json() => {
@@ -42,22 +45,6 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
         _ => {}
     }
     Ok(())
-}
-
-pub fn rotate_request(arguments: &SwarmJoinToken) -> Result<v1::RotateJoinTokenRequest, Report> {
-    Ok(v1::RotateJoinTokenRequest {
-        role: role(&arguments.role)?.into(),
-        ttl_ms: arguments.ttl.map_or(0, duration::millis),
-        max_uses: arguments.max_uses.unwrap_or_default(),
-    })
-}
-
-fn role(text: &str) -> Result<v1::Role, Report> {
-    match text {
-        "worker" => Ok(v1::Role::Worker),
-        "manager" => Ok(v1::Role::Manager),
-        other => Err(Report::usage(format!("unknown role {}", sanitize(other))).hint("write worker or manager")),
-    }
 }
 
 /// Docker's text with the join command.
@@ -107,11 +94,6 @@ mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use super::*;
-
-    #[test]
-    fn only_two_roles_have_tokens() {
-        assert_eq!(role("boss").unwrap_err().message, "unknown role boss");
-    }
 
     #[test]
     fn the_limits_of_a_token_are_described() {

@@ -15,8 +15,8 @@ use serde_json::json;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
+use wardroom_spec::enum_names;
 
-use crate::enum_names;
 use crate::session::{LONG_DEADLINE, Session};
 
 /// An unlock key, a share or a token as text. All of them are printable ASCII.
@@ -68,7 +68,7 @@ pub async fn step_down(to: Option<&str>, session: &mut Session) -> Result<(), Re
         "leader": leader, "leader_id": answer.leader, "gap_ms": answer.gap_ms, "index": answer.index,
     });
     let text = format!("Manager {leader} is now the leader; changes were delayed by {} ms.", answer.gap_ms);
-    session.output.tell(&text, &document)
+    session.output.line_or_json(&text, &document)
 }
 
 #[cfg(test)]
@@ -76,7 +76,7 @@ mod lock_state_tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use super::*;
-    use crate::holders::tests::nodes;
+    use crate::fixture::nodes;
 
     fn cluster(autolock: bool, epoch: u32, kept_at_ms: i64) -> v1::Cluster {
         let manager = |node_id: &str, unlock_key_epoch, locks| v1::ManagerKeys {

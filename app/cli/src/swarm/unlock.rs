@@ -1,18 +1,19 @@
-//! `wardroom swarm unlock` and `lock`. An unlock takes a key or shares until all managers behind the socket are unlocked.
-//! Malformed keys, wrong keys, too many attempts and unlocked managers have different errors and exit codes.
+//! `wardroom swarm unlock` and `lock`. An unlock takes a key or shares until all managers behind the socket are
+//! unlocked. Malformed keys, wrong keys, too many attempts and unlocked managers have different errors and exit codes.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wardroom_api::{CallError, v1};
+use wardroom_commands::arguments::SwarmUnlock;
+use wardroom_commands::output::natural_order;
+use wardroom_commands::{object, time};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report};
 
-use crate::arguments::SwarmUnlock;
-use crate::output::{natural_order, object};
+use super::unlock_key_input::KeySource;
+use crate::plan;
 use crate::session::{LONG_DEADLINE, Session};
-use crate::swarm::unlock_key_input::KeySource;
-use crate::{plan, time};
 
 /// Docker's error messages.
 const NOT_LOCKED: &str = "swarm is not locked";
@@ -23,28 +24,30 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
     let mut source = KeySource::open(unlock)?;
     let mut facts = facts(session).await?;
     check_locked(&facts)?;
-    if source.is_person() {
+    if source.is_interactive() {
         session.output.note(&waits(&facts));
     }
     let mut is_begun = false;
     while facts.locked {
         let Some(key) = source.next(&prompt(&facts))? else {
-            return Err(ended(&facts, is_begun, source.is_person()));
+            return Err(ended(&facts, is_begun, source.is_interactive()));
         };
         is_begun = true;
         let message = v1::UnlockRequest { key: Some(v1::Confidential::new(key.expose().to_vec())) };
         match session.client.call_within(LONG_DEADLINE, message).await {
             Ok(next) => {
                 // On a terminal, the next prompt shows the accepted shares.
-                let is_prompted = source.is_person() && next.shares_have > facts.shares_have;
-                if let Some(news) = news(&facts, &next).filter(|_| !is_prompted) {
-                    session.output.note(&news);
+                let is_prompted = source.is_interactive() && next.shares_have > facts.shares_have;
+                if let Some(progress_note) = progress_note(&facts, &next).filter(|_| !is_prompted) {
+                    session.output.note(&progress_note);
                 }
                 facts = next;
             }
             // After the first accepted share, a typing error does not end the command, because other people may have
             // entered their shares already.
-            Err(CallError::Invalid(text)) if source.is_person() && facts.shares_have > 0 => session.output.note(&text),
+            Err(CallError::Invalid(text)) if source.is_interactive() && facts.shares_have > 0 => {
+                session.output.note(&text);
+            }
             Err(refused) => return Err(refusal(refused, &self::facts(session).await.unwrap_or(facts))),
         }
     }
@@ -56,19 +59,18 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
 
 /// The state of the managers behind the socket.
 pub async fn facts(session: &Session) -> Result<v1::LockFacts, Report> {
-    session.ask_lock(v1::GetLockRequest {}).await
+    session.call_lock(v1::GetLockRequest {}).await
 }
 
 fn check_locked(facts: &v1::LockFacts) -> Result<(), Report> {
     if facts.locked {
         return Ok(());
     }
-    let (text, next) = if facts.cluster_id.is_empty() {
-        (NOT_PART, "create a cluster with `wardroom swarm init`, or join one with `wardroom swarm join`")
-    } else {
-        (NOT_LOCKED, "`wardroom swarm info` shows the state of this machine")
-    };
-    Err(Report::new(Exit::Conflict, text).hint(next))
+    if facts.cluster_id.is_empty() {
+        return Err(Report::new(Exit::Conflict, NOT_PART)
+            .hint("create a cluster with `wardroom swarm init`, or join one with `wardroom swarm join`"));
+    }
+    Err(Report::new(Exit::Conflict, NOT_LOCKED).hint("`wardroom swarm info` shows the state of this machine"))
 }
 
 /// `manager-1, manager-2 wait for the unlock key of epoch 2 (check 0a1b2c3d)`, with one part for each key.
@@ -100,7 +102,7 @@ fn accepted(facts: &v1::LockFacts) -> String {
 }
 
 /// Describes what an accepted key or share has changed.
-fn news(before: &v1::LockFacts, now: &v1::LockFacts) -> Option<String> {
+fn progress_note(before: &v1::LockFacts, now: &v1::LockFacts) -> Option<String> {
     if !now.locked {
         return None;
     }
@@ -116,8 +118,8 @@ fn news(before: &v1::LockFacts, now: &v1::LockFacts) -> Option<String> {
 }
 
 /// The error if the input ended before all managers were unlocked.
-fn ended(facts: &v1::LockFacts, is_begun: bool, by_person: bool) -> Report {
-    if !is_begun && by_person {
+fn ended(facts: &v1::LockFacts, is_begun: bool, is_interactive: bool) -> Report {
+    if !is_begun && is_interactive {
         return Report::new(Exit::Locked, "cancelled, the swarm is still locked").hint(waits(facts));
     }
     if !is_begun {
@@ -181,7 +183,7 @@ pub async fn lock(yes: bool, session: &mut Session) -> Result<(), Report> {
     if plan::may_ask(yes) {
         confirm(session).await?;
     }
-    let facts = session.ask_lock(v1::CloseRequest {}).await?;
+    let facts = session.call_lock(v1::CloseRequest {}).await?;
     if session.output.is_json() {
         return session.output.json(&facts_json(&facts));
     }

@@ -4,13 +4,14 @@
 use serde_json::{Value, json};
 use wardroom_api::CallError;
 use wardroom_api::v1::{self, Kind};
+use wardroom_commands::arguments::SwarmUnlockKey;
+use wardroom_commands::connection::endpoint::ClusterEndpoint;
 use wardroom_report::{Exit, Report};
 use zeroize::Zeroizing;
 
-use crate::arguments::SwarmUnlockKey;
-use crate::connect::ClusterEndpoint;
-use crate::follow_keys::{self, KeyTarget};
-use crate::{Session, plan, swarm};
+use crate::follow::keys::KeyTarget;
+use crate::session::Session;
+use crate::{follow, plan, swarm};
 
 /// The note in JSON output that does not contain the new unlock key.
 pub const UNLOCK_KEY_NOTE: &str =
@@ -47,7 +48,7 @@ async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mu
 }
 
 fn check(arguments: &SwarmUnlockKey) -> Result<(), Report> {
-    if arguments.asking.plan && !arguments.rotate {
+    if arguments.confirmation.plan && !arguments.rotate {
         return Err(Report::usage("`--plan` flag requires the `--rotate` flag")
             .hint("without --rotate the command only shows the key"));
     }
@@ -72,7 +73,7 @@ async fn read(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::GetUn
 async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateUnlockKeyRequest::default();
     let about = (Kind::Cluster, "");
-    if !plan::approve(&mut request, arguments.asking, "rotate the unlock key of", about, session).await? {
+    if !plan::approve(&mut request, arguments.confirmation, "rotate the unlock key of", about, session).await? {
         return Ok(());
     }
     session.call(request).await?;
@@ -99,7 +100,7 @@ fn print(
     if arguments.rotate {
         session.output.text("Successfully rotated manager unlock key.\n\n")?;
     }
-    session.output.text(&for_whom(shown.page(), &session.target))?;
+    session.output.text(&with_unlock_command(shown.page(), &session.target))?;
     if let Some(threshold) = shown.threshold {
         session
             .output
@@ -109,7 +110,7 @@ fn print(
 }
 
 /// Managers of a Docker Swarm are unlocked with Docker's client, so the text names its command.
-fn for_whom(page: Zeroizing<String>, target: &ClusterEndpoint) -> Zeroizing<String> {
+fn with_unlock_command(page: Zeroizing<String>, target: &ClusterEndpoint) -> Zeroizing<String> {
     if target.is_swarm() {
         return Zeroizing::new(page.replace("`wardroom swarm unlock`", "`docker swarm unlock`"));
     }
@@ -121,7 +122,7 @@ pub async fn show_new(session: &mut Session) -> Result<KeyTarget, Report> {
     let message = v1::GetUnlockKeyRequest::default();
     let answer = session.call(message).await.map_err(|error| unseen(error.into()))?;
     let key = answer.key.as_ref().ok_or_else(none_is_set).and_then(swarm::text_of);
-    let printed = key.and_then(|key| session.output.text(&for_whom(unlock_text(key), &session.target)));
+    let printed = key.and_then(|key| session.output.text(&with_unlock_command(unlock_text(key), &session.target)));
     printed.map_err(unseen)?;
     activate(answer.epoch, session).await
 }
@@ -175,12 +176,12 @@ pub async fn activate(epoch: u32, session: &Session) -> Result<KeyTarget, Report
 
 /// Activates the key like [`activate`], and waits until every manager needs it.
 pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &mut Session) -> Result<(), Report> {
-    let aim = activate(epoch, session).await?;
+    let target = activate(epoch, session).await?;
     if detach {
         return Ok(());
     }
-    let parts = follow_keys::follow(aim, quiet, session).await;
-    follow_keys::check("the unlock key is active", &parts, session)
+    let parts = follow::keys::wait(target, quiet, session).await;
+    follow::keys::check("the unlock key is active", &parts, session)
 }
 
 /// The error if a new key could not be read or printed. The key is not active, so no operator is locked out.
@@ -243,7 +244,8 @@ impl<'a> PrintedKey<'a> {
         };
         let numbered = self.lines.iter().zip(1..).map(|(share, number)| format!("{number:>5}  {share}\n"));
         Zeroizing::new(format!(
-            "To unlock a swarm manager after it restarts, any {threshold} of {} people run the `wardroom swarm unlock`\n\
+            "To unlock a swarm manager after it restarts, any {threshold} of {} people run the `wardroom swarm \
+             unlock`\n\
              command, one after another, and provide their share:\n\n{}\n\
              These shares cannot be combined with shares from another call.\n",
             self.lines.len(),

@@ -6,18 +6,18 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
+use wardroom_commands::arguments::SwarmUnlock;
 use wardroom_keys::SecretBytes;
 use wardroom_report::{Report, sanitize};
 
-use crate::arguments::SwarmUnlock;
-use crate::{extract_key, password_prompt};
+use crate::input::{extract_key, password_prompt};
 
 /// Longer than every key and share. A longer line is refused.
 const LINE_BYTES_MAX: usize = 1024;
 const INSTEAD: &str = "pipe the key in, or use --key-file FILE|- or --key-fd N";
 
 pub enum KeySource {
-    Person,
+    Terminal,
     Lines(Lines),
 }
 
@@ -47,19 +47,19 @@ impl KeySource {
             (None, Some(number)) => {
                 Self::file(&PathBuf::from(format!("/proc/self/fd/{number}")), format!("descriptor {number}"))
             }
-            (None, None) if io::stdin().is_terminal() => Ok(Self::Person),
+            (None, None) if io::stdin().is_terminal() => Ok(Self::Terminal),
             (None, None) => Ok(Self::stdin()),
         }
     }
 
-    pub fn is_person(&self) -> bool {
-        matches!(self, Self::Person)
+    pub fn is_interactive(&self) -> bool {
+        matches!(self, Self::Terminal)
     }
 
     /// The next key or share without surrounding white space, or `None` at the end.
     pub fn next(&mut self, prompt: &str) -> Result<Option<SecretBytes>, Report> {
         match self {
-            Self::Person => {
+            Self::Terminal => {
                 let line = password_prompt::ask_or_end(prompt, INSTEAD)?;
                 Ok(line.map(|line| {
                     let found = extract_key::find(line.expose(), extract_key::UNLOCK).codes.into_iter().next();

@@ -1,10 +1,10 @@
 //! Tests the checks of options, the texts for a key and for shares, the notes about other keys, and the JSON document.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+use wardroom_commands::arguments::Confirmation;
 use wardroom_report::Exit;
 
 use super::*;
-use crate::arguments::Confirmation;
 
 const KEY: &str = "SWMKEY-1-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
@@ -25,7 +25,7 @@ fn in_shares() -> v1::GetUnlockKeyResponse {
 #[test]
 fn invalid_combinations_of_options_are_refused() {
     let refused = |arguments: SwarmUnlockKey| check(&arguments).unwrap_err().message;
-    let plan = SwarmUnlockKey { asking: Confirmation { plan: true, yes: false }, ..SwarmUnlockKey::default() };
+    let plan = SwarmUnlockKey { confirmation: Confirmation { plan: true, yes: false }, ..SwarmUnlockKey::default() };
     assert_eq!(refused(plan), "`--plan` flag requires the `--rotate` flag");
     let too_many = SwarmUnlockKey { threshold: Some(3), ..shared() };
     assert_eq!(refused(too_many), "--threshold 3 is larger than --shares 2");

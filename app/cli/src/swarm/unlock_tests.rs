@@ -47,12 +47,12 @@ fn the_prompt_counts_accepted_shares() {
     assert_eq!(prompt(&locked()), "Enter unlock key: ");
     let shared = v1::LockFacts { shares_have: 2, shares_need: 3, ..locked() };
     assert_eq!(prompt(&shared), "share 2 of 3 accepted; Enter unlock key or share: ");
-    assert_eq!(news(&locked(), &shared).unwrap(), "share 2 of 3 accepted");
-    assert_eq!(news(&shared, &shared).unwrap(), "this share was accepted before");
+    assert_eq!(progress_note(&locked(), &shared).unwrap(), "share 2 of 3 accepted");
+    assert_eq!(progress_note(&shared, &shared).unwrap(), "this share was accepted before");
     let left = v1::LockFacts { managers: vec![manager("m1", 2, "")], ..locked() };
-    assert_eq!(news(&locked(), &left).unwrap(), "unlocked: m10, m2; m1 waits for the unlock key of epoch 2");
+    assert_eq!(progress_note(&locked(), &left).unwrap(), "unlocked: m10, m2; m1 waits for the unlock key of epoch 2");
     let open = v1::LockFacts { locked: false, ..locked() };
-    assert_eq!(news(&locked(), &open), None);
+    assert_eq!(progress_note(&locked(), &open), None);
 }
 
 #[test]

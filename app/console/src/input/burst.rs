@@ -1,11 +1,11 @@
-//! Collects keys that arrive together. A terminal that does not mark a paste sends it as keys, faster than anybody types.
+//! Collects keys that arrive together. A terminal that does not mark a paste sends it as keys, faster than anybody
+//! types.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::Key;
-use crate::msg::Msg;
 
 /// The longest time between two keys of a burst. Fast typists need twice as long.
 const GAP: Duration = Duration::from_millis(12);
@@ -19,6 +19,14 @@ const KEYS_MAX: usize = 1_100_000;
 /// Whether somebody may have typed these keys. A key that is held down counts once.
 pub fn may_be_typed(keys: &[Key]) -> bool {
     keys.chunk_by(Key::eq).nth(TYPED_AHEAD_MAX).is_none()
+}
+
+/// Keys that are complete, because no other one has followed in time.
+#[derive(Debug)]
+pub enum Keys {
+    Single(Key),
+    /// Several keys that arrived together, or the continuation of such keys.
+    Burst(Vec<Key>),
 }
 
 #[derive(Default)]
@@ -62,13 +70,14 @@ impl Bursts {
         self.due
     }
 
-    pub fn take(&mut self) -> Option<Msg> {
+    pub fn take(&mut self) -> Option<Keys> {
         let keys = std::mem::take(&mut self.keys);
-        (self.changes, self.due) = (0, None);
+        self.changes = 0;
+        self.due = None;
         match keys.as_slice() {
             [] => None,
-            [key] if !self.continues => Some(Msg::Key(*key)),
-            _ => Some(Msg::Burst(keys)),
+            [key] if !self.continues => Some(Keys::Single(*key)),
+            _ => Some(Keys::Burst(keys)),
         }
     }
 }
@@ -79,7 +88,9 @@ mod tests {
 
     /// The messages for keys that arrive `apart_ms` after each other: 0 for a single key, else the length of the burst.
     fn messages(script: &str, apart_ms: u64, may_confirm: bool) -> Vec<usize> {
-        let (mut bursts, mut now, mut messages) = (Bursts::default(), Instant::now(), Vec::new());
+        let mut bursts = Bursts::default();
+        let mut now = Instant::now();
+        let mut messages = Vec::new();
         for key in Key::script(script) {
             bursts.push(key, now, may_confirm);
             now += Duration::from_millis(apart_ms);
@@ -88,7 +99,7 @@ mod tests {
             }
         }
         messages.extend(bursts.take());
-        messages.iter().map(|msg| if let Msg::Burst(keys) = msg { keys.len() } else { 0 }).collect()
+        messages.iter().map(|msg| if let Keys::Burst(keys) = msg { keys.len() } else { 0 }).collect()
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Represents a key press, and parses key names such as `<ctrl-d>`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 pub use crossterm::event::KeyCode as Code;
@@ -11,6 +12,9 @@ pub struct Key {
     pub code: Code,
     pub ctrl: bool,
 }
+
+/// Keys that the user's settings assign to actions, by the name of the binding.
+pub type KeyOverrides = BTreeMap<String, Vec<Key>>;
 
 pub const fn key(code: Code) -> Key {
     Key { code, ctrl: false }
@@ -90,7 +94,8 @@ impl Key {
 
     /// The keys in what a terminal has sent, without its answers. A paste is no key, so it is left out with all others.
     pub fn read(sent: &str) -> Vec<Self> {
-        let (mut keys, mut rest) = (Vec::new(), sent);
+        let mut keys = Vec::new();
+        let mut rest = sent;
         while let Some(first) = rest.chars().next() {
             rest = &rest[first.len_utf8()..];
             let sequence = if first == '\x1b' { rest.chars().next() } else { None };

@@ -7,6 +7,7 @@ use std::fmt;
 
 use tui_textarea::{CursorMove, Input, Key as Pressed, TextArea};
 
+use super::ctrl;
 use super::{Code, Key};
 
 /// The maximum length in characters.
@@ -30,7 +31,7 @@ impl LineInput {
         self.area.lines().first().map_or("", String::as_str)
     }
 
-    /// The text before the cursor and after it.
+    /// The text, split at the cursor.
     pub fn parts(&self) -> (&str, &str) {
         let text = self.text();
         let column = self.area.cursor().1;
@@ -38,10 +39,13 @@ impl LineInput {
         text.split_at(at)
     }
 
-    /// Handles a key: types, erases, moves, undoes or redoes. Other keys, and keys that would insert a line end, do
+    /// Handles a key: types, erases, moves or undoes. Other keys, and keys that would insert a line end, do
     /// nothing.
     pub fn input(&mut self, key: Key) {
-        if let Some(input) = meaning(key)
+        // As in a shell, ctrl-y brings back what was erased.
+        if key == ctrl('y') {
+            self.area.undo();
+        } else if let Some(input) = meaning(key)
             && (key.typed().is_none() || self.room() > 0)
         {
             self.area.input(input);
@@ -79,7 +83,7 @@ fn one_line(text: &str) -> impl Iterator<Item = char> {
 
 fn meaning(key: Key) -> Option<Input> {
     let code = match key.code {
-        Code::Char(letter) if key.ctrl && !"deruy".contains(letter) => return None,
+        Code::Char(letter) if key.ctrl && !"adek".contains(letter) => return None,
         Code::Char(character) if character.is_control() => return None,
         Code::Char(character) => Pressed::Char(character),
         // With alt, the widget erases a word.
@@ -152,10 +156,6 @@ mod tests {
     fn undo_restores_erased_text() {
         let mut line = typed("name");
         line.clear();
-        assert_eq!(line.text(), "");
-        press(&mut line, "<ctrl-u>");
-        assert_eq!(line.text(), "name");
-        press(&mut line, "<ctrl-r>");
         assert_eq!(line.text(), "");
         press(&mut line, "<ctrl-y>");
         assert_eq!(line.text(), "name");

@@ -5,6 +5,6 @@ pub mod key;
 pub mod line;
 pub mod secret;
 
-pub use key::{Code, Key, char_key, ctrl, key};
+pub use key::{Code, Key, KeyOverrides, char_key, ctrl, key};
 pub use line::LineInput;
-pub use secret::SecretInput;
+pub use secret::{SecretInput, SecretInputError};

@@ -5,14 +5,26 @@
 
 use std::fmt;
 
+use wardroom_commands::secret_value;
 use zeroize::Zeroize;
 
 /// Docker's limit for a secret's value, in bytes, plus one byte to detect a value that is too long.
 const CAPACITY: usize = 512_000;
 
-const TOO_LONG: &str = "a value has at most 511999 bytes";
-/// The terminal has replaced bytes that are not text, so the value would differ from the copied one.
-const NOT_TEXT: &str = "this is not text: a binary value cannot be pasted, choose `file` instead";
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SecretInputError {
+    #[error("a value has at most 511999 bytes")]
+    TooLong,
+    /// The terminal has replaced bytes that are not text, so the value would differ from the copied one.
+    #[error("this is not text: a binary value cannot be pasted, choose `file` instead")]
+    NotText,
+    #[error("the paste was empty")]
+    EmptyPaste,
+    #[error("not an unlock key, which is a single word of plain letters, digits and signs; the field is empty again")]
+    NotAWord,
+    #[error("too long for an unlock key; the field is empty again")]
+    WordTooLong,
+}
 
 pub struct SecretInput {
     /// Allocated in full on first use, because a growing buffer would leave copies behind.
@@ -40,7 +52,7 @@ impl SecretInput {
         self.bytes.is_empty()
     }
 
-    pub fn push(&mut self, character: char) -> Result<(), &'static str> {
+    pub fn push(&mut self, character: char) -> Result<(), SecretInputError> {
         let mut encoded = [0; 4];
         let result = self.extend(character.encode_utf8(&mut encoded).as_bytes());
         encoded.zeroize();
@@ -63,9 +75,9 @@ impl SecretInput {
     }
 
     /// Adds pasted text. Terminals send line ends as CR; they are converted back to LF.
-    pub fn paste(&mut self, text: &str) -> Result<(), &'static str> {
+    pub fn paste(&mut self, text: &str) -> Result<(), SecretInputError> {
         if text.contains('\u{fffd}') {
-            return Err(NOT_TEXT);
+            return Err(SecretInputError::NotText);
         }
         let before = self.bytes.len();
         let mut after_cr = false;
@@ -81,7 +93,7 @@ impl SecretInput {
     }
 
     /// Replaces the content with these bytes, which are wiped.
-    pub fn replace(&mut self, mut bytes: Vec<u8>) -> Result<(), &'static str> {
+    pub fn replace(&mut self, mut bytes: Vec<u8>) -> Result<(), SecretInputError> {
         self.clear();
         let result = self.extend(&bytes);
         bytes.zeroize();
@@ -90,17 +102,15 @@ impl SecretInput {
 
     /// Replaces the content with one pasted word, such as an unlock key from a note, without the space around it. The
     /// bytes are wiped. Anything that cannot be a key is refused as a whole, and leaves the field empty.
-    pub fn replace_trimmed(&mut self, mut bytes: Vec<u8>) -> Result<(), &'static str> {
+    pub fn replace_trimmed(&mut self, mut bytes: Vec<u8>) -> Result<(), SecretInputError> {
         self.clear();
         let word = bytes.trim_ascii();
         let result = if word.is_empty() {
-            Err("the paste was empty")
+            Err(SecretInputError::EmptyPaste)
         } else if !word.iter().all(u8::is_ascii_graphic) {
-            Err(
-                "not an unlock key, which is a single word of plain letters, digits and signs; the field is empty again",
-            )
+            Err(SecretInputError::NotAWord)
         } else {
-            self.extend(word).map_err(|_too_long| "too long for an unlock key; the field is empty again")
+            self.extend(word).map_err(|_too_long| SecretInputError::WordTooLong)
         };
         bytes.zeroize();
         result
@@ -111,9 +121,9 @@ impl SecretInput {
         self.bytes.starts_with(beginning)
     }
 
-    fn extend(&mut self, bytes: &[u8]) -> Result<(), &'static str> {
+    fn extend(&mut self, bytes: &[u8]) -> Result<(), SecretInputError> {
         if self.bytes.len() + bytes.len() > self.capacity {
-            return Err(TOO_LONG);
+            return Err(SecretInputError::TooLong);
         }
         if self.bytes.capacity() < self.capacity {
             self.bytes.reserve_exact(self.capacity - self.bytes.len());
@@ -150,15 +160,12 @@ impl SecretInput {
         self.bytes[..end].to_vec()
     }
 
-    /// The text on the screen: only the length, and the line ends, which a paste may have brought along.
-    pub fn shown(&self) -> String {
-        let lines = self.bytes.split_inclusive(|byte| *byte == b'\n').count();
-        match self.len() {
-            length if lines > 1 => format!("({length} bytes in {lines} lines, hidden)"),
-            length @ 2.. if self.ends_with_newline() => format!("({length} bytes with a line end, hidden)"),
-            0 => String::new(),
-            1 => "(1 byte, hidden)".to_owned(),
-            length => format!("({length} bytes, hidden)"),
+    /// The text on the screen: what kind of value it is, with its length or its lines.
+    pub fn shown(&self, now_ms: i64) -> String {
+        if self.is_empty() {
+            String::new()
+        } else {
+            format!("({}, hidden)", secret_value::describe(&self.bytes, now_ms))
         }
     }
 }
@@ -185,13 +192,13 @@ mod tests {
         for character in "pä鍵".chars() {
             input.push(character).expect("there is room");
         }
-        assert_eq!((input.len(), input.shown().as_str()), (6, "(6 bytes, hidden)"));
+        assert_eq!((input.len(), input.shown(0).as_str()), (6, "(6 bytes, hidden)"));
         input.erase();
         input.erase();
         assert_eq!(input.copy(false), b"p");
         input.erase();
         input.erase();
-        assert_eq!(input.shown(), "");
+        assert_eq!(input.shown(0), "");
     }
 
     #[test]
@@ -207,10 +214,10 @@ mod tests {
     fn binary_or_too_long_text_is_refused_as_a_whole() {
         let mut input = SecretInput::default();
         input.push('a').expect("there is room");
-        assert_eq!(input.paste("b\u{fffd}"), Err(NOT_TEXT));
-        assert_eq!(input.paste(&"x".repeat(CAPACITY)), Err(TOO_LONG));
+        assert_eq!(input.paste("b\u{fffd}"), Err(SecretInputError::NotText));
+        assert_eq!(input.paste(&"x".repeat(CAPACITY)), Err(SecretInputError::TooLong));
         assert_eq!(input.copy(false), b"a");
-        assert_eq!(input.replace(vec![1; CAPACITY + 1]), Err(TOO_LONG));
+        assert_eq!(input.replace(vec![1; CAPACITY + 1]), Err(SecretInputError::TooLong));
         assert!(input.is_empty());
     }
 

@@ -1,9 +1,12 @@
 //! Parses and checks the conditions of lessons, such as `secret pin version = 2 and cluster leader != start`.
 
-use wardroom_cli::did_you_mean;
+use wardroom_api::ClusterView;
+use wardroom_spec::did_you_mean;
+use wardroom_view::states::States;
 
-use super::facts::{Read, SUBJECTS, Seen, Value};
-use crate::model::Model;
+use super::facts::possible_values;
+use super::facts::{FactSource, Read, SUBJECTS, Value};
+use super::mistake::Cause;
 
 /// The word that stands for the value that a fact had when the lesson began.
 const START: &str = "start";
@@ -19,11 +22,17 @@ pub struct Fact {
     /// The object's name. Empty if the kind has only one object.
     name: String,
     read: Read,
+    /// Its values. Empty if they are names or numbers.
+    possible: &'static [&'static str],
 }
 
 impl Fact {
-    pub fn value(&self, seen: &Seen<'_>) -> Value {
-        (self.read)(seen, &self.name)
+    fn can_be(&self, text: &str) -> bool {
+        self.possible.is_empty() || self.possible.contains(&text)
+    }
+
+    pub fn value(&self, source: &FactSource<'_>) -> Value {
+        (self.read)(source, &self.name)
     }
 }
 
@@ -42,22 +51,33 @@ struct Check {
 
 impl Condition {
     /// Notes the values that the facts have when the lesson begins.
-    pub fn begin(&mut self, seen: &Seen<'_>) {
+    pub fn begin(&mut self, source: &FactSource<'_>) {
         for check in &mut self.0 {
-            check.at_start = Some(check.fact.value(seen));
+            check.at_start = Some(check.fact.value(source));
         }
     }
 
-    pub fn holds(&self, seen: &Seen<'_>) -> bool {
+    pub fn holds(&self, source: &FactSource<'_>) -> bool {
         self.0.iter().all(|check| {
             let wanted = check.wanted.as_ref().or(check.at_start.as_ref());
-            wanted.is_some_and(|wanted| (check.holds)(&check.fact.value(seen), wanted))
+            wanted.is_some_and(|wanted| (check.holds)(&check.fact.value(source), wanted))
         })
     }
 }
 
-/// A mistake, and where the wrong part begins, in bytes.
-pub type Mistake = (usize, String);
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+pub struct ConditionError {
+    /// Where the wrong part begins, in bytes.
+    pub offset: usize,
+    pub cause: Cause,
+}
+
+impl ConditionError {
+    fn new(offset: usize, cause: Cause) -> Self {
+        Self { offset, cause }
+    }
+}
 
 /// The words of a text, each with its position.
 struct Words<'a> {
@@ -76,14 +96,22 @@ impl<'a> Words<'a> {
     }
 }
 
-pub fn parse(text: &str) -> Result<Condition, Mistake> {
+/// Which texts a fact may be compared with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Values {
+    Any,
+    /// Only those that it can have.
+    Possible,
+}
+
+pub fn parse(text: &str, values: Values) -> Result<Condition, ConditionError> {
     let mut words = Words { text, at: 0 };
     let mut checks = Vec::new();
     loop {
         let (fact, kind) = fact(&mut words)?;
         let (at, sign) = words.next();
         let known = OPERATORS.iter().find(|(known, _)| *known == sign).map(|(_, holds)| *holds);
-        let holds = known.ok_or_else(|| (at, expected("=, !=, >, <, >= or <=", sign, [])))?;
+        let holds = known.ok_or_else(|| ConditionError::new(at, expected("=, !=, >, <, >= or <=", sign, [])))?;
         let (from, first) = words.next();
         let mut value = vec![first];
         let is_last = loop {
@@ -94,14 +122,20 @@ pub fn parse(text: &str) -> Result<Condition, Mistake> {
             }
         };
         let wanted = match (value.join(" ").as_str(), kind) {
-            ("", _) => return Err((from, expected("a value", "", []))),
+            ("", _) => return Err(ConditionError::new(from, expected("a value", "", []))),
             (_, Value::Text(_)) if !matches!(sign, "=" | "!=") => {
-                return Err((at, format!("this fact is a text, so {sign} cannot compare it: write = or !=")));
+                return Err(ConditionError::new(at, Cause::OrderedText { operator: sign.to_owned() }));
             }
             (START, _) => None,
             (number, Value::Number(_)) => {
-                let parsed = number.parse().map_err(|_| (from, expected("a number, or the word start", number, [])));
+                let parsed = number
+                    .parse()
+                    .map_err(|_| ConditionError::new(from, expected("a number, or the word start", number, [])));
                 Some(Value::Number(parsed?))
+            }
+            (text, Value::Text(_)) if values == Values::Possible && !fact.can_be(text) => {
+                let possible = fact.possible.iter().copied();
+                return Err(ConditionError::new(from, expected(&list(possible.clone()), text, possible)));
             }
             (text, Value::Text(_)) => Some(Value::Text(text.to_owned())),
         };
@@ -113,25 +147,25 @@ pub fn parse(text: &str) -> Result<Condition, Mistake> {
 }
 
 /// Parses a fact that stands alone, as in `{secret pin size}`.
-pub fn parse_fact(text: &str) -> Result<Fact, Mistake> {
+pub fn parse_fact(text: &str) -> Result<Fact, ConditionError> {
     let mut words = Words { text, at: 0 };
     let (fact, _) = fact(&mut words)?;
     match words.next() {
         (_, "") => Ok(fact),
-        (at, more) => Err((at, expected("nothing more", more, []))),
+        (at, more) => Err(ConditionError::new(at, expected("nothing more", more, []))),
     }
 }
 
 /// Returns the fact, and a value of its type.
-fn fact(words: &mut Words<'_>) -> Result<(Fact, Value), Mistake> {
+fn fact(words: &mut Words<'_>) -> Result<(Fact, Value), ConditionError> {
     let (at, kind) = words.next();
     let kinds = SUBJECTS.iter().map(|subject| subject.kind);
     let subject = SUBJECTS.iter().find(|subject| subject.kind == kind);
-    let subject = subject.ok_or_else(|| (at, expected(&list(kinds.clone()), kind, kinds)))?;
+    let subject = subject.ok_or_else(|| ConditionError::new(at, expected(&list(kinds.clone()), kind, kinds)))?;
     let name = if subject.is_named {
         let (at, name) = words.next();
         if name.is_empty() {
-            return Err((at, expected(&format!("the name of the {kind}"), "", [])));
+            return Err(ConditionError::new(at, expected(&format!("the name of the {kind}"), "", [])));
         }
         name
     } else {
@@ -140,8 +174,17 @@ fn fact(words: &mut Words<'_>) -> Result<(Fact, Value), Mistake> {
     let (at, wanted) = words.next();
     let names = subject.facts.iter().map(|(name, _)| *name);
     let read = subject.facts.iter().find(|(name, _)| *name == wanted).map(|(_, read)| *read);
-    let read = read.ok_or_else(|| (at, expected(&list(names.clone()), wanted, names)))?;
-    Ok((Fact { name: name.to_owned(), read }, read(&Seen::of(&Model::default()), name)))
+    let read = read.ok_or_else(|| ConditionError::new(at, expected(&list(names.clone()), wanted, names)))?;
+    let empty = FactSource {
+        view: &ClusterView::default(),
+        states: &States::default(),
+        now_ms: 0,
+        screen: String::new(),
+        selected: String::new(),
+        service: "",
+        secret: "",
+    };
+    Ok((Fact { name: name.to_owned(), read, possible: possible_values(kind, wanted) }, read(&empty, name)))
 }
 
 /// `secret, service or node`
@@ -154,9 +197,7 @@ pub fn list<'a>(words: impl Iterator<Item = &'a str>) -> String {
 }
 
 /// Says what is expected instead of a word, and which of the known words is meant.
-pub fn expected<'a>(what: &str, found: &str, known: impl IntoIterator<Item = &'a str>) -> String {
-    let near = did_you_mean::suggest(found, known.into_iter()).filter(|_| !found.is_empty());
-    let near = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
-    let found = if found.is_empty() { "the end of the text".to_owned() } else { format!("'{found}'") };
-    format!("expected {what}, found {found}{near}")
+pub fn expected<'a>(what: &str, found: &str, known: impl IntoIterator<Item = &'a str>) -> Cause {
+    let suggestion = did_you_mean::suggest(found, known.into_iter()).filter(|_| !found.is_empty());
+    Cause::Unexpected { expected: what.to_owned(), found: found.to_owned(), suggestion: suggestion.map(str::to_owned) }
 }

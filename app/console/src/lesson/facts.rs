@@ -3,48 +3,22 @@
 
 use wardroom_api::v1::{Node, Role, Secret, Service, TaskState};
 use wardroom_api::{ClusterView, Word};
-use wardroom_view::attention::{Severity, attention_with};
+use wardroom_view::attention::attention_with;
 use wardroom_view::managers::{Quorum, elections};
 use wardroom_view::states::{FileCounts, States};
-use wardroom_view::{format, members, secrets, service_status, time};
-
-use crate::model::{Model, ScreenId, TABS};
-use crate::screens::selection;
+use wardroom_view::{members, secrets, service_status, time};
 
 /// What a fact is read from.
 #[derive(Debug)]
-pub struct Seen<'a> {
-    view: &'a ClusterView,
-    states: &'a States,
-    now_ms: i64,
-    screen: String,
-    selected: String,
-}
-
-impl<'a> Seen<'a> {
-    pub fn of(model: &'a Model) -> Self {
-        let selected = selection::name(model).unwrap_or_default();
-        Self { view: &model.cluster, states: &model.states, now_ms: model.now_ms, screen: screen(model), selected }
-    }
-}
-
-/// The name of the screen, as conditions write it: `raft`, `secret db_password`.
-fn screen(model: &Model) -> String {
-    let view = &model.cluster;
-    let service = |id: &String| view.services.get(id).map_or("", format::service_name);
-    let secret = |id: &String| view.secrets.get(id).map_or("", |secret| secret.name.as_str());
-    match model.place() {
-        ScreenId::Secret(id) => format!("secret {}", secret(id)),
-        ScreenId::Rotation(id) => {
-            format!("rotation {}", view.rotations.get(id).map_or("", |rotation| rotation.secret_name.as_str()))
-        }
-        ScreenId::Service(id) => format!("service {}", service(id)),
-        ScreenId::Logs { service: id, .. } => format!("logs {}", service(id)),
-        ScreenId::Node(id) => format!("node {}", view.hostname(id)),
-        ScreenId::Grants => "matrix".to_owned(),
-        ScreenId::Why { .. } => "why".to_owned(),
-        place => TABS[place.tab()].1.to_lowercase(),
-    }
+pub struct FactSource<'a> {
+    pub view: &'a ClusterView,
+    pub states: &'a States,
+    pub now_ms: i64,
+    pub screen: String,
+    pub selected: String,
+    /// The names of the service and the secret that the selected row belongs to.
+    pub service: &'a str,
+    pub secret: &'a str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd)]
@@ -63,7 +37,7 @@ impl std::fmt::Display for Value {
 }
 
 /// Reads a fact about the object with that name. Without such an object, a number is 0 and a text `missing`.
-pub type Read = fn(&Seen<'_>, &str) -> Value;
+pub type Read = fn(&FactSource<'_>, &str) -> Value;
 
 /// A kind of object, whether a condition names one of them, and its facts.
 pub struct Subject {
@@ -72,27 +46,56 @@ pub struct Subject {
     pub facts: &'static [(&'static str, Read)],
 }
 
+/// The words that a fact can be. Empty if its values are names or numbers.
+pub fn possible_values(kind: &str, fact: &str) -> &'static [&'static str] {
+    match (kind, fact) {
+        ("secret", "state") => {
+            &["used", "unused", "old", "rotating", "paused", "erasing", "failed", "revoked", "missing"]
+        }
+        ("secret", "rotation") => &["rolling", "verifying", "done", "rolling back", "rolled back", "failed", "missing"],
+        ("service", "state") => &[
+            "running",
+            "done",
+            "starting",
+            "restarting",
+            "updating",
+            "rolling back",
+            "paused",
+            "failed",
+            "rolled back",
+            "missing",
+        ],
+        ("node", "state") => &["ready", "down", "missing"],
+        ("node", "availability") => &["active", "pause", "drain", "missing"],
+        ("operator", "role") => &["viewer", "operator", "admin", "runner", "missing"],
+        ("cluster", "autolock") => &["on", "off"],
+        _ => &[],
+    }
+}
+
 pub const SUBJECTS: &[Subject] = &[
     Subject {
         kind: "secret",
         is_named: true,
         facts: &[
-            ("state", |seen, name| word(secret(seen, name).map(|it| seen.states.state(it, seen.now_ms).word()))),
-            ("version", |seen, name| number(secret(seen, name).map_or(0, |it| it.current))),
-            ("size", |seen, name| {
-                number(secret(seen, name).and_then(Secret::current_version).map_or(0, |version| version.size))
+            ("state", |source, name| {
+                word(secret(source, name).map(|it| source.states.state(it, source.now_ms).word()))
             }),
-            ("values", |seen, name| {
+            ("version", |source, name| number(secret(source, name).map_or(0, |it| it.current))),
+            ("size", |source, name| {
+                number(secret(source, name).and_then(Secret::current_version).map_or(0, |version| version.size))
+            }),
+            ("values", |source, name| {
                 let sealed = |it: &Secret| {
                     let numbers = it.versions.iter().map(|version| version.number);
-                    numbers.filter(|number| secrets::is_sealed(seen.view, &it.id, *number)).count()
+                    numbers.filter(|number| secrets::is_sealed(source.view, &it.id, *number)).count()
                 };
-                number(secret(seen, name).map_or(0, sealed))
+                number(secret(source, name).map_or(0, sealed))
             }),
-            ("files", |seen, name| number(files(seen, name).proved)),
-            ("erasing", |seen, name| number(files(seen, name).owed)),
-            ("rotation", |seen, name| {
-                let newest = secret(seen, name).and_then(|it| seen.view.rotation_of_secret(&it.id));
+            ("files", |source, name| number(files(source, name).proved)),
+            ("erasing", |source, name| number(files(source, name).owed)),
+            ("rotation", |source, name| {
+                let newest = secret(source, name).and_then(|it| source.view.rotation_of_secret(&it.id));
                 word(newest.map(|rotation| rotation.phase().word()))
             }),
         ],
@@ -101,14 +104,14 @@ pub const SUBJECTS: &[Subject] = &[
         kind: "service",
         is_named: true,
         facts: &[
-            ("state", |seen, name| {
-                let service = seen.view.service_named(name);
-                word(service.map(|it| service_status::of_service(seen.view, it, seen.now_ms).word()))
+            ("state", |source, name| {
+                let service = source.view.service_named(name);
+                word(service.map(|it| service_status::of_service(source.view, it, source.now_ms).word()))
             }),
-            ("tasks", |seen, name| number(tasks(seen, name, |state| state == TaskState::Running))),
-            ("failures", |seen, name| number(tasks(seen, name, |state| state == TaskState::Failed))),
-            ("secrets", |seen, name| {
-                let spec = seen.view.service_named(name).and_then(|service| service.spec.as_ref());
+            ("tasks", |source, name| number(tasks(source, name, |state| state == TaskState::Running))),
+            ("failures", |source, name| number(tasks(source, name, |state| state == TaskState::Failed))),
+            ("secrets", |source, name| {
+                let spec = source.view.service_named(name).and_then(|service| service.spec.as_ref());
                 number(spec.map_or(0, |spec| spec.grants.len()))
             }),
         ],
@@ -117,60 +120,70 @@ pub const SUBJECTS: &[Subject] = &[
         kind: "node",
         is_named: true,
         facts: &[
-            ("state", |seen, name| {
-                word(node(seen, name).map(|node| if members::is_silent(seen.view, node) { "down" } else { "ready" }))
+            ("state", |source, name| {
+                word(
+                    node(source, name).map(|node| if members::is_silent(source.view, node) { "down" } else { "ready" }),
+                )
             }),
-            ("availability", |seen, name| word(node(seen, name).map(|node| node.availability().word()))),
-            ("files", |seen, name| {
-                number(node(seen, name).map_or(0, |node| seen.states.files_of_node(&node.id).sum()))
+            ("availability", |source, name| word(node(source, name).map(|node| node.availability().word()))),
+            ("files", |source, name| {
+                number(node(source, name).map_or(0, |node| source.states.files_of_node(&node.id).sum()))
             }),
         ],
     },
     Subject {
         kind: "operator",
         is_named: true,
-        facts: &[("role", |seen, name| {
-            let operator = seen.view.operators.values().find(|operator| operator.name == name);
-            word(operator.map(members::operator_role))
-        })],
+        facts: &[
+            ("role", |source, name| {
+                let operator = source.view.operators.values().find(|operator| operator.name == name);
+                word(operator.map(members::operator_role))
+            }),
+            ("reads", |source, name| {
+                let operator = source.view.operators.values().find(|operator| operator.name == name);
+                let reach = operator.map(|operator| wardroom_view::access::Reach::of(source.view, operator));
+                number(reach.map_or(0, |reach| source.view.secrets.values().filter_map(|it| reach.way(it)).count()))
+            }),
+        ],
     },
     Subject {
         kind: "audit",
         is_named: true,
-        facts: &[("records", |seen, action| {
-            number(seen.view.audit.values().filter(|record| record.action == action).count())
+        facts: &[("records", |source, action| {
+            number(source.view.audit.values().filter(|record| record.action == action).count())
         })],
     },
     Subject {
         kind: "cluster",
         is_named: false,
         facts: &[
-            ("leader", |seen, _| {
-                let leader = seen.view.leader().filter(|_| Quorum::of(seen.view).holds());
-                Value::Text(leader.map_or("none", |leader| seen.view.hostname(&leader.node_id)).to_owned())
+            ("leader", |source, _| {
+                let leader = source.view.leader().filter(|_| Quorum::of(source.view).holds());
+                Value::Text(leader.map_or("none", |leader| source.view.hostname(&leader.node_id)).to_owned())
             }),
-            ("term", |seen, _| number(seen.view.leader().map_or(0, |leader| leader.term))),
-            ("pause", |seen, _| {
-                let last = elections(seen.view).last().map_or(0, |election| election.gap_ms);
+            ("term", |source, _| number(source.view.leader().map_or(0, |leader| leader.term))),
+            ("pause", |source, _| {
+                let last = elections(source.view).last().map_or(0, |election| election.gap_ms);
                 Value::Text(time::precise(last))
             }),
-            ("managers", |seen, _| number(Quorum::of(seen.view).answering)),
-            ("workers", |seen, _| {
-                let workers = seen.view.nodes.values().filter(|node| node.role() == Role::Worker);
-                number(workers.filter(|node| !members::is_silent(seen.view, node)).count())
+            ("managers", |source, _| number(Quorum::of(source.view).answering)),
+            ("workers", |source, _| {
+                let workers = source.view.nodes.values().filter(|node| node.role() == Role::Worker);
+                number(workers.filter(|node| !members::is_silent(source.view, node)).count())
             }),
-            ("secrets", |seen, _| number(seen.view.secrets.len())),
-            ("services", |seen, _| number(seen.view.services.len())),
-            ("problems", |seen, _| {
-                let found = attention_with(seen.view, seen.states, seen.now_ms).into_iter();
-                number(found.filter(|entry| entry.severity != Severity::Notice).count())
+            ("secrets", |source, _| number(source.view.secrets.len())),
+            ("services", |source, _| number(source.view.services.len())),
+            ("teams", |source, _| number(wardroom_view::access::teams(source.view).len())),
+            ("problems", |source, _| {
+                let found = attention_with(source.view, source.states, source.now_ms).into_iter();
+                number(found.filter(|entry| entry.severity.is_problem()).count())
             }),
-            ("autolock", |seen, _| {
-                let is_on = seen.view.cluster.as_ref().is_some_and(|cluster| cluster.autolock);
+            ("autolock", |source, _| {
+                let is_on = source.view.cluster.as_ref().is_some_and(|cluster| cluster.autolock);
                 Value::Text(if is_on { "on" } else { "off" }.to_owned())
             }),
-            ("locking", |seen, _| {
-                let keys = seen.view.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref());
+            ("locking", |source, _| {
+                let keys = source.view.cluster.as_ref().and_then(|cluster| cluster.keys.as_ref());
                 number(keys.map_or(0, |keys| keys.managers.iter().filter(|manager| manager.locks).count()))
             }),
         ],
@@ -179,8 +192,10 @@ pub const SUBJECTS: &[Subject] = &[
         kind: "console",
         is_named: false,
         facts: &[
-            ("screen", |seen, _| Value::Text(seen.screen.clone())),
-            ("selected", |seen, _| Value::Text(seen.selected.clone())),
+            ("screen", |source, _| Value::Text(source.screen.clone())),
+            ("selected", |source, _| Value::Text(source.selected.clone())),
+            ("service", |source, _| Value::Text(source.service.to_owned())),
+            ("secret", |source, _| Value::Text(source.secret.to_owned())),
         ],
     },
 ];
@@ -193,20 +208,20 @@ fn number(count: impl TryInto<i64>) -> Value {
     Value::Number(count.try_into().unwrap_or(i64::MAX))
 }
 
-fn secret<'a>(seen: &Seen<'a>, name: &str) -> Option<&'a Secret> {
-    seen.view.secret_named(name)
+fn secret<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Secret> {
+    source.view.secret_named(name)
 }
 
-fn node<'a>(seen: &Seen<'a>, name: &str) -> Option<&'a Node> {
-    seen.view.nodes.values().find(|node| node.hostname == name)
+fn node<'a>(source: &FactSource<'a>, name: &str) -> Option<&'a Node> {
+    source.view.nodes.values().find(|node| node.hostname == name)
 }
 
 /// The files of the secret in the workers' memory.
-fn files(seen: &Seen<'_>, name: &str) -> FileCounts {
-    secret(seen, name).map_or_else(FileCounts::default, |it| seen.states.files(&it.id))
+fn files(source: &FactSource<'_>, name: &str) -> FileCounts {
+    secret(source, name).map_or_else(FileCounts::default, |it| source.states.files(&it.id))
 }
 
-fn tasks(seen: &Seen<'_>, service: &str, counts: impl Fn(TaskState) -> bool) -> usize {
-    let of_service = |it: &Service| seen.view.tasks_of_service(&it.id).filter(|task| counts(task.state())).count();
-    seen.view.service_named(service).map_or(0, of_service)
+fn tasks(source: &FactSource<'_>, service: &str, counts: impl Fn(TaskState) -> bool) -> usize {
+    let of_service = |it: &Service| source.view.tasks_of_service(&it.id).filter(|task| counts(task.state())).count();
+    source.view.service_named(service).map_or(0, of_service)
 }

@@ -1,14 +1,17 @@
 //! Reads lesson files. `assets/manual/lessons.md` describes their format. Every mistake is reported with its line and
 //! column.
 
-use std::fmt;
 use std::ops::Range;
 
 use toml_edit::{Document, Item, TableLike};
-use wardroom_cli::arguments;
+use wardroom_commands::arguments;
 
+use super::condition::Values;
 use super::condition::{self, Condition, Fact};
+use super::facts::FactSource;
+use super::mistake::{Cause, Mistake};
 use crate::input::{Key, char_key};
+use crate::toml_file;
 
 #[derive(Clone, Debug)]
 pub struct Lesson {
@@ -34,6 +37,22 @@ pub struct Goal {
     pub hint: Prose,
     /// What to notice once the goal is reached.
     pub notice: Prose,
+    pub slips: Vec<Slip>,
+}
+
+impl Goal {
+    /// Notes the values that the facts of its conditions have when the lesson begins.
+    pub(crate) fn begin(&mut self, source: &FactSource<'_>) {
+        self.until.begin(source);
+        self.slips.iter_mut().for_each(|slip| slip.when.begin(source));
+    }
+}
+
+/// A mistake that learners make, and what the lesson says while its condition holds.
+#[derive(Clone, Debug)]
+pub struct Slip {
+    pub when: Condition,
+    pub say: Prose,
 }
 
 /// Text with facts in braces, such as `{cluster pause}`.
@@ -63,37 +82,33 @@ pub enum Outcome {
     Any,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mistake {
-    pub line: usize,
-    /// In characters, from 1.
-    pub column: usize,
-    pub text: String,
-}
-
-/// `line 3, column 9: expected a number, found 'two'`
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}, column {}: {}", self.line, self.column, self.text)
-    }
-}
-
 /// Converts an element of `show` to keys. A word that names no key is typed.
 pub fn keys(step: &str) -> Vec<Key> {
     Key::named(step).map_or_else(|| step.chars().map(char_key).collect(), |key| vec![key])
 }
 
 const IN_LESSON: [&str; 6] = ["title", "story", "question", "files", "start", "goal"];
-const IN_GOAL: [&str; 6] = ["task", "keys", "until", "show", "hint", "notice"];
+const IN_GOAL: [&str; 7] = ["task", "keys", "until", "show", "hint", "notice", "slip"];
+const IN_SLIP: [&str; 2] = ["when", "say"];
 
 /// Reads a lesson, or returns every mistake in it.
 pub fn read(text: &str) -> Result<Lesson, Vec<Mistake>> {
+    read_with(text, Values::Any)
+}
+
+/// The same, and a value that its fact never has is a mistake too. Such a lesson still opens, as it always has.
+pub fn check(text: &str) -> Result<Lesson, Vec<Mistake>> {
+    read_with(text, Values::Possible)
+}
+
+fn read_with(text: &str, values: Values) -> Result<Lesson, Vec<Mistake>> {
     let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
-    let mut reader = Reader { text, line_ends, mistakes: Vec::new() };
+    let mut reader = Reader { text, line_ends, values, mistakes: Vec::new() };
     let document = match Document::parse(text) {
         Ok(document) => document,
         Err(error) => {
-            reader.wrong(error.span(), error.message().trim().replace('\n', ", "));
+            let explanation = toml_file::syntax_error(text, &error);
+            reader.wrong(error.span(), Cause::Syntax { explanation, source: error });
             return Err(reader.mistakes);
         }
     };
@@ -108,28 +123,29 @@ pub fn read(text: &str) -> Result<Lesson, Vec<Mistake>> {
 struct Reader<'a> {
     text: &'a str,
     line_ends: Vec<usize>,
+    values: Values,
     mistakes: Vec<Mistake>,
 }
 
 type Place = Option<Range<usize>>;
 
 impl Reader<'_> {
-    fn wrong(&mut self, at: Place, text: impl Into<String>) {
+    fn wrong(&mut self, at: Place, cause: Cause) {
         let before = at.and_then(|at| self.text.get(..at.start)).unwrap_or_default();
         let line = self.line_ends.partition_point(|end| *end < before.len()) + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-        self.mistakes.push(Mistake { line, column, text: text.into() });
+        self.mistakes.push(Mistake { line, column, cause });
     }
 
     /// Reports a mistake within a quoted text, `offset` bytes after its beginning.
-    fn wrong_inside(&mut self, at: Place, value: &str, (offset, text): condition::Mistake) {
+    fn wrong_inside(&mut self, at: Place, value: &str, offset: usize, cause: Cause) {
         let inside = at.as_ref().and_then(|at| {
             // Escapes and line ends can make the file's text differ from the value. Then the whole value is reported.
             let raw = self.text.get(at.clone())?;
             let from = at.start + raw.find(value)? + offset;
             Some(from..from)
         });
-        self.wrong(inside.or(at), text);
+        self.wrong(inside.or(at), cause);
     }
 
     fn lesson(&mut self, table: &dyn TableLike) -> Lesson {
@@ -137,7 +153,7 @@ impl Reader<'_> {
         let title = self.required(table, "title", None);
         let story = self.prose(table, "story");
         if story.0.is_empty() {
-            self.wrong(None, "a lesson needs a story: story = \"...\"");
+            self.wrong(None, Cause::NoStory);
         }
         let mut goals = Vec::new();
         match table.get("goal") {
@@ -146,11 +162,11 @@ impl Reader<'_> {
                     goals.push(self.goal(table, table.span()));
                 }
             }
-            Some(other) => self.wrong(other.span(), "expected [[goal]], with two brackets on each side"),
+            Some(other) => self.wrong(other.span(), Cause::GoalsNotTables),
             None => {}
         }
         if goals.is_empty() {
-            self.wrong(None, "a lesson needs a goal, which begins with the line [[goal]]");
+            self.wrong(None, Cause::NoGoal);
         }
         Lesson {
             title,
@@ -165,17 +181,8 @@ impl Reader<'_> {
     fn goal(&mut self, table: &dyn TableLike, at: Place) -> Option<Goal> {
         self.names(table, &IN_GOAL);
         let task = self.required(table, "task", at.clone());
-        let until = self.required(table, "until", at);
-        let place = table.get("until").and_then(Item::span);
-        let until = match condition::parse(&until) {
-            Ok(until) => Some(until),
-            // A missing condition is reported already.
-            Err(_) if until.is_empty() => None,
-            Err(mistake) => {
-                self.wrong_inside(place, &until, mistake);
-                None
-            }
-        };
+        let until = self.condition(table, "until", at);
+        let slips = self.slips(table);
         let goal = Goal {
             task,
             keys: self.optional(table, "keys"),
@@ -183,8 +190,37 @@ impl Reader<'_> {
             show: self.texts(table, "show").into_iter().map(|(step, _)| step).collect(),
             hint: self.prose(table, "hint"),
             notice: self.prose(table, "notice"),
+            slips,
         };
         Some(goal)
+    }
+
+    fn condition(&mut self, table: &dyn TableLike, name: &'static str, at: Place) -> Option<Condition> {
+        let text = self.required(table, name, at);
+        match condition::parse(&text, self.values) {
+            Ok(condition) => Some(condition),
+            // A missing condition is reported already.
+            Err(_) if text.is_empty() => None,
+            Err(error) => {
+                self.wrong_inside(table.get(name).and_then(Item::span), &text, error.offset, error.cause);
+                None
+            }
+        }
+    }
+
+    fn slips(&mut self, goal: &dyn TableLike) -> Vec<Slip> {
+        let Some(item) = goal.get("slip") else { return Vec::new() };
+        let Some(tables) = item.as_array_of_tables() else {
+            self.wrong(item.span(), condition::expected("[[goal.slip]] on a line of its own", "slip =", []));
+            return Vec::new();
+        };
+        let slip = |table: &toml_edit::Table| {
+            self.names(table, &IN_SLIP);
+            self.required(table, "say", table.span());
+            let say = self.prose(table, "say");
+            Some(Slip { when: self.condition(table, "when", table.span())?, say })
+        };
+        tables.iter().filter_map(slip).collect()
     }
 
     /// Reports names that a lesson or a goal does not have.
@@ -196,34 +232,34 @@ impl Reader<'_> {
         }
     }
 
-    fn required(&mut self, table: &dyn TableLike, name: &str, at: Place) -> String {
+    fn required(&mut self, table: &dyn TableLike, name: &'static str, at: Place) -> String {
         let text = self.optional(table, name);
         if text.is_empty() && table.get(name).is_none_or(Item::is_str) {
             let place = table.get(name).and_then(Item::span).or(at);
-            self.wrong(place, format!("{name} is missing: {name} = \"...\""));
+            self.wrong(place, Cause::Missing { name });
         }
         text
     }
 
-    fn optional(&mut self, table: &dyn TableLike, name: &str) -> String {
+    fn optional(&mut self, table: &dyn TableLike, name: &'static str) -> String {
         let Some(item) = table.get(name) else { return String::new() };
         if item.as_str().is_none() {
-            self.wrong(item.span(), format!("expected a text in quotes: {name} = \"...\""));
+            self.wrong(item.span(), Cause::NotText { name });
         }
         item.as_str().unwrap_or_default().to_owned()
     }
 
-    fn texts(&mut self, table: &dyn TableLike, name: &str) -> Vec<(String, Place)> {
+    fn texts(&mut self, table: &dyn TableLike, name: &'static str) -> Vec<(String, Place)> {
         let Some(item) = table.get(name) else { return Vec::new() };
         let Some(array) = item.as_array() else {
-            self.wrong(item.span(), format!("expected a list of texts: {name} = [\"...\", \"...\"]"));
+            self.wrong(item.span(), Cause::NotList { name });
             return Vec::new();
         };
         let mut texts = Vec::new();
         for value in array {
             match value.as_str().filter(|text| !text.is_empty()) {
                 Some(text) => texts.push((text.to_owned(), value.span())),
-                None => self.wrong(value.span(), "expected a text in quotes"),
+                None => self.wrong(value.span(), Cause::ElementNotText),
             }
         }
         texts
@@ -232,7 +268,7 @@ impl Reader<'_> {
     fn files(&mut self, table: &dyn TableLike) -> Vec<(String, String)> {
         let Some(item) = table.get("files") else { return Vec::new() };
         let Some(files) = item.as_table_like() else {
-            self.wrong(item.span(), "expected files with their content: files = { \"pin.txt\" = \"4711\" }");
+            self.wrong(item.span(), Cause::FilesNotTable);
             return Vec::new();
         };
         let mut found = Vec::new();
@@ -240,14 +276,14 @@ impl Reader<'_> {
             let is_plain = !name.is_empty() && !name.starts_with('.') && !name.contains('/');
             match content.as_str() {
                 Some(content) if is_plain => found.push((name.to_owned(), content.to_owned())),
-                Some(_) => self.wrong(content.span(), format!("expected a file name without a folder, found '{name}'")),
-                None => self.wrong(content.span(), format!("expected the content of {name} in quotes")),
+                Some(_) => self.wrong(content.span(), Cause::FileName { file: name.to_owned() }),
+                None => self.wrong(content.span(), Cause::FileContent { file: name.to_owned() }),
             }
         }
         found
     }
 
-    fn prose(&mut self, table: &dyn TableLike, name: &str) -> Prose {
+    fn prose(&mut self, table: &dyn TableLike, name: &'static str) -> Prose {
         let text = self.optional(table, name);
         let mut parts = Vec::new();
         let mut at = 0;
@@ -258,8 +294,8 @@ impl Reader<'_> {
             let place = table.get(name).and_then(Item::span);
             match end.map(|end| condition::parse_fact(&inside[..end])) {
                 Some(Ok(fact)) => parts.push(Part::Fact(fact)),
-                Some(Err((from, what))) => self.wrong_inside(place, &text, (open + 1 + from, what)),
-                None => self.wrong_inside(place, &text, (open, "this brace is not closed: expected }".to_owned())),
+                Some(Err(error)) => self.wrong_inside(place, &text, open + 1 + error.offset, error.cause),
+                None => self.wrong_inside(place, &text, open, Cause::OpenBrace),
             }
             at = end.map_or(text.len(), |end| open + 1 + end + 1);
         }
@@ -277,12 +313,11 @@ impl Reader<'_> {
         };
         let words = shlex::split(command).unwrap_or_default();
         let Some(("wardroom", rest)) = words.split_first().map(|(first, rest)| (first.as_str(), rest)) else {
-            let what = if words.is_empty() { "a quote is not closed" } else { "expected a command of wardroom" };
-            self.wrong(at, format!("{what}: \"wardroom secret create pin pin.txt\""));
+            self.wrong(at, if words.is_empty() { Cause::OpenQuote } else { Cause::OtherProgram });
             return None;
         };
         if let Err(error) = arguments::parser().try_get_matches_from(&words) {
-            self.wrong(at, crate::operations::first_line(&error.to_string()));
+            self.wrong(at, Cause::Usage(error));
             return None;
         }
         Some(Line { words: rest.to_vec(), outcome })

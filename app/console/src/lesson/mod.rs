@@ -1,24 +1,25 @@
-//! Teaches with lessons beside the real screens, on the cluster of a demo.
+//! Defines lessons: their files, the facts that they check, and the commands that prepare the demo for them.
 //!
 //! ```text
-//! file -> Lesson -> coach -> panel          coach -> prepare: empties the demo, then runs the lesson's commands
-//! ClusterView -> facts -> condition -> coach
+//! file -> Lesson -> update::lesson -> screens::lesson
+//! ClusterView -> facts -> condition -> update::lesson -> prepare: empties the demo, runs the lesson's commands
 //! ```
 //!
 //! `prepare` does all I/O.
 
-mod coach;
-mod condition;
-mod facts;
+pub(crate) mod condition;
+pub(crate) mod facts;
 pub mod file;
-mod panel;
+
+pub mod mistake;
 mod prepare;
+mod samples;
 #[cfg(test)]
 mod tests;
 
-pub use coach::{Coach, WATCHER, command, next_ms, observe, open, prepared, pressed, tick};
-pub use panel::{draw, fit, heading, split};
-pub use prepare::{Order, carry_out, finished, folder, list, read_file, run_command};
+pub use prepare::{
+    CommandError, OWN_EXECUTABLE, Request, RequestError, execute, finished, folder, list, read_file, run_command,
+};
 
 use std::collections::BTreeSet;
 
@@ -44,7 +45,11 @@ pub const LESSONS: &[(&str, &str)] = &lessons!(
     "audit",
     "backup",
     "leak",
+    "teams",
 );
+
+/// The operator whose certificate `--share` gives to others. It stays when a lesson empties the demo.
+pub const WATCHER: &str = "watcher";
 
 /// A lesson that was chosen. One of the program has its number, from 1.
 #[derive(Clone, Debug)]

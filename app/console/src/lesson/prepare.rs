@@ -1,62 +1,113 @@
-//! Runs the commands of a lesson with this program, as a user would in a shell. Remembers finished lessons in the user's
-//! state folder, one empty file for each, and lists the lessons.
+//! Runs the commands of a lesson with this program, as a user would in a shell. Remembers finished lessons in the
+//! user's state folder, one empty file for each, and lists the lessons.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use std::{fs, io};
 
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
-use wardroom_api::Client;
 use wardroom_api::v1::StatusRequest;
-use wardroom_cli::connect;
-use wardroom_cli::output::{Output, Table};
+use wardroom_api::{CallError, Client};
+use wardroom_commands::connection::endpoint;
+use wardroom_commands::output::{Output, Table};
 use wardroom_report::sanitize::sanitize;
 use wardroom_report::{Exit, Report};
 
 use super::file::{Lesson, Line, Outcome};
-use super::{LESSONS, file, numbered};
-use crate::settings;
+use super::mistake::Mistake;
+use super::samples;
+use super::{LESSONS, numbered};
+use crate::toml_file;
 
-const OWN_EXECUTABLE: &str = "/proc/self/exe";
+pub const OWN_EXECUTABLE: &str = "/proc/self/exe";
 /// How long a command may take, and how long it is repeated while the cluster has no quorum.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(200);
-/// The exit codes of a command that the cluster has refused.
-const REFUSALS: [i32; 2] = [Exit::Permission as i32, Exit::Conflict as i32];
-/// The folder of a lesson's files, beside the socket of the demo. Each lesson replaces it, so no folder of a user may have
-/// this name: a forwarded socket can be anywhere.
+/// The folder of a lesson's files, beside the socket of the demo. Each lesson replaces it, so no folder of a user may
+/// have this name: a forwarded socket can be anywhere.
 const FOLDER: &str = "wardroom-lesson-files";
 
 #[derive(Debug)]
-pub enum Order {
+pub enum Request {
     Prepare {
         files: Vec<(String, String)>,
         lines: Vec<Line>,
+    },
+    /// Runs these commands, and then creates the samples of a demo.
+    Samples {
+        before: Vec<Line>,
     },
     /// Remembers that the lesson with this name is finished.
     Finish(String),
 }
 
-/// Carries out the order. Returns the index that the cluster has afterwards.
-pub async fn carry_out(client: &Client, order: Order) -> Result<u64, String> {
-    match order {
-        Order::Finish(name) => match finish(&name) {
+/// Why a [`Request`] has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    #[error("your progress could not be saved: {0}")]
+    SaveProgress(#[source] io::Error),
+    #[error("the demo has no socket here")]
+    NoSocket,
+    #[error("cannot write its files: {0}")]
+    WriteFiles(#[source] io::Error),
+    #[error("`wardroom {}`: {source}", words.join(" "))]
+    Command { words: Vec<String>, source: CommandError },
+    #[error("`wardroom {}` was not refused", words.join(" "))]
+    NotRefused { words: Vec<String> },
+    #[error(transparent)]
+    Status(#[from] CallError),
+}
+
+/// Why a wardroom command has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    #[error("no answer in time")]
+    Timeout,
+    #[error(transparent)]
+    Start(#[from] io::Error),
+    /// `stderr` is joined into one line.
+    #[error("{stderr}")]
+    Failed { status: ExitStatus, stderr: String },
+}
+
+impl CommandError {
+    fn has_exit(&self, exit: Exit) -> bool {
+        matches!(self, Self::Failed { status, .. } if status.code() == Some(exit as i32))
+    }
+
+    /// Whether the cluster has refused the command.
+    fn is_refusal(&self) -> bool {
+        self.has_exit(Exit::Permission) || self.has_exit(Exit::Conflict)
+    }
+}
+
+/// Executes the request. Returns the index that the cluster has afterwards.
+pub async fn execute(client: &Client, request: Request) -> Result<u64, RequestError> {
+    match request {
+        Request::Finish(name) => match finish(&name) {
             Ok(()) => Ok(0),
-            Err(error) => Err(format!("your progress could not be saved: {error}")),
+            Err(error) => Err(RequestError::SaveProgress(error)),
         },
-        Order::Prepare { files, lines } => {
-            let folder = folder(client.address()).ok_or("the demo has no socket here")?;
-            write(&folder, &files).map_err(|error| format!("cannot write its files: {error}"))?;
-            for line in &lines {
-                run(client.address(), &folder, line).await?;
-            }
-            let status = client.call(StatusRequest {}).await.map_err(|error| error.to_string())?;
-            Ok(status.index)
+        Request::Prepare { files, lines } => prepare(client, &files, &lines).await,
+        Request::Samples { before } => {
+            let prepared = prepare(client, &samples::files(), &[before, samples::lines()].concat()).await;
+            // Nobody needs the keys of the sample people afterwards.
+            let removed = folder(client.address()).map_or(Ok(()), fs::remove_dir_all);
+            prepared.and_then(|index| removed.map(|()| index).map_err(RequestError::WriteFiles))
         }
     }
+}
+
+async fn prepare(client: &Client, files: &[(String, String)], lines: &[Line]) -> Result<u64, RequestError> {
+    let folder = folder(client.address()).ok_or(RequestError::NoSocket)?;
+    write(&folder, files).map_err(RequestError::WriteFiles)?;
+    for line in lines {
+        run(client.address(), &folder, line).await?;
+    }
+    Ok(client.call(StatusRequest {}).await?.index)
 }
 
 /// The folder of a lesson's files, in the demo at this address. `None` if the demo has no socket on this machine.
@@ -73,46 +124,41 @@ fn write(folder: &Path, files: &[(String, String)]) -> std::io::Result<()> {
     files.iter().try_for_each(|(name, content)| std::fs::write(folder.join(name), content))
 }
 
-async fn run(address: &str, folder: &Path, line: &Line) -> Result<(), String> {
+async fn run(address: &str, folder: &Path, line: &Line) -> Result<(), RequestError> {
     let began = Instant::now();
     loop {
         let ended = run_command(address, folder, &line.words).await;
-        let is_early = matches!(&ended, Err((code, _)) if *code == Exit::NoQuorum as i32);
+        let is_early = ended.as_ref().is_err_and(|error| error.has_exit(Exit::NoQuorum));
         match (line.outcome, ended) {
-            _ if is_early && began.elapsed() < PATIENCE => sleep(PAUSE).await,
+            _ if is_early && began.elapsed() < TIMEOUT => sleep(PAUSE).await,
             (Outcome::Any, _) | (Outcome::Success, Ok(_)) => return Ok(()),
-            (Outcome::Refusal, Err((code, _))) if REFUSALS.contains(&code) => return Ok(()),
-            (_, Err((_, why))) => return Err(format!("`wardroom {}`: {why}", line.words.join(" "))),
-            (Outcome::Refusal, Ok(_)) => {
-                return Err(format!("`wardroom {}` was not refused", line.words.join(" ")));
-            }
+            (Outcome::Refusal, Err(error)) if error.is_refusal() => return Ok(()),
+            (_, Err(source)) => return Err(RequestError::Command { words: line.words.clone(), source }),
+            (Outcome::Refusal, Ok(_)) => return Err(RequestError::NotRefused { words: line.words.clone() }),
         }
     }
 }
 
-/// Runs a wardroom command on the cluster at this address, and returns its output, or its exit code and its error.
-pub async fn run_command(address: &str, folder: &Path, words: &[String]) -> Result<String, (i32, String)> {
+/// Runs a wardroom command on the cluster at this address, and returns its output.
+pub async fn run_command(address: &str, folder: &Path, words: &[String]) -> Result<String, CommandError> {
     let mut command = Command::new(OWN_EXECUTABLE);
     command.args(words).current_dir(folder).stdin(Stdio::null()).kill_on_drop(true);
     command.env("WARDROOM_HOST", address).env("XDG_CONFIG_HOME", folder.join("config")).env("NO_COLOR", "1");
     command.env_remove("WARDROOM_CONTEXT").env_remove("WARDROOM_BUNDLE");
-    let failed = |text: String| (Exit::Failure as i32, text);
-    let output =
-        timeout(PATIENCE, command.output()).await.map_err(|_elapsed| failed("no answer in time".to_owned()))?;
-    let output = output.map_err(|error| failed(error.to_string()))?;
+    let output = timeout(TIMEOUT, command.output()).await.map_err(|_elapsed| CommandError::Timeout)??;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let text = String::from_utf8_lossy(&output.stderr);
-    let text = text.lines().map(|line| line.trim_start_matches("Error: ")).collect::<Vec<_>>().join("; ");
-    Err((output.status.code().unwrap_or(1), text))
+    let stderr = text.lines().map(|line| line.trim_start_matches("Error: ")).collect::<Vec<_>>().join("; ");
+    Err(CommandError::Failed { status: output.status, stderr })
 }
 
 /// Beside the folder of the user's cluster, which accepts no other files.
 const FINISHED: &str = "wardroom-lessons";
 
 fn finished_folder() -> Option<PathBuf> {
-    Some(connect::own_cluster_dir(&connect::environment).ok()?.with_file_name(FINISHED))
+    Some(endpoint::own_cluster_dir(&endpoint::environment).ok()?.with_file_name(FINISHED))
 }
 
 /// The names of the finished lessons. Without a readable folder, none is finished.
@@ -127,11 +173,11 @@ pub fn finish(name: &str) -> io::Result<()> {
     fs::write(folder.join(name), "")
 }
 
-/// Reads a trainer's lesson. The error has a line for each mistake.
-pub fn read_file(path: &Path) -> Result<Lesson, Report> {
+/// Reads a trainer's lesson with `file::read` or `file::check`. The error has a line for each mistake.
+pub fn read_file(path: &Path, read: fn(&str) -> Result<Lesson, Vec<Mistake>>) -> Result<Lesson, Report> {
     let shown = sanitize(&path.display().to_string()).into_owned();
-    let text = settings::text(path).map_err(|why| Report::failure(format!("cannot read {shown}: {why}")))?;
-    file::read(&text).map_err(|mistakes| {
+    let text = toml_file::text(path).map_err(|why| Report::failure(format!("cannot read {shown}: {why}")))?;
+    read(&text).map_err(|mistakes| {
         let lines = mistakes.iter().map(|mistake| format!("{shown}, {}", sanitize(&mistake.to_string())));
         Report::usage(lines.collect::<Vec<_>>().join("\n")).hint("`wardroom help lessons` describes the format")
     })

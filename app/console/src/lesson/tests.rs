@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use super::file::{Line, Outcome, read};
-use super::prepare::Order;
+use super::prepare::Request;
 use super::{LESSONS, facts, numbered};
-use crate::msg::{Effect, Msg};
+use crate::effect::Effect;
+use crate::msg::Msg;
 use crate::tests::play::{Play, sized};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets");
@@ -36,7 +37,7 @@ fn every_file_in_the_folder_is_a_lesson_with_help_for_each_goal() {
         let lesson = read(text).unwrap_or_else(|mistakes| panic!("{name}: {mistakes:#?}"));
         for goal in &lesson.goals {
             // A goal without keys is reached by waiting.
-            assert_eq!(goal.keys.is_empty(), goal.hint.0.is_empty(), "{name}: {}", goal.task);
+            assert!(goal.keys.is_empty() || !goal.hint.0.is_empty(), "{name}: {}", goal.task);
         }
     }
     assert!(numbered(0).is_none() && numbered(LESSONS.len() + 1).is_none());
@@ -59,12 +60,14 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
         (
             "title = \"Small\"",
             "titel = \"Small\"",
-            "line 1, column 1: expected title, story, question, files, start or goal, found 'titel'; did you mean title?",
+            "line 1, column 1: expected title, story, question, files, start or goal, found 'titel'; did you mean \
+             title?",
         ),
         (
             "\"One secret.\"",
             "\"One {secret pin seize}.\"",
-            "line 2, column 26: expected state, version, size, values, files, erasing or rotation, found 'seize'; did you mean size?",
+            "line 2, column 26: expected state, version, size, values, files, erasing or rotation, found 'seize'; \
+             did you mean size?",
         ),
         ("\"One secret.\"", "\"One {secret.\"", "line 2, column 14: this brace is not closed: expected }"),
         (
@@ -88,7 +91,8 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
         (
             "console screen = nodes",
             "secret pin size = 4 and",
-            "line 7, column 33: expected secret, service, node, operator, audit, cluster or console, found the end of the text",
+            "line 7, column 33: expected secret, service, node, operator, audit, cluster or console, found the end \
+             of the text",
         ),
         ("show = [\"6\"]", "show = \"6\"", "line 8, column 8: expected a list of texts: show = [\"...\", \"...\"]"),
         ("task = \"go back\"\n", "", "line 11, column 1: task is missing: task = \"...\""),
@@ -96,8 +100,8 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
     ] {
         assert!(SMALL.contains(right), "{right}");
         let mistakes = read(&SMALL.replacen(right, wrong, 1)).unwrap_err();
-        let told = mistakes[0].to_string();
-        assert!(told.starts_with(expected), "{wrong}: {told}");
+        let message = mistakes[0].to_string();
+        assert!(message.starts_with(expected), "{wrong}: {message}");
     }
 }
 
@@ -113,10 +117,10 @@ fn the_manual_lists_every_fact() {
     }
 }
 
-/// The order that the coach has given last.
-fn order(play: &Play) -> (u64, &Order) {
+/// The last request of the coach.
+fn request(play: &Play) -> (u64, &Request) {
     let orders = play.effects.iter().rev().filter_map(|effect| match effect {
-        Effect::Lesson(ticket, order) => Some((*ticket, order)),
+        Effect::Lesson(ticket, request) => Some((*ticket, request)),
         _ => None,
     });
     orders.into_iter().next().unwrap()
@@ -142,8 +146,8 @@ fn a_lesson_asks_before_it_empties_a_demo_and_follows_the_screens() {
         let mut play = lesson_beside(size);
         play.shows("removes all secrets");
         press(&mut play, 4);
-        let (ticket, order) = order(&play);
-        let Order::Prepare { lines, .. } = order else { panic!("{order:?}") };
+        let (ticket, request) = request(&play);
+        let Request::Prepare { lines, .. } = request else { panic!("{request:?}") };
         let commands: Vec<String> = lines.iter().map(|line| line.words.join(" ")).collect();
         assert!(commands.iter().any(|line| line.starts_with("secret rm ")), "{commands:?}");
         assert_eq!(commands.last().unwrap(), "secret rm pin");
@@ -157,16 +161,16 @@ fn a_lesson_asks_before_it_empties_a_demo_and_follows_the_screens() {
         play.shows("Press 6.");
         // The coach presses the key of the first goal.
         press(&mut play, 2);
-        let at = super::next_ms(&play.model).unwrap();
+        let at = play.model.next_coach_key_ms().unwrap();
         play.now_ms = at;
         play.send(Msg::Tick);
         play.shows("There are 2 workers.");
-        assert_eq!(super::next_ms(&play.model), None);
+        assert_eq!(play.model.next_coach_key_ms(), None);
         play.keys("1");
         assert_eq!(play.model.coach.as_ref().unwrap().reached, 2);
         press(&mut play, 5);
         play.hides("There are 2 workers.");
-        assert_eq!(play.model.size, size);
+        assert_eq!(play.model.size, size.into());
     }
 }
 

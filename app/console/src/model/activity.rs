@@ -7,6 +7,8 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Node, Task, TaskState};
 use wardroom_view::{format, keys, members};
 
+use crate::theme::Tone;
+
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 
@@ -21,6 +23,22 @@ pub enum Event {
     Read,
 }
 
+impl Event {
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Restart => "restarts",
+            Self::Read => "reads",
+        }
+    }
+
+    pub fn tone(self) -> Tone {
+        match self {
+            Self::Restart => Tone::Warning,
+            Self::Read => Tone::Accent,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub service_id: String,
@@ -31,14 +49,30 @@ pub struct Failure {
     pub at_ms: i64,
 }
 
+/// Equal failures of the same task.
+#[derive(Debug)]
+pub struct RepeatedFailure<'a> {
+    pub newest: &'a Failure,
+    pub times: usize,
+    pub first_ms: i64,
+}
+
+#[derive(Debug)]
+struct Restart {
+    service_id: String,
+    node_id: String,
+    /// When the new task was created.
+    at_ms: i64,
+}
+
 #[derive(Debug, Default)]
 pub struct Activity {
     /// When this console saw the first data. Earlier failures and restarts may be missing. 0: no data yet.
     since_ms: i64,
     /// By the id of the task.
     failures: BTreeMap<String, Failure>,
-    /// By the id of the new task: its service and node, and when it was created.
-    restarts: BTreeMap<String, ([String; 2], i64)>,
+    /// By the id of the new task.
+    restarts: BTreeMap<String, Restart>,
     /// By the id of a service or node: its restarts and its reads.
     counts: BTreeMap<String, [Minutes; 2]>,
     /// The counts of an object to which nothing happened.
@@ -52,7 +86,7 @@ impl Activity {
         }
         let is_recent = |at_ms: i64| now_ms.saturating_sub(at_ms) < HOUR_MS;
         self.failures.retain(|_, failure| is_recent(failure.at_ms));
-        self.restarts.retain(|_, (_, at_ms)| is_recent(*at_ms));
+        self.restarts.retain(|_, restart| is_recent(restart.at_ms));
         let mut first: BTreeMap<(&str, &str), i64> = BTreeMap::new();
         for task in view.tasks.values() {
             let known = first.entry(slot(task)).or_insert(i64::MAX);
@@ -60,8 +94,12 @@ impl Activity {
         }
         for task in view.tasks.values() {
             if is_recent(task.created_at_ms) && first[&slot(task)] < task.created_at_ms {
-                let of = [&task.service_id, &task.node_id].map(Clone::clone);
-                self.restarts.insert(task.id.clone(), (of, task.created_at_ms));
+                let restart = Restart {
+                    service_id: task.service_id.clone(),
+                    node_id: task.node_id.clone(),
+                    at_ms: task.created_at_ms,
+                };
+                self.restarts.insert(task.id.clone(), restart);
             }
             let has_failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
             if has_failed && is_recent(task.state_since_ms) {
@@ -69,7 +107,7 @@ impl Activity {
                     service_id: task.service_id.clone(),
                     node_id: task.node_id.clone(),
                     task: task.name.clone(),
-                    why: format::task_trouble(task).unwrap_or("ended without a reason").to_owned(),
+                    why: format::task_problem(task).unwrap_or("ended without a reason").to_owned(),
                     at_ms: task.state_since_ms,
                 });
             }
@@ -92,10 +130,9 @@ impl Activity {
             let counts = self.counts.entry(id.to_owned()).or_insert_with(|| self.quiet.clone());
             count(&mut counts[event as usize], now_ms, at_ms)
         };
-        for (of, at_ms) in self.restarts.values() {
-            for id in of {
-                add(Event::Restart, id, *at_ms);
-            }
+        for restart in self.restarts.values() {
+            add(Event::Restart, &restart.service_id, restart.at_ms);
+            add(Event::Restart, &restart.node_id, restart.at_ms);
         }
         let services = view.services.values().map(|service| (format::service_name(service), service.id.as_str()));
         let services: BTreeMap<&str, &str> = services.collect();
@@ -121,16 +158,16 @@ impl Activity {
         &self.counts.get(id).unwrap_or(&self.quiet)[event as usize]
     }
 
-    /// Equal failures of the same task as one: the newest, their number and the time of the first.
-    pub fn repeated(&self) -> Vec<(&Failure, usize, i64)> {
-        let mut found: BTreeMap<(&str, &str, &str), (&Failure, usize, i64)> = BTreeMap::new();
+    /// The failures, with equal ones of the same task as one.
+    pub fn repeated(&self) -> Vec<RepeatedFailure<'_>> {
+        let mut found = BTreeMap::new();
         for failure in self.failures.values() {
-            let known =
-                found.entry((&failure.service_id, &failure.task, &failure.why)).or_insert((failure, 0, i64::MAX));
-            known.1 += 1;
-            known.2 = known.2.min(failure.at_ms);
-            if known.0.at_ms < failure.at_ms {
-                known.0 = failure;
+            let key = [&failure.service_id, &failure.task, &failure.why];
+            let known = found.entry(key).or_insert(RepeatedFailure { newest: failure, times: 0, first_ms: i64::MAX });
+            known.times += 1;
+            known.first_ms = known.first_ms.min(failure.at_ms);
+            if known.newest.at_ms < failure.at_ms {
+                known.newest = failure;
             }
         }
         found.into_values().collect()
@@ -178,8 +215,10 @@ mod tests {
         activity.observe(&view(0..5), NOW);
         activity.observe(&view(4..10), NOW + 10_000);
         let repeated = activity.repeated();
-        assert_eq!((repeated.len(), repeated[0].1, repeated[0].2), (1, 10, NOW));
-        assert_eq!(repeated[0].0.at_ms, NOW + 9_000);
+        assert_eq!(repeated.len(), 1);
+        assert_eq!(repeated[0].times, 10);
+        assert_eq!(repeated[0].first_ms, NOW);
+        assert_eq!(repeated[0].newest.at_ms, NOW + 9_000);
         activity.observe(&view(9..10), NOW + MINUTE_MS);
         assert_eq!(activity.of("s", Event::Restart)[57..], [None, Some(0), Some(9)], "the first task replaced none");
         activity.observe(&ClusterView::default(), NOW + HOUR_MS + 10_000);
@@ -193,7 +232,8 @@ mod tests {
         let service = Service { id: "s".into(), spec: Some(spec), ..Service::default() };
         let node = Node { id: "n".into(), hostname: "worker-1".into(), ..Node::default() };
         let read = |(sequence, ago): (u64, i64)| {
-            let (action, object) = ("secret.read".into(), "db v2 -> worker-1 web.shop.1".into());
+            let action = "secret.read".into();
+            let object = "db v2 -> worker-1 web.shop.1".into();
             (sequence, AuditRecord { sequence, at_ms: NOW - ago * MINUTE_MS, action, object, ..AuditRecord::default() })
         };
         let view = ClusterView {

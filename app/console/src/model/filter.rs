@@ -1,6 +1,6 @@
 //! Parses row filters such as `db|pay !old tier=1 state=ok`, and matches rows against them. All terms must match. `|`
-//! separates alternatives within a term, `!` inverts a term, and `field=value` matches one field or label. Case is
-//! ignored.
+//! separates alternatives within a term, `!` inverts a term, and `field=value` matches one field or label;
+//! `field==value` matches only the whole value. Case is ignored.
 
 /// The fields of one row that a filter searches: a line `name=text` for each, in lower case. One string takes much less
 /// time and memory than one for each field, and most rows are refused by a single search.
@@ -28,9 +28,14 @@ impl Fields {
     /// Whether a field has the text: the one with that name, or any.
     pub fn has(&self, name: Option<&str>, text: &str) -> bool {
         let mut fields = self.0.lines().filter_map(|line| line.split_once('='));
-        self.0.contains(text)
-            && fields.any(|(field, value)| name.is_none_or(|name| name == field) && value.contains(text))
+        self.0.contains(text.trim_start_matches('='))
+            && fields.any(|(field, value)| name.is_none_or(|name| name == field) && has_word(value, text))
     }
+}
+
+/// Whether a text in lower case has a word of a filter. After `==`, the word has to be the whole text.
+pub fn has_word(text: &str, word: &str) -> bool {
+    word.strip_prefix('=').map_or_else(|| text.contains(word), |whole| text == whole)
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -75,33 +75,33 @@ mod tests {
 
     #[test]
     fn a_change_of_leader_is_reported_once_with_its_duration() {
-        let mut seen = Leadership::default();
-        assert_eq!(seen.observe(&view(Some(("a", 4))), 1000), None, "the first leader is not a change");
-        assert_eq!(seen.observe(&view(None), 2000), None);
-        assert_eq!(seen.observe(&view(None), 3000), None);
-        assert_eq!(seen.gone_since_ms, Some(2000));
-        let told = seen.observe(&view(Some(("b", 5))), 3500);
-        assert_eq!(told.as_deref(), Some("b leads instead of a, after 1.5s without a leader"));
-        assert_eq!(seen.observe(&view(Some(("b", 5))), 3600), None);
-        assert_eq!(seen.gone_since_ms, None);
+        let mut leadership = Leadership::default();
+        assert_eq!(leadership.observe(&view(Some(("a", 4))), 1000), None, "the first leader is not a change");
+        assert_eq!(leadership.observe(&view(None), 2000), None);
+        assert_eq!(leadership.observe(&view(None), 3000), None);
+        assert_eq!(leadership.gone_since_ms, Some(2000));
+        let message = leadership.observe(&view(Some(("b", 5))), 3500);
+        assert_eq!(message.as_deref(), Some("b leads instead of a, after 1.5s without a leader"));
+        assert_eq!(leadership.observe(&view(Some(("b", 5))), 3600), None);
+        assert_eq!(leadership.gone_since_ms, None);
     }
 
     #[test]
     fn the_managers_measure_of_the_gap_is_preferred() {
-        let mut seen = Leadership::default();
-        seen.observe(&view(Some(("a", 4))), 1000);
+        let mut leadership = Leadership::default();
+        leadership.observe(&view(Some(("a", 4))), 1000);
         let mut next = view(Some(("a", 6)));
         if let Some(status) = next.managers.get_mut("a") {
             status.elections.push(Election { term: 6, gap_ms: 85, ..Default::default() });
         }
-        let told = seen.observe(&next, 9000);
-        assert_eq!(told.as_deref(), Some("a leads again, after 85ms without a leader"));
+        let message = leadership.observe(&next, 9000);
+        assert_eq!(message.as_deref(), Some("a leads again, after 85ms without a leader"));
     }
 
     #[test]
     fn a_lost_connection_is_not_a_lost_leader() {
-        let mut seen = Leadership::default();
-        assert_eq!(seen.observe(&ClusterView::default(), 1000), None);
-        assert_eq!(seen, Leadership::default());
+        let mut leadership = Leadership::default();
+        assert_eq!(leadership.observe(&ClusterView::default(), 1000), None);
+        assert_eq!(leadership, Leadership::default());
     }
 }

@@ -1,20 +1,18 @@
 //! Keeps the rows, selection, marks and order of a list. The selection refers to the key of an object and never to an
 //! index, so that new or removed rows cannot move it before a destructive key is pressed.
 
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use ratatui::layout::{Position, Rect};
 use wardroom_view::format;
 
+use super::geometry::Viewport;
 use super::{Fields, Filter};
-use crate::widgets::Layout;
 
 /// The key of the row that stands for the older rows, which are folded until the user opens it.
 pub const FOLD: &str = "(older)";
 
-/// All lists of the console. Their columns are defined in `screens`.
+/// All lists of the console. Their columns are defined in `rows`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListId {
     Attention,
@@ -26,7 +24,20 @@ pub enum ListId {
     Certificates,
     Tokens,
     KeyChanges,
+    People,
+    Teams,
+    Backups,
     Secrets,
+    Configs,
+    /// The variables of all environments.
+    Variables,
+    Sources,
+    Due,
+    LeakSteps,
+    LeakHolders,
+    Stacks,
+    /// The nodes that have joined since the screen was opened.
+    Joined,
     Versions,
     Readers,
     Services,
@@ -39,6 +50,8 @@ pub enum ListId {
     NodeFiles,
     NodeTasks,
     Audit,
+    Checks,
+    Alerts,
     Rotations,
     RotationTasks,
     Tasks,
@@ -54,6 +67,22 @@ pub enum Sort {
     Age,
     /// By the text of the column with this index. Numbers are compared with their units.
     Column(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SortOrder {
+    pub by: Sort,
+    pub is_reversed: bool,
+}
+
+impl SortOrder {
+    pub const fn by(by: Sort) -> Self {
+        Self { by, is_reversed: false }
+    }
+
+    const fn reversed(self) -> Self {
+        Self { is_reversed: !self.is_reversed, ..self }
+    }
 }
 
 /// The older rows of a list: their number, and the time of the newest one.
@@ -76,17 +105,22 @@ pub struct List {
     /// The last index of the selection. If the selected row disappears, the row at this index is selected.
     at: usize,
     pub filter: Filter,
-    /// The order of the rows, and whether it is reversed.
-    pub sort: Option<(Sort, bool)>,
+    /// `None` for the list's own order.
+    pub sort: Option<SortOrder>,
     /// Marked rows. The next change applies to all of them that are shown.
     pub marked: BTreeSet<String>,
-    /// The rows in order, with the text that a filter searches, for its next letter: all, or the first ones if there are
-    /// more. Empty until a filter is typed.
+    /// The rows in order, with the text that a filter searches, for its next letter: all, or the first ones if there
+    /// are more. Empty until a filter is typed.
     pub searched: Vec<(String, Fields)>,
     /// The older rows, if there are any, and whether they are shown.
     pub folded: Option<Folded>,
     pub unfolded: bool,
-    pub seen: DrawnRows,
+    /// The number of columns behind the first one that are scrolled out of view.
+    pub skipped_columns: usize,
+    /// In a list whose cells are objects: the selected one of the columns behind the first.
+    pub cell: usize,
+    /// What the last frame showed of the list.
+    pub viewport: Viewport,
 }
 
 impl List {
@@ -160,17 +194,26 @@ impl List {
 
     /// Scrolls the columns sideways. Returns false if there is nothing to scroll to on that side of an unscrolled list.
     pub fn scroll_sideways(&mut self, right: bool) -> bool {
-        let table = self.seen.table.get_mut();
-        let more = right && table.more;
-        if table.skip == 0 && !more {
+        let more = right && self.viewport.columns.has_more;
+        if self.skipped_columns == 0 && !more {
             return false;
         }
         if more {
-            table.skip += 1;
+            self.skipped_columns += 1;
         } else if !right {
-            table.skip -= 1;
+            self.skipped_columns -= 1;
         }
         true
+    }
+
+    /// Selects the next or the previous of so many cells, and scrolls the columns to it.
+    pub fn step_cell(&mut self, right: bool, cells: usize) {
+        self.cell = self.cell.saturating_add_signed(if right { 1 } else { -1 }).min(cells.saturating_sub(1));
+        let columns = &self.viewport.columns;
+        let is_shown = columns.headings.iter().any(|heading| heading.column == self.cell + 1);
+        if !is_shown {
+            self.skipped_columns = self.cell;
+        }
     }
 
     /// The number of rows that pass the filter: `12`, or `200+` while more are not searched yet.
@@ -180,82 +223,28 @@ impl List {
 
     /// The height of a page: the rows that the last frame showed.
     pub fn page(&self) -> isize {
-        isize::try_from(self.seen.height()).unwrap_or(1).max(1)
+        isize::try_from(self.viewport.height()).unwrap_or(1).max(1)
     }
 
     /// Sorts by that criterion. The second call reverses the order, and the third restores the original one.
     pub fn toggle_sort(&mut self, by: Sort) {
         self.sort = match self.sort {
-            Some((same, false)) if same == by => Some((by, true)),
-            Some((same, true)) if same == by => None,
-            _ => Some((by, false)),
+            Some(order) if order.by == by => (!order.is_reversed).then(|| order.reversed()),
+            _ => Some(SortOrder::by(by)),
         };
     }
 
     pub fn reverse_order(&mut self) {
-        let (by, reversed) = self.sort.unwrap_or((Sort::Name, false));
-        self.sort = Some((by, !reversed));
+        self.sort = Some(self.sort.unwrap_or(SortOrder::by(Sort::Name)).reversed());
     }
 
     /// Sorts by the next of the columns that are shown. After the last one, restores the original order.
     pub fn sort_by_next_column(&mut self) {
-        let heads = &self.seen.table.get_mut().heads;
-        let now = heads.iter().position(|(_, _, column)| self.sort.is_some_and(|(by, _)| by == Sort::Column(*column)));
-        let next = heads.get(now.map_or(0, |now| now + 1));
-        self.sort = next.map(|(_, _, column)| (Sort::Column(*column), false));
-    }
-}
-
-/// What the last frame showed of a list. It is set while drawing, because only then the height of a list is known, and
-/// is stored in the model for the next frame.
-#[derive(Debug, Default)]
-pub struct DrawnRows {
-    offset: Cell<usize>,
-    height: Cell<usize>,
-    /// The position of the rows on the screen, and the row that each line belongs to.
-    place: Cell<Rect>,
-    lines: RefCell<Vec<usize>>,
-    pub table: RefCell<Layout>,
-}
-
-impl DrawnRows {
-    /// Returns the first row to draw. The selection must be visible, and the window moves as little as possible.
-    pub fn window(&self, selected: Option<usize>, total: usize, height: usize) -> usize {
-        let mut offset = self.offset.get().min(total.saturating_sub(height));
-        if let Some(selected) = selected {
-            offset = offset.min(selected).max((selected + 1).saturating_sub(height));
-        }
-        self.offset.set(offset);
-        self.height.set(height);
-        offset
-    }
-
-    /// The number of rows that fitted into the last frame.
-    pub fn height(&self) -> usize {
-        self.height.get()
-    }
-
-    pub fn note(&self, place: Rect, lines: impl IntoIterator<Item = usize>) {
-        self.place.set(place);
-        self.lines.replace(lines.into_iter().collect());
-    }
-
-    /// Returns the first line of a row, counted from the top of the list.
-    pub fn line_of(&self, row: usize) -> Option<usize> {
-        self.lines.borrow().iter().position(|shown| *shown == row)
-    }
-
-    /// Returns the column whose heading is at that position of the screen.
-    pub fn heading_at(&self, at: Position) -> Option<usize> {
-        let table = self.table.borrow();
-        let hit = table.heads.iter().find(|(from, to, _)| (*from..*to).contains(&at.x));
-        hit.filter(|_| at.y + 1 == self.place.get().y).map(|(_, _, column)| *column)
-    }
-
-    pub fn row_at(&self, at: Position) -> Option<usize> {
-        let place = self.place.get();
-        let line = usize::from(at.y.saturating_sub(place.y));
-        place.contains(at).then(|| self.lines.borrow().get(line).copied()).flatten()
+        let headings = &self.viewport.columns.headings;
+        let now =
+            headings.iter().position(|heading| self.sort.is_some_and(|order| order.by == Sort::Column(heading.column)));
+        let next = headings.get(now.map_or(0, |now| now + 1));
+        self.sort = next.map(|heading| SortOrder::by(Sort::Column(heading.column)));
     }
 }
 
@@ -281,18 +270,5 @@ mod tests {
         set(&mut list, &["z", "y"]);
         list.step(50);
         assert_eq!(list.selected.as_deref(), Some("y"));
-    }
-
-    #[test]
-    fn the_window_moves_as_little_as_possible() {
-        let seen = DrawnRows::default();
-        assert_eq!(seen.window(Some(0), 100, 10), 0);
-        assert_eq!(seen.window(Some(12), 100, 10), 3);
-        assert_eq!(seen.window(Some(8), 100, 10), 3);
-        assert_eq!(seen.window(Some(2), 100, 10), 2);
-        assert_eq!(seen.window(Some(1), 4, 10), 0);
-        seen.note(Rect::new(5, 3, 10, 4), [7, 7, 8]);
-        let row_at = |x, y| seen.row_at(Position::new(x, y));
-        assert_eq!((row_at(5, 3), row_at(9, 5), row_at(5, 6), row_at(4, 3)), (Some(7), Some(8), None, None));
     }
 }

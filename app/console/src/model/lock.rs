@@ -4,11 +4,11 @@
 use wardroom_api::v1::LockFacts;
 
 use super::Level;
+use crate::effect::Ticket;
 use crate::input::SecretInput;
-use crate::msg::Ticket;
 
 /// How an unlock key and a share begin. Other input is probably not meant for this field, and is not sent.
-const BEGINNINGS: [&[u8]; 2] = [b"SWMKEY-", b"SWMSHARE-"];
+const PREFIXES: [&[u8]; 2] = [b"SWMKEY-", b"SWMSHARE-"];
 /// Longer than every key or share.
 const LENGTH_MAX: usize = 512;
 
@@ -20,6 +20,13 @@ pub enum PendingRequest {
     Try(Ticket),
 }
 
+/// The shares of an unlock key that the manager has received, and those that it needs.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Shares {
+    pub have: u32,
+    pub need: u32,
+}
+
 #[derive(Debug)]
 pub struct Locked {
     pub input: SecretInput,
@@ -27,7 +34,7 @@ pub struct Locked {
     pub facts: Option<LockFacts>,
     /// The time of the next allowed attempt; 0 if it is allowed now.
     pub until_ms: i64,
-    pub asked: Option<PendingRequest>,
+    pub pending: Option<PendingRequest>,
     pub note: Option<(Level, String)>,
     /// The last attempt has unlocked the manager. The console reconnects.
     pub opened: bool,
@@ -35,15 +42,22 @@ pub struct Locked {
 
 impl Locked {
     pub fn new() -> Self {
-        Self { input: SecretInput::up_to(LENGTH_MAX), facts: None, until_ms: 0, asked: None, note: None, opened: false }
+        Self {
+            input: SecretInput::up_to(LENGTH_MAX),
+            facts: None,
+            until_ms: 0,
+            pending: None,
+            note: None,
+            opened: false,
+        }
     }
 
-    pub fn say(&mut self, level: Level, text: impl Into<String>) {
+    pub fn set_note(&mut self, level: Level, text: impl Into<String>) {
         self.note = Some((level, text.into()));
     }
 
     /// Applies the manager's answer. Returns whether the screen changes.
-    pub fn take_in(&mut self, facts: LockFacts, now_ms: i64) -> bool {
+    pub fn apply_facts(&mut self, facts: LockFacts, now_ms: i64) -> bool {
         let wait = i64::try_from(facts.wait_ms).unwrap_or(i64::MAX);
         let until_ms = if wait > 0 { now_ms.saturating_add(wait) } else { 0 };
         // The same end of the wait, computed at another moment, may differ slightly.
@@ -57,14 +71,15 @@ impl Locked {
         changed
     }
 
-    /// Returns the shares received and needed, after the first share.
-    pub fn shares(&self) -> Option<(u32, u32)> {
+    /// `None` before the first share.
+    pub fn shares(&self) -> Option<Shares> {
         let facts = self.facts.as_ref()?;
-        (facts.shares_need > 0 && facts.shares_have > 0).then_some((facts.shares_have, facts.shares_need))
+        (facts.shares_need > 0 && facts.shares_have > 0)
+            .then_some(Shares { have: facts.shares_have, need: facts.shares_need })
     }
 
     pub fn is_sending(&self) -> bool {
-        matches!(self.asked, Some(PendingRequest::Try(_)))
+        matches!(self.pending, Some(PendingRequest::Try(_)))
     }
 
     /// Returns why the input is not sent, if it cannot be.
@@ -74,7 +89,7 @@ impl Locked {
             Some("type or paste the unlock key, or one of its shares")
         } else if now_ms < self.until_ms {
             Some("the next attempt is not allowed yet: wait, then press enter")
-        } else if !BEGINNINGS.iter().any(begins) {
+        } else if !PREFIXES.iter().any(begins) {
             Some("not an unlock key: a key begins with SWMKEY-1-, a share with SWMSHARE-1-; the field was cleared")
         } else {
             None
@@ -93,13 +108,14 @@ mod tests {
     #[test]
     fn a_wait_that_only_gets_shorter_draws_nothing() {
         let mut locked = Locked::new();
-        assert!(locked.take_in(facts(8000, 0), 1000));
+        assert!(locked.apply_facts(facts(8000, 0), 1000));
         assert_eq!(locked.until_ms, 9000);
-        assert!(!locked.take_in(facts(5000, 0), 4010));
+        assert!(!locked.apply_facts(facts(5000, 0), 4010));
         assert_eq!(locked.until_ms, 9000, "the end of the wait does not move");
-        assert!(locked.take_in(facts(5000, 1), 4010));
-        assert!(locked.take_in(facts(0, 1), 9000));
-        assert_eq!((locked.until_ms, locked.shares()), (0, Some((1, 3))));
+        assert!(locked.apply_facts(facts(5000, 1), 4010));
+        assert!(locked.apply_facts(facts(0, 1), 9000));
+        assert_eq!(locked.until_ms, 0);
+        assert_eq!(locked.shares(), Some(Shares { have: 1, need: 3 }));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use anstream::adapter::strip_str;
 use wardroom_api::v1::LogLine;
 
 use super::ScreenId;
-use crate::msg::Ticket;
+use crate::effect::Ticket;
 
 /// The most lines and bytes that are kept.
 const LINES_MAX: usize = 5000;
@@ -142,7 +142,8 @@ impl Logs {
 
     fn note_task(&mut self, line: &LogLine) {
         let at = self.tasks.iter().position(|known| known.name == line.task_name).unwrap_or_else(|| {
-            let (name, node_id) = (line.task_name.clone(), line.node_id.clone());
+            let name = line.task_name.clone();
+            let node_id = line.node_id.clone();
             self.tasks.push(LoggedTask { name, task_id: String::new(), node_id, ended: None });
             self.tasks.len() - 1
         });
@@ -174,7 +175,7 @@ impl Logs {
         }
     }
 
-    pub fn take_in(&mut self, lines: Vec<LogLine>) {
+    pub fn append(&mut self, lines: Vec<LogLine>) {
         for line in lines {
             self.note_task(&line);
             let text = readable(&line.text);
@@ -235,11 +236,11 @@ mod tests {
     #[test]
     fn lines_are_bounded_and_keep_their_numbers() {
         let mut logs = Logs::new(Subject::Screen(ScreenId::Tasks), 1);
-        logs.take_in((0..6000).map(|number| line(&number.to_string())).collect());
+        logs.append((0..6000).map(|number| line(&number.to_string())).collect());
         assert_eq!(logs.numbers(), 1000..6000);
         assert_eq!(logs.get(1000).map(|line| line.text.as_str()), Some("1000"));
         assert!(logs.get(999).is_none() && logs.get(6000).is_none());
-        logs.take_in((0..1100).map(|_| line(&"x".repeat(LENGTH_MAX + 1))).collect());
+        logs.append((0..1100).map(|_| line(&"x".repeat(LENGTH_MAX + 1))).collect());
         assert!(logs.lines.bytes <= BYTES_MAX, "{}", logs.lines.bytes);
         let last = logs.numbers().end - 1;
         assert_eq!(logs.get(last).map(|line| line.text.len()), Some(LENGTH_MAX));
@@ -249,7 +250,7 @@ mod tests {
     fn lines_of_several_tasks_are_merged_by_time() {
         let at = |at_ms, task: &str| LogLine { at_ms, task_name: task.into(), ..line(task) };
         let mut logs = Logs::new(Subject::Screen(ScreenId::Tasks), 1);
-        logs.take_in(vec![at(10, "a"), at(20, "a"), at(30, "a"), at(5, "b"), at(20, "b"), at(40, "b")]);
+        logs.append(vec![at(10, "a"), at(20, "a"), at(30, "a"), at(5, "b"), at(20, "b"), at(40, "b")]);
         let times = logs.numbers().filter_map(|number| logs.get(number)).map(|line| (line.at_ms, line.task.as_str()));
         let expected = [(5, "b"), (10, "a"), (20, "a"), (20, "b"), (30, "a"), (40, "b")];
         assert_eq!(times.collect::<Vec<_>>(), expected);
@@ -269,9 +270,9 @@ mod tests {
     #[test]
     fn lines_that_arrive_while_the_view_is_held_are_collected() {
         let mut logs = Logs::new(Subject::Screen(ScreenId::Tasks), 1);
-        logs.take_in(vec![line("a")]);
+        logs.append(vec![line("a")]);
         logs.hold(true);
-        logs.take_in((0..9000).map(|number| line(&number.to_string())).collect());
+        logs.append((0..9000).map(|number| line(&number.to_string())).collect());
         assert_eq!((logs.unseen(), logs.numbers()), (9000, 0..1));
         logs.hold(false);
         assert_eq!((logs.unseen(), logs.numbers().count()), (0, LINES_MAX));

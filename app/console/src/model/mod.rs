@@ -2,7 +2,10 @@
 //! `update` changes it, and `screens` draws it.
 
 pub mod activity;
+pub mod coach;
 pub mod filter;
+pub mod gathered;
+pub mod geometry;
 pub mod leadership;
 pub mod list;
 pub mod lock;
@@ -10,37 +13,40 @@ pub mod logs;
 pub mod navigation;
 pub mod operation;
 pub mod overlay;
+pub mod records;
 pub mod secret_order;
+pub mod size;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ratatui::layout::Size;
 use wardroom_api::ClusterView;
+use wardroom_api::Word;
+use wardroom_api::v1::{Operator, OperatorRole};
 use wardroom_api::v1::{WatchMessage, watch_message};
-use wardroom_view::attention::{Attention, attention_with, summed};
+use wardroom_view::attention::Attention;
+use wardroom_view::rotations;
 use wardroom_view::states::States;
-use wardroom_view::{history, rotations};
 
-use crate::lesson::{self, Coach};
-use crate::msg::{Effect, Ticket};
-use crate::operations::{Call, Cell, Edit, TrackedChange};
+use crate::effect::{Effect, Ticket};
+use crate::operations::{Call, Created, Edit, Pair, TrackedChange};
+use crate::options::TuiOptions;
 use crate::theme::Tone;
-use crate::{TuiOptions, screens};
 use activity::Activity;
+use coach::{Coach, DemoReset};
 pub use filter::{Fields, Filter};
+use gathered::{ConfigText, Gathered};
 use leadership::Leadership;
-pub use list::{FOLD, Folded, List, ListId, Sort};
+pub use list::{FOLD, Folded, List, ListId, Sort, SortOrder};
 pub use lock::{Locked, PendingRequest};
 use logs::Logs;
-pub use navigation::{History, ScreenId, TABS};
-pub use operation::{ChangeProgress, ConsoleChange, Editing, OperationPage, UnmarkedPaste};
-pub use overlay::{Overlay, Reveal, Stage, What};
+pub use navigation::{AuditView, History, LIST_TABS, ScreenId, TABS};
+pub use operation::{ChangeProgress, Editing, OperationPage, UnmarkedPaste};
+pub use overlay::{Overlay, Reveal, RevealKind, RevealStage};
+use records::OlderRecords;
 use secret_order::SecretOrder;
 
-/// Minimum size of the terminal. On a smaller one the console shows only a message, and ignores keys.
-pub const MIN_TERMINAL_SIZE: (u16, u16) = (40, 10);
 const MESSAGES_MAX: usize = 200;
-/// More rows than a screen shows at once.
-const SHOWN_MAX: usize = 200;
 /// How long a message is shown. The progress of a running change stays longer.
 pub const MESSAGE_SHOWN_MS: i64 = 10_000;
 
@@ -120,7 +126,7 @@ pub struct Message {
     pub at_ms: i64,
     pub level: Level,
     pub text: String,
-    /// How often it was said in a row.
+    /// How often it was repeated in a row.
     pub times: usize,
 }
 
@@ -150,7 +156,7 @@ pub enum Rebuild {
 pub struct Model {
     pub cluster: ClusterView,
     pub link: Link,
-    pub behind: Option<Box<LaggingView>>,
+    pub lagging: Option<Box<LaggingView>>,
     pub unread: Option<UnreadSecrets>,
     pub leadership: Leadership,
     /// The node id of the connected manager.
@@ -161,12 +167,13 @@ pub struct Model {
     pub is_demo: bool,
     /// Whether all nodes of the cluster run in one process.
     pub is_embedded: bool,
-    /// The calls whose answers tell these two facts.
-    pub probes: [Ticket; 2],
+    /// The calls whose answers give these two facts.
+    pub demo_probe: Option<Ticket>,
+    pub daemon_probe: Option<Ticket>,
     pub now_ms: i64,
-    pub terminal: (u16, u16),
+    pub terminal: Size,
     /// The part of the terminal that the screens use. A lesson may take some columns.
-    pub size: (u16, u16),
+    pub size: Size,
     pub history: History,
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
@@ -176,30 +183,37 @@ pub struct Model {
     /// These two follow each message.
     pub states: States,
     pub secrets: SecretOrder,
-    /// Built together with the rows: the problems, worst first, and the first audit record that does not follow from the
-    /// one before.
-    pub noted: Vec<Attention>,
+    /// Built together with the rows: the problems, worst first, and the first audit record that does not follow from
+    /// the one before.
+    pub problems: Vec<Attention>,
     pub broken_record: Option<u64>,
+    pub gathered: Gathered,
+    pub older_records: OlderRecords,
+    /// What the user has just created, until the cluster has it and its row is selected.
+    pub created: Option<Created>,
+    /// The text of the selected config.
+    pub config_text: Option<ConfigText>,
     pub activity: Activity,
     pub problems_only: bool,
     pub editing: Option<Editing>,
     /// Changes of grants that have not been sent yet.
-    pub staged: BTreeMap<Cell, Edit>,
+    pub staged: BTreeMap<Pair, Edit>,
     /// The output of tasks, while its screen is shown.
     pub logs: Option<Box<Logs>>,
     pub overlay: Option<Overlay>,
     /// The page of a change that is being prepared.
     pub operation: Option<Box<OperationPage>>,
     /// Changes that were sent, and whose page was closed before the answer.
-    pub left: Vec<(Ticket, TrackedChange)>,
+    pub detached_changes: Vec<(Ticket, TrackedChange)>,
     /// The last accepted change, and its progress.
-    pub followed: Option<ChangeProgress>,
+    pub last_change: Option<ChangeProgress>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
     pub lock: Option<Box<Locked>>,
     pub coach: Option<Box<Coach>>,
     pub finished_lessons: BTreeSet<String>,
+    pub demo_reset: DemoReset,
     pub messages: VecDeque<Message>,
-    /// When the current screen was opened. A hint about an earlier screen is not shown on it.
+    /// When the user last opened a screen or a page, or ran a command. Of earlier messages only errors stay.
     pub opened_ms: i64,
     pub access: Access,
     pub dirty: Dirty,
@@ -214,8 +228,9 @@ pub struct Model {
 }
 
 impl Model {
-    pub fn new(address: &str, size: (u16, u16), now_ms: i64) -> Self {
-        let (rebuild, dirty) = (Rebuild::Rows, Dirty::Now);
+    pub fn new(address: &str, size: Size, now_ms: i64) -> Self {
+        let rebuild = Rebuild::Rows;
+        let dirty = Dirty::Now;
         Self { address: address.to_owned(), terminal: size, size, now_ms, rebuild, dirty, ..Self::default() }
     }
 
@@ -232,26 +247,44 @@ impl Model {
         }
     }
 
-    /// Returns `admin:ada`, the name of this session in the audit chain, or only the role while the name is unknown.
+    /// The operator of this session. `None` for an admin whom no operator names, and until the cluster is known.
+    pub fn myself(&self) -> Option<&Operator> {
+        let by_certificate = self.options.myself.as_ref().map(|myself| &myself.id);
+        self.cluster.operators.get(by_certificate.or(self.cluster.caller.as_ref().map(|caller| &caller.operator_id))?)
+    }
+
+    /// Who uses this session: `ada, admin`, or `ben, team shop`. Only the role while the name is unknown.
     pub fn identity(&self) -> Option<String> {
-        let myself = self.options.myself.as_ref()?;
-        Some(match self.cluster.operators.get(&myself.id) {
-            Some(operator) => format!("{}:{}", myself.role, operator.name),
-            None => myself.role.to_owned(),
-        })
+        match (self.myself(), &self.options.myself) {
+            (Some(myself), _) if myself.team.is_empty() => Some(format!("{}, {}", myself.name, myself.role().word())),
+            (Some(myself), _) => Some(format!("{}, team {}", myself.name, myself.team)),
+            (None, Some(myself)) => Some(myself.role.to_owned()),
+            // Whoever runs a cluster of their own knows who they are.
+            (None, None) if self.is_demo || self.options.is_own => None,
+            (None, None) => self.cluster.caller.as_ref().map(|caller| format!("{}, admin", caller.name)),
+        }
+    }
+
+    fn is_viewer(&self) -> bool {
+        self.myself().is_some_and(|myself| myself.role() == OperatorRole::Viewer)
     }
 
     pub fn read_only(&self) -> bool {
-        self.access != Access::ReadWrite
+        self.access != Access::ReadWrite || self.is_viewer()
     }
 
-    pub fn place(&self) -> &ScreenId {
-        &self.history.here().place
+    /// Whether this is the user's own cluster, and nothing is in it yet.
+    pub fn is_first_visit(&self) -> bool {
+        self.options.offers_demo && self.cluster.secret_count() == 0 && self.cluster.services.is_empty()
+    }
+
+    pub fn screen(&self) -> &ScreenId {
+        &self.history.here().screen
     }
 
     /// The list that receives the keys.
     pub fn focused(&self) -> ListId {
-        let lists = self.place().lists();
+        let lists = self.screen().lists();
         lists[self.history.here().focus.min(lists.len() - 1)]
     }
 
@@ -272,7 +305,7 @@ impl Model {
         self.dirty = self.dirty.max(dirty);
     }
 
-    pub fn say(&mut self, level: Level, text: impl Into<String>) {
+    pub fn show_message(&mut self, level: Level, text: impl Into<String>) {
         let message = Message { at_ms: self.now_ms, level, text: text.into(), times: 1 };
         match self.messages.back_mut().filter(|last| (last.level, &last.text) == (level, &message.text)) {
             Some(last) => *last = Message { times: last.times + 1, ..message },
@@ -286,26 +319,26 @@ impl Model {
 
     /// Updates the progress of the last change. Its result stays in the list of messages.
     pub fn refresh_progress(&mut self) {
-        let Some(followed) = &mut self.followed else { return };
-        if let Some((level, text)) = followed.refresh_progress((&self.cluster, &self.states), self.now_ms) {
-            self.say(level, text);
+        let Some(last_change) = &mut self.last_change else { return };
+        if let Some((level, text)) = last_change.refresh_progress(&self.cluster, self.now_ms) {
+            self.show_message(level, text);
         }
     }
 
     /// The latest message, while it is shown.
     pub fn message(&self) -> Option<&Message> {
         let last = self.messages.back()?;
-        let is_over = last.level == Level::Info && last.at_ms < self.opened_ms;
+        let is_over = last.level != Level::Bad && last.at_ms < self.opened_ms;
         (!is_over && self.now_ms.saturating_sub(last.at_ms) < MESSAGE_SHOWN_MS).then_some(last)
     }
 
-    pub fn say_read_only(&mut self) {
+    pub fn warn_read_only(&mut self) {
         let text = match self.access {
             Access::Locked => "this session was started with --read-only; :rw cannot lift that",
-            Access::Viewer => "a viewer cannot change the cluster; an admin can create other operators",
-            Access::ReadOnly | Access::ReadWrite => "this session is read-only; :rw lifts that",
+            Access::ReadOnly if !self.is_viewer() => "this session is read-only; :rw lifts that",
+            _ => "a viewer cannot change the cluster; an admin can create other operators",
         };
-        self.say(Level::Warn, text);
+        self.show_message(Level::Warn, text);
     }
 
     pub fn ticket(&mut self) -> Ticket {
@@ -324,52 +357,13 @@ impl Model {
         self.rebuild = self.rebuild.max(rebuild);
     }
 
-    pub fn rebuild_rows(&mut self) {
-        match std::mem::take(&mut self.rebuild) {
-            Rebuild::Nothing => return,
-            Rebuild::Filter(id) => return self.search(id),
-            Rebuild::Rows => {}
-        }
-        if std::mem::take(&mut self.cluster_moved) {
-            self.noted = summed(attention_with(&self.cluster, &self.states, self.now_ms));
-            self.broken_record = history::chain(&self.cluster).err();
-            self.activity.observe(&self.cluster, self.now_ms);
-        }
-        for id in self.place().lists() {
-            let list = self.history.here_mut().lists.remove(id).unwrap_or_default();
-            let was_first = list.position().is_none_or(|at| at == 0);
-            let is_new = list.selected.is_none();
-            let mut list = screens::settled(self, *id, list, usize::MAX);
-            let first = match id {
-                _ if !is_new => None,
-                ListId::RotationTasks => screens::changing_task(self),
-                ListId::Managers => self.cluster.leader().map(|leader| leader.node_id.clone()),
-                _ => None,
-            };
-            if let Some(first) = first {
-                list.select(&first);
-            }
-            // The newest version stays selected. A list without the focus stays at its top.
-            if was_first && (*id == ListId::Versions || self.focused() != *id) {
-                list.select_at(0);
-            }
-            // Follow the newest line unless the view is held.
-            if *id == ListId::Logs && self.logs.as_ref().is_some_and(|logs| !logs.is_held()) {
-                list.select_at(usize::MAX);
-            }
-            self.history.here_mut().lists.insert(*id, list);
-        }
-        let visit = self.history.here_mut();
-        let first = visit.place.lists().iter().position(|id| !visit.lists[id].keys.is_empty());
-        if let Some(first) = first.filter(|_| std::mem::take(&mut visit.is_new)) {
-            visit.focus = first;
-        }
-    }
-
     /// Applies a message about the cluster. Returns false if it changed nothing.
-    pub fn take(&mut self, message: WatchMessage) -> bool {
+    pub fn apply(&mut self, message: WatchMessage) -> bool {
         let is_whole = matches!(message.body, Some(watch_message::Body::Snapshot(_)));
         let moved = self.states.take(&mut self.cluster, message, self.now_ms);
+        if is_whole {
+            self.older_records = OlderRecords::NotRead;
+        }
         if !is_whole {
             self.refresh_states();
         } else if self.cluster.left_out.all > 0 {
@@ -388,8 +382,9 @@ impl Model {
     /// Replaces the whole view of the cluster.
     pub fn show(&mut self, view: ClusterView) {
         self.cluster = view;
+        self.older_records = OlderRecords::NotRead;
         #[cfg(test)]
-        screens::VISITED.set(screens::VISITED.get() + self.cluster.secrets.len());
+        count_visits(self.cluster.secrets.len());
         self.states = States::of(&self.cluster, self.now_ms);
         self.order_secrets();
         self.cluster_moved = true;
@@ -400,30 +395,15 @@ impl Model {
     pub fn refresh_states(&mut self) {
         let changed = self.states.refresh(&self.cluster, self.now_ms);
         #[cfg(test)]
-        screens::VISITED.set(screens::VISITED.get() + changed.len());
+        count_visits(changed.len());
         self.secrets.place(&self.cluster, &self.states, &changed, self.now_ms);
         self.states.new.clear();
-    }
-
-    /// Applies a changed filter, if possible to the rows that are known already.
-    fn search(&mut self, id: ListId) {
-        let mut list = self.history.here_mut().lists.remove(&id).unwrap_or_default();
-        if list.searched.is_empty() || list.has_more || list.filter.is_empty() {
-            list = screens::settled(self, id, list, SHOWN_MAX);
-        } else {
-            list.search();
-        }
-        self.history.here_mut().lists.insert(id, list);
-        // The columns of the matrix are the secrets of the services that are left.
-        if id == ListId::Matrix {
-            self.search(ListId::MatrixSecrets);
-        }
     }
 
     /// Searches the rest of a list after its filter was typed.
     pub fn finish_search(&mut self) {
         let has_more = |id: &ListId| self.list(*id).is_some_and(|list| list.has_more);
-        if matches!(self.rebuild, Rebuild::Filter(_)) || self.place().lists().iter().any(has_more) {
+        if matches!(self.rebuild, Rebuild::Filter(_)) || self.screen().lists().iter().any(has_more) {
             self.needs(Rebuild::Rows);
         }
     }
@@ -453,14 +433,27 @@ impl Model {
         let minute = wardroom_view::time::next_minute(now_ms);
         // The next whole second, so that keys in between do not delay it.
         let second = now_ms.saturating_sub(now_ms.rem_euclid(1000)).saturating_add(1000);
-        let counts = self.followed.as_ref().is_some_and(ChangeProgress::is_under_way)
+        let is_rotating = |id| self.cluster.rotations.get(id).is_some_and(rotations::is_running);
+        let counts = self.last_change.as_ref().is_some_and(ChangeProgress::is_under_way)
             || self.lacks_secrets()
             || self.old_since_ms().is_some_and(|since| now_ms.saturating_sub(since) < 60_000)
-            || matches!(self.place(), ScreenId::Rotation(id) if self.cluster.rotations.get(id).is_some_and(rotations::is_running))
+            || matches!(self.screen(), ScreenId::Rotation(id) if is_rotating(id))
             || matches!(&self.overlay, Some(Overlay::Shown(shown)) if shown.until_ms().is_some());
         let fades = self.messages.back().map(|message| message.at_ms.saturating_add(MESSAGE_SHOWN_MS));
-        let behind = self.behind.as_ref().map(|behind| behind.until_ms);
-        let soon = [fades.filter(|at| *at > now_ms), behind, counts.then_some(second), lesson::next_ms(self)];
+        let lagging = self.lagging.as_ref().map(|lagging| lagging.until_ms);
+        let soon = [fades.filter(|at| *at > now_ms), lagging, counts.then_some(second), self.next_coach_key_ms()];
         soon.into_iter().flatten().min().map_or(Some(minute), |soon| Some(soon.min(minute)))
     }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// The number of rows that were built, compared with a filter, or changed by a message: the work that a frame
+    /// causes.
+    pub static VISITED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+#[cfg(test)]
+pub fn count_visits(count: usize) {
+    VISITED.set(VISITED.get() + count);
 }

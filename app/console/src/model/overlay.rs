@@ -1,21 +1,21 @@
 //! Defines the overlays: command line, filter, text page, and a join token or unlock key that is shown for 30 seconds.
 
-use std::cell::Cell;
-
 use wardroom_api::v1::{Confidential, Role};
 use wardroom_view::format;
 
 use super::ListId;
+use crate::effect::Ticket;
 use crate::input::LineInput;
-use crate::msg::Ticket;
 use crate::widgets::Text;
 
 #[derive(Debug)]
 pub enum Overlay {
     Command(Command),
     Filter(ListId, LineInput),
-    Page(Page),
+    Page(TextPage),
     Columns(Columns),
+    /// All that can be done with the selected row, and which of that is selected.
+    Menu(usize),
     /// A revealed join token or unlock key.
     Shown(Reveal),
 }
@@ -47,12 +47,14 @@ pub struct Suggestion {
 
 /// A text page. `top` is the first visible line.
 #[derive(Debug, Default)]
-pub struct Page {
+pub struct TextPage {
     pub title: String,
     pub lines: Vec<Text>,
     pub top: usize,
+    /// The number of columns that are scrolled out of view.
+    pub left: usize,
     /// The number of lines that the last frame showed, for the keys that scroll by a page.
-    pub height: Cell<usize>,
+    pub height: usize,
     /// The search that is being typed.
     pub typed: Option<LineInput>,
     /// The text that is marked, in lower case.
@@ -72,7 +74,7 @@ pub struct Link {
     pub page: &'static str,
 }
 
-impl Page {
+impl TextPage {
     pub fn new(title: impl Into<String>, lines: Vec<Text>) -> Self {
         Self { title: title.into(), lines, ..Self::default() }
     }
@@ -83,12 +85,12 @@ impl Page {
 
     /// The last value of `top` that leaves no empty line.
     pub fn last_top(&self) -> usize {
-        self.lines.len().saturating_sub(self.height.get())
+        self.lines.len().saturating_sub(self.height)
     }
 
     /// Moves the lines so that this one is visible.
     pub fn reveal(&mut self, line: usize) {
-        let height = self.height.get().max(1);
+        let height = self.height.max(1);
         if line < self.top || line >= self.top + height {
             self.top = line.saturating_sub(height / 3).min(self.last_top());
         }
@@ -118,13 +120,12 @@ impl Page {
 /// How long the text stays on the screen.
 pub const SHOWN_MS: i64 = 30_000;
 /// Longer than every token or key. A longer text cannot be one.
-const LENGTH_MAX: usize = 512;
+const LENGTH_MAX: usize = 1024;
 
 /// Accepts a join token or unlock key. Wipes and refuses text that is not a single word.
-pub fn word(text: Option<Confidential>) -> Result<Confidential, &'static str> {
+pub fn word(text: Option<Confidential>) -> Option<Confidential> {
     let fits = |text: &Confidential| (1..=LENGTH_MAX).contains(&text.bytes.len());
-    let text = text.filter(|text| fits(text) && text.bytes.iter().all(u8::is_ascii_graphic));
-    text.ok_or("the manager's answer is not a token or key: check the manager's log")
+    text.filter(|text| fits(text) && text.bytes.iter().all(u8::is_ascii_graphic))
 }
 
 /// Splits a word into lines of at most `width` columns, after a dash where possible.
@@ -141,13 +142,15 @@ pub fn word_lines(mut rest: &[u8], width: usize) -> Vec<&[u8]> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum RevealKind {
     Token(Role),
     UnlockKey,
+    /// The token of a new runner, which cannot be shown again.
+    RunnerToken,
 }
 
 #[derive(Debug)]
-pub enum Stage {
+pub enum RevealStage {
     /// Contains a message about the last event.
     Hidden(String),
     Waiting(Ticket),
@@ -163,23 +166,23 @@ pub enum Stage {
 
 #[derive(Debug)]
 pub struct Reveal {
-    pub what: What,
-    pub stage: Stage,
+    pub what: RevealKind,
+    pub stage: RevealStage,
 }
 
 impl Reveal {
-    pub fn new(what: What) -> Self {
-        Self { what, stage: Stage::Hidden(String::new()) }
+    pub fn new(what: RevealKind) -> Self {
+        Self { what, stage: RevealStage::Hidden(String::new()) }
     }
 
     /// Wipes the text, and ignores an answer that is on its way.
-    pub fn hide(&mut self, words: &str) {
-        self.stage = Stage::Hidden(words.to_owned());
+    pub fn hide(&mut self, message: &str) {
+        self.stage = RevealStage::Hidden(message.to_owned());
     }
 
     pub fn until_ms(&self) -> Option<i64> {
         match self.stage {
-            Stage::Open { until_ms, .. } => Some(until_ms),
+            RevealStage::Open { until_ms, .. } => Some(until_ms),
             _ => None,
         }
     }
@@ -199,9 +202,9 @@ mod tests {
 
     #[test]
     fn text_that_is_not_a_token_is_refused() {
-        for bytes in [&b""[..], b"a\x1b[2J", b"two words", &[b'x'; 513]] {
-            assert!(word(Some(Confidential::new(bytes.to_vec()))).is_err());
+        for bytes in [&b""[..], b"a\x1b[2J", b"two words", &[b'x'; LENGTH_MAX + 1]] {
+            assert!(word(Some(Confidential::new(bytes.to_vec()))).is_none());
         }
-        assert!(word(Some(Confidential::new(b"SW-1-abcdef-ghi".to_vec()))).is_ok());
+        assert!(word(Some(Confidential::new(b"SW-1-abcdef-ghi".to_vec()))).is_some());
     }
 }

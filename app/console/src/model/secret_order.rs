@@ -1,12 +1,14 @@
-//! Keeps the secrets in the order of their names, each with what a filter and the most frequent orders need. A change moves
-//! only the secrets that it concerns.
+//! Keeps the secrets in the order of their names, each with what a filter and the most frequent orders need. A change
+//! moves only the secrets that it concerns.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
+use wardroom_spec::config_name::CONFIG;
 use wardroom_view::secrets::{SecretState, created_at_ms};
+use wardroom_view::sources;
 use wardroom_view::states::States;
 
 use super::Fields;
@@ -22,9 +24,10 @@ pub struct SecretOrder {
 
 #[derive(Debug)]
 pub struct Entry {
-    /// The name, then the labels.
+    /// The name, then the labels and the source.
     pub text: Fields,
     pub is_held: bool,
+    pub is_config: bool,
     pub state: SecretState,
     pub at_ms: i64,
 }
@@ -34,8 +37,12 @@ impl Entry {
         let mut text = Fields::default();
         text.add("name", &secret.name);
         text.add_labels(&secret.labels);
+        if let Some(source) = sources::source_of(secret) {
+            text.add("source", source);
+        }
         let is_held = states.files(&secret.id).sum() > 0;
-        Self { text, is_held, state: states.state(secret, now_ms), at_ms: created_at_ms(secret) }
+        let is_config = secret.name.starts_with(CONFIG);
+        Self { text, is_held, is_config, state: states.state(secret, now_ms), at_ms: created_at_ms(secret) }
     }
 }
 
@@ -59,6 +66,10 @@ impl SecretOrder {
         let from = self.entries.partition_point(|entry| entry.text.first() < word);
         let begins = move |(_, entry): &(&String, &Entry)| entry.text.first().starts_with(word);
         self.all[from..].iter().zip(&self.entries[from..]).take_while(begins).map(|(id, _)| id)
+    }
+
+    pub fn has_configs(&self) -> bool {
+        self.beginning_with(CONFIG).next().is_some()
     }
 
     fn collect_held(&mut self) {

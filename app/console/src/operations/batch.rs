@@ -1,61 +1,67 @@
 //! Combines the same change to several objects into one plan.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{CheckLevel, Plan, PlanCheck};
 use wardroom_api::{CallError, ClusterView};
 use wardroom_view::format;
 use wardroom_view::plan_text::Rotated;
 
-use super::{Answer, Call, Operation, TrackedChange, read};
+use super::reader::Reader;
+use super::{Call, Operation, OperationError, Response, TrackedChange};
 
 /// From this number on, objects are counted instead of named.
 const FEW: usize = 4;
 
-pub fn operation(lines: &[Vec<String>], view: &ClusterView) -> Result<Operation, String> {
+pub fn operation(lines: &[Vec<String>], view: &ClusterView) -> Result<Operation, OperationError> {
     let kind = |line: &Vec<String>| line.iter().take(2).cloned().collect::<Vec<_>>();
     let kinds: BTreeSet<Vec<String>> = lines.iter().map(kind).collect();
     if kinds.len() > 1 {
-        let words: Vec<&str> = kinds.iter().filter_map(|kind| kind.last()).map(String::as_str).collect();
-        return Err(format!(
-            "the marked objects need different changes, {}: mark only objects that need the same",
-            words.join(" and ")
-        ));
+        let verbs = kinds.iter().filter_map(|kind| kind.last()).cloned().collect();
+        return Err(OperationError::MixedChanges { verbs });
     }
-    let read = lines.iter().map(|line| read(line, view));
+    let mut reader = Reader::of_many(view);
+    let read = lines.iter().map(|line| reader.read(line));
     let (parts, refused): (Vec<_>, Vec<_>) = read.partition(Result::is_ok);
     let mut parts: Vec<Operation> = parts.into_iter().flatten().collect();
-    let refused: Vec<String> = refused.into_iter().filter_map(Result::err).collect();
+    let refused: Vec<OperationError> = refused.into_iter().filter_map(Result::err).collect();
     let count = parts.len();
-    let Some(first) = parts.first_mut() else { return Err(refused.join("\n")) };
-    let (value, verb, warning) = (first.value.take(), first.verb, first.warning);
+    let Some(first) = parts.first_mut() else { return Err(OperationError::AllRefused(refused)) };
+    let value = first.value.take();
+    let verb = first.verb;
+    let warning = first.warning;
     let noun = kinds.first().and_then(|kind| kind.first()).cloned().unwrap_or_default();
-    let typed = first.typed.as_ref().map(|_| format!("{count} {noun}s"));
+    let confirm_name = first.confirm_name.as_ref().map(|_| format!("{count} {noun}s"));
     let title = title(&parts[0].title, &noun, count);
-    let rotated = parts.iter_mut().filter_map(|part| part.rotated.take()).reduce(|all, one| Rotated {
-        secrets: [all.secrets, one.secrets].concat(),
-        erases_old: all.erases_old || one.erases_old,
+    let rotated = parts.iter_mut().filter_map(|part| part.rotated.take()).reduce(|mut all, one| {
+        all.secrets.extend(one.secrets);
+        Rotated { erases_old: all.erases_old || one.erases_old, ..all }
     });
     let plans: Option<Vec<(String, Plan)>> =
         parts.iter_mut().map(|part| Some((part.title.clone(), part.plan.take()?))).collect();
-    let (follows, calls) = parts.into_iter().map(|part| (part.follow, (part.title, part.call))).unzip();
+    let (tracked, calls) = parts.into_iter().map(|part| (part.tracked, (part.title, part.call))).unzip();
     Ok(Operation {
         title,
         verb,
         call: Call::Together(calls),
         value,
+        is_planned_here: plans.is_some(),
         plan: plans.map(merged),
-        typed,
+        confirm_name,
         warning,
         left_out: refused,
-        follow: TrackedChange::Together(follows),
+        tracked: TrackedChange::Together(tracked),
         rotated,
+        details: Vec::new(),
     })
 }
 
 /// How a change to several objects has ended, for a user who has closed the console meanwhile.
-pub fn outcome(answer: Result<Answer, CallError>) -> String {
-    match answer.map(|answer| answer.split().1) {
+pub fn outcome(response: Result<Response, CallError>) -> String {
+    if let Ok(Response::Ran(output)) = &response {
+        return if output.is_success { "done".to_owned() } else { output.error() };
+    }
+    match response.map(|response| response.split().1) {
         Ok(accepted) => {
             let done = format::count(accepted.parts.len(), "change");
             accepted.stopped.map_or_else(|| format!("done: {done}"), |why| format!("stopped after {done}: {why}"))
@@ -80,15 +86,17 @@ pub fn merged(plans: Vec<(String, Plan)>) -> Plan {
     let all = plans.len();
     let mut whole = Plan { runnable: true, ..Plan::default() };
     let mut checks: Vec<(PlanCheck, Vec<String>)> = Vec::new();
+    let mut positions = BTreeMap::new();
     for (title, plan) in plans {
         whole.index = whole.index.max(plan.index);
         whole.runnable &= plan.runnable;
         whole.steps.extend(plan.steps);
         for check in plan.checks {
-            match checks.iter_mut().find(|(known, _)| *known == check) {
-                Some((_, titles)) => titles.push(title.clone()),
-                None => checks.push((check, vec![title.clone()])),
+            let at = *positions.entry((check.level, check.text.clone())).or_insert(checks.len());
+            if at == checks.len() {
+                checks.push((check, Vec::new()));
             }
+            checks[at].1.push(title.clone());
         }
         for (all, these) in
             [(&mut whole.arrives, plan.arrives), (&mut whole.leaves, plan.leaves), (&mut whole.stays, plan.stays)]

@@ -1,10 +1,11 @@
 //! Defines the API calls that operations make, and their answers.
 
+use wardroom_api::v1::value::Source::{Bytes, Earlier};
 use wardroom_api::v1::{self, CheckLevel, PlanCheck, Value};
 use wardroom_api::{Method, Outcome, Written};
-use wardroom_cli::backup::BackedUp;
+use wardroom_commands::backup::BackedUp;
 
-use super::batch;
+use super::{CommandJob, CommandOutput, batch};
 
 /// A call to the cluster, with its request message.
 #[derive(Debug, PartialEq)]
@@ -20,6 +21,7 @@ pub enum Call {
     UpdateGrants(v1::UpdateGrantsRequest),
     SteerRotation(v1::SteerRotationRequest),
     PruneVersions(v1::PruneVersionsRequest),
+    WriteOffCopies(v1::WriteOffCopiesRequest),
     UpdateNode(v1::UpdateNodeRequest),
     RemoveNode(v1::RemoveNodeRequest),
     StepDown(v1::StepDownRequest),
@@ -36,7 +38,7 @@ pub enum Call {
     GetUnlockKey(v1::GetUnlockKeyRequest),
     /// Confirms that an operator has stored that unlock key, so that the managers may need it.
     KeepUnlockKey(u32),
-    Backup(BackupOrder),
+    Backup(BackupJob),
     /// Shows what a locked manager waits for.
     GetLock,
     Unlock(v1::UnlockRequest),
@@ -45,6 +47,7 @@ pub enum Call {
     Fault(v1::FaultRequest),
     /// Asks about the daemon behind a local socket. An embedded cluster has none.
     Daemon,
+    Command(CommandJob),
     /// Makes the calls one after the other, each with its title. Stops at the first that is refused.
     Together(Vec<(String, Call)>),
 }
@@ -64,6 +67,7 @@ macro_rules! match_call {
             Call::UpdateGrants($request) => $do,
             Call::SteerRotation($request) => $do,
             Call::PruneVersions($request) => $do,
+            Call::WriteOffCopies($request) => $do,
             Call::UpdateNode($request) => $do,
             Call::RemoveNode($request) => $do,
             Call::StepDown($request) => $do,
@@ -84,7 +88,9 @@ impl Call {
     pub fn only_plan(&mut self) -> bool {
         match self {
             Self::Together(parts) => return parts.iter_mut().all(|(_, call)| call.only_plan()),
-            Self::RotateSecret(request) => request.value = None,
+            Self::Command(job) => return job.only_plan(),
+            // The number of an earlier version is no value, and the plan checks it.
+            Self::RotateSecret(request) => drop(request.value.take_if(|it| !matches!(it.source, Some(Earlier(_))))),
             _ => {}
         }
         self.plan_fields().map(|(plan_only, _)| *plan_only = true).is_some()
@@ -118,6 +124,11 @@ impl Call {
         match self {
             Self::CreateSecret(request) => request.value = Some(value()),
             Self::RotateSecret(request) => request.value = Some(value()),
+            Self::Command(job) => {
+                if let Some(Bytes(bytes)) = value().source.take() {
+                    job.input = Some(v1::Confidential::new(bytes));
+                }
+            }
             Self::Together(parts) => parts.iter_mut().for_each(|(_, call)| call.set_value(value)),
             _ => {}
         }
@@ -126,13 +137,13 @@ impl Call {
 
 /// A backup, and its file on this machine.
 #[derive(Debug, PartialEq)]
-pub struct BackupOrder {
+pub struct BackupJob {
     pub path: String,
     pub request: v1::BackupRequest,
 }
 
 #[derive(Debug, PartialEq)]
-pub enum Answer {
+pub enum Response {
     Changed(Outcome),
     Status(Box<v1::StatusResponse>),
     Listed(v1::ListResponse),
@@ -145,6 +156,7 @@ pub enum Answer {
     Lock(v1::LockFacts),
     Fault(v1::FaultResponse),
     Daemon,
+    Ran(CommandOutput),
     Together(BatchResult),
 }
 
@@ -152,7 +164,7 @@ pub enum Answer {
 #[derive(Debug, Default, PartialEq)]
 pub struct BatchResult {
     /// The completed calls, with their titles.
-    pub done: Vec<(String, Answer)>,
+    pub done: Vec<(String, Response)>,
     /// The title of the call that was refused, and the reason. Later calls were not made.
     pub stopped: Option<String>,
 }
@@ -182,23 +194,20 @@ impl From<Outcome> for Accepted {
     }
 }
 
-impl Answer {
-    pub fn changed(answer: impl Written) -> Self {
-        Self::Changed(answer.outcome())
+impl Response {
+    pub fn changed(response: impl Written) -> Self {
+        Self::Changed(response.outcome())
     }
 
     /// Returns the plan, if one was requested, and the accepted change.
     pub fn split(self) -> (Option<v1::Plan>, Accepted) {
         match self {
             Self::Changed(mut outcome) => (outcome.plan.take(), outcome.into()),
-            Self::BackedUp(it) => {
-                let detail = wardroom_view::format::size(it.bytes);
-                (None, Accepted { index: it.index, detail, ..Accepted::default() })
-            }
+            Self::BackedUp(it) => (None, Accepted { index: it.index, ..Accepted::default() }),
             Self::Fault(it) => (None, Accepted { detail: it.text, ..Accepted::default() }),
             Self::Together(BatchResult { done, stopped }) => {
-                let split = |(title, answer): (String, Self)| {
-                    let (plan, accepted) = answer.split();
+                let split = |(title, response): (String, Self)| {
+                    let (plan, accepted) = response.split();
                     (plan.map(|plan| (title, plan)), accepted)
                 };
                 let (plans, parts): (Vec<_>, Vec<_>) = done.into_iter().map(split).unzip();

@@ -1,36 +1,45 @@
 //! Defines every change that an operator can make in the console.
 //!
-//! A command line becomes an [`Operation`]: its request, its warnings, and the way to track its progress. A page of the
-//! console fills in such a command line, and the functions of the command line make the request. So the console and the
-//! command line do the same, and `The same from a shell` shows the command.
+//! ```text
+//! key -> OperationId --\
+//! typed command --------+-> Page with a form -> command lines -> reader -> Operation -> Call -> progress
+//! ```
+//!
+//! A page fills in command lines, and the parser and the functions of the command line make the request. So the console
+//! and the command line do the same, and `The same from a shell` shows the command. A new operation goes into
+//! [`catalog`]. A line without an operation of its own runs as a [`command`].
 
 pub mod batch;
 pub mod call;
-pub mod cluster;
-pub mod edit_config;
-pub mod edit_service;
+pub mod catalog;
+pub mod command;
+mod created;
+mod error;
 pub mod form;
-pub mod grant_secret;
-pub mod nodes;
+pub mod lookup;
+mod page;
+mod plan;
 pub mod progress;
-pub mod remove;
-pub mod secrets;
-pub mod services;
+mod reader;
+mod selected;
 
-use clap::FromArgMatches;
-use wardroom_api::ClusterView;
-use wardroom_api::v1::{self, CheckLevel, Node, Plan, PlanAction, PlanCheck, PlanStep, Secret, Service};
-use wardroom_cli::arguments::{self, Arguments, Backup, Demo, DemoCommand, Noun};
-use wardroom_report::Report;
-use wardroom_view::managers::Quorum;
+pub use call::{Accepted, BackupJob, Call, Response};
+pub use catalog::OperationId;
+pub use catalog::edit_config::EditedConfig;
+pub use catalog::edit_service::Edited;
+pub use catalog::grant_secret::{Edit, Pair};
+pub use command::{CommandJob, CommandOutput};
+pub use created::{Created, CreatedKind};
+pub use error::{EditError, LookupError, OperationError, PageError, usage_line};
+pub use page::{ConsoleChange, Page};
+pub use progress::{State, TrackedChange};
+pub use reader::{read, read_lines};
+pub use selected::Selected;
+use wardroom_api::v1::Plan;
+use wardroom_commands::arguments;
 use wardroom_view::plan_text::Rotated;
 
-pub use call::{Accepted, Answer, BackupOrder, Call};
-pub use edit_config::EditedConfig;
-pub use edit_service::Edited;
-pub use form::{Field, Form, Input, Page, choice, hidden, line, number, proposal, switch, word_list};
-pub use grant_secret::{Cell, Edit};
-pub use progress::{State, TrackedChange};
+use crate::widgets::Text;
 
 /// The source of a new version's value.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,14 +57,14 @@ pub enum ValueFrom {
 }
 
 impl ValueFrom {
-    fn of(source: &arguments::Source) -> Result<Self, String> {
+    fn of(source: &arguments::Source) -> Result<Self, OperationError> {
         match (&source.file, source.generate) {
             (_, Some(length)) => Ok(Self::Generated(length)),
             (Some(path), None) if path.as_os_str() == "-" => Ok(Self::Typed),
             (Some(path), None) if !path.as_os_str().is_empty() => {
                 Ok(Self::File { path: path.display().to_string(), trim: source.trim })
             }
-            _ => Err("name the file that holds the value".to_owned()),
+            _ => Err(OperationError::NoValueFile),
         }
     }
 }
@@ -72,179 +81,68 @@ pub struct Operation {
     /// The plan, if the leader does not create one.
     pub plan: Option<Plan>,
     /// The name that must be typed to confirm a change that cannot be undone.
-    pub typed: Option<String>,
+    pub confirm_name: Option<String>,
     /// What the operator must know before the change.
     pub warning: &'static str,
     /// The marked objects that the change leaves as they are, with the reasons.
-    pub left_out: Vec<String>,
-    pub follow: TrackedChange,
+    pub left_out: Vec<OperationError>,
+    pub tracked: TrackedChange,
     /// The secrets that get a new value, for the text of the plan.
     pub rotated: Option<Rotated>,
+    /// Lines below the plan, such as the difference between two texts.
+    pub details: Vec<Text>,
+    /// Whether the managers have not seen the plan.
+    is_planned_here: bool,
 }
 
 impl Operation {
-    fn new(title: impl Into<String>, verb: &'static str, call: Call, follow: TrackedChange) -> Self {
+    fn new(title: impl Into<String>, verb: &'static str, call: Call, tracked: TrackedChange) -> Self {
         Self {
             title: title.into(),
             verb,
             call,
             value: None,
             plan: None,
-            typed: None,
+            confirm_name: None,
             warning: "",
             left_out: Vec::new(),
-            follow,
+            tracked,
             rotated: None,
+            details: Vec::new(),
+            is_planned_here: false,
+        }
+    }
+
+    /// Whether a read-only session refuses it.
+    pub fn changes_cluster(&self) -> bool {
+        !matches!(&self.tracked, TrackedChange::Command(command) if !command.changes)
+    }
+
+    /// The verdict of a plan without a problem, if the change makes checks that the plan has not made.
+    pub fn unchecked(&self) -> Option<&'static str> {
+        match &self.value {
+            _ if !self.changes_cluster() => Some("this changes nothing in the cluster"),
+            _ if self.is_planned_here => Some("the managers check it when it runs"),
+            Some(ValueFrom::Typed | ValueFrom::File { .. } | ValueFrom::AtSource(_)) => {
+                Some("the value is checked when it runs")
+            }
+            Some(ValueFrom::Generated(_)) | None => None,
         }
     }
 
     fn planned(self, plan: Plan) -> Self {
-        Self { plan: Some(plan), ..self }
+        Self { plan: Some(plan), is_planned_here: true, ..self }
     }
 
     fn value(self, value: ValueFrom) -> Self {
         Self { value: Some(value), ..self }
     }
 
-    fn typed(self, name: &str) -> Self {
-        Self { typed: Some(name.to_owned()), ..self }
+    fn confirm_name(self, name: &str) -> Self {
+        Self { confirm_name: Some(name.to_owned()), ..self }
     }
 
     fn warning(self, warning: &'static str) -> Self {
         Self { warning, ..self }
     }
-}
-
-/// Parses a command line without the program's name. An error describes the problem in one line.
-pub fn read(words: &[String], view: &ClusterView) -> Result<Operation, String> {
-    let line = std::iter::once("wardroom").chain(words.iter().map(String::as_str));
-    let matches = arguments::parser().try_get_matches_from(line);
-    let parsed = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
-    let parsed = parsed.map_err(|error| first_line(&error.to_string()))?;
-    let no_form = || Err("this command changes nothing, or only works on the command line".to_owned());
-    match parsed.command {
-        Some(Noun::Secret(secret)) => match secret {
-            arguments::Secret::Create(it) => secrets::create(&it, view),
-            arguments::Secret::Rotate(it) => secrets::rotate(&it, view),
-            arguments::Secret::Revoke(it) => secrets::revoke(&it, view),
-            arguments::Secret::Prune(it) => Ok(secrets::prune(&it)),
-            arguments::Secret::Rm(it) => remove::secret(one(&it.references)?, view),
-            _ => no_form(),
-        },
-        Some(Noun::Rotation(rotation)) => secrets::steer(&rotation, view),
-        Some(Noun::Service(service)) => match service {
-            arguments::Service::Create(it) => services::create(&it, view),
-            arguments::Service::Update(it) => services::change(&it, view),
-            arguments::Service::Scale(it) => services::scale(one(&it.sizes)?, view),
-            arguments::Service::Rollback(it) => services::roll_back(&it.reference, view),
-            arguments::Service::Rm(it) => remove::service(one(&it.references)?, view),
-            _ => no_form(),
-        },
-        Some(Noun::Node(node)) => match node {
-            arguments::Node::Rm(it) => remove::node(&it, view),
-            node => nodes::update(&node, view),
-        },
-        Some(Noun::Swarm(swarm)) => match swarm {
-            arguments::Swarm::StepDown { to } => nodes::step_down(to.as_deref(), view),
-            arguments::Swarm::Ca(it) if it.rotate => Ok(cluster::root(&it)),
-            arguments::Swarm::JoinToken(it) if it.rotate => cluster::token(&it, view),
-            arguments::Swarm::UnlockKey(it) if it.rotate => Ok(cluster::unlock_key()),
-            arguments::Swarm::Update(it) => cluster::settings(&it),
-            arguments::Swarm::Dek(it) if it.rotate => Ok(cluster::disk_keys()),
-            _ => no_form(),
-        },
-        Some(Noun::Operator(arguments::Operator::Rm { of, .. })) => remove::operator(one(&of.references)?, view),
-        Some(Noun::Demo(Demo { command: Some(DemoCommand::Fault(it)), .. })) => nodes::fault(&it, view),
-        Some(Noun::Backup(Backup::Create(it))) => Ok(cluster::backup(&it)),
-        _ => no_form(),
-    }
-}
-
-/// Parses one command line for each object of the change.
-pub fn read_lines(lines: &[Vec<String>], view: &ClusterView) -> Result<Operation, String> {
-    match lines {
-        [one] => read(one, view),
-        lines => batch::operation(lines, view),
-    }
-}
-
-/// The first paragraph of an error as one line, without the word `error`.
-pub fn first_line(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
-    lines.join(" ").trim_start_matches("error: ").to_owned()
-}
-
-fn told(report: Report) -> String {
-    match report.hint {
-        Some(hint) => format!("{}; {hint}", report.message),
-        None => report.message,
-    }
-}
-
-fn one(references: &[String]) -> Result<&str, String> {
-    match references {
-        [one] => Ok(one),
-        _ => Err("only one object at a time; the command line accepts several".to_owned()),
-    }
-}
-
-pub fn secret<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Secret, String> {
-    let found = view.secret_named(name).or_else(|| view.secrets.get(name));
-    found.ok_or_else(|| match view.left_out.all {
-        0 => format!("there is no secret {name}"),
-        _ => format!("secret {name} is not read yet, if there is one; try again"),
-    })
-}
-
-pub fn service<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Service, String> {
-    let found = view.service_named(name).or_else(|| view.services.get(name));
-    found.ok_or_else(|| format!("there is no service {name}"))
-}
-
-pub fn node<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Node, String> {
-    if let Some(exact) = view.nodes.get(name) {
-        return Ok(exact);
-    }
-    let named: Vec<&Node> = view.nodes.values().filter(|node| node.hostname == name).collect();
-    match named.as_slice() {
-        [] => Err(format!("there is no node {name}")),
-        [one] => Ok(one),
-        several => {
-            let ids: Vec<&str> = several.iter().map(|node| node.id.as_str()).collect();
-            Err(format!("several nodes are or were called {name}: give the id, {}", ids.join(" or ")))
-        }
-    }
-}
-
-/// Creates the plan of a change that the managers agree on. Each step has an action, an object and a description.
-fn plan(
-    view: &ClusterView,
-    steps: impl IntoIterator<Item = (PlanAction, String, String)>,
-    checks: impl IntoIterator<Item = (CheckLevel, String)>,
-) -> Plan {
-    let quorum = Quorum::of(view);
-    let lost = format!("{} of {} managers respond: changes need a quorum", quorum.answering, quorum.members);
-    let lost = (!quorum.holds()).then_some((CheckLevel::Blocked, lost));
-    Plan { index: view.index, ..plan_without_quorum(steps, lost.into_iter().chain(checks)) }
-}
-
-/// Creates the plan of something that one manager can do.
-fn plan_without_quorum(
-    steps: impl IntoIterator<Item = (PlanAction, String, String)>,
-    checks: impl IntoIterator<Item = (CheckLevel, String)>,
-) -> Plan {
-    let checks = checks.into_iter().map(|(level, text)| PlanCheck { level: level.into(), text });
-    let checks: Vec<PlanCheck> = checks.collect();
-    let steps = steps.into_iter().map(|(action, subject, detail)| PlanStep { action: action.into(), subject, detail });
-    Plan {
-        runnable: checks.iter().all(|check| check.level() != CheckLevel::Blocked),
-        steps: steps.collect(),
-        checks,
-        ..v1::Plan::default()
-    }
-}
-
-/// The words of a command line, without the empty ones.
-fn words<const N: usize>(texts: [&str; N]) -> Vec<String> {
-    texts.iter().filter(|text| !text.is_empty()).map(|text| (*text).to_owned()).collect()
 }

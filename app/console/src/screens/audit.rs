@@ -1,57 +1,69 @@
-//! Draws the audit records, newest first, and the selected one in full.
+//! Draws the audit records by day, newest first, and the selected one in full.
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::AuditRecord;
-use wardroom_view::{format, history, time};
+use wardroom_view::format;
+use wardroom_view::time::{self, DAY};
 
-use super::{Row, Table, WIDEST, details, height, list, stack};
+use super::Canvas;
+use super::parts::{list, tabs};
+use crate::model::records::OlderRecords;
+use crate::model::size::{WIDE, WIDEST};
 use crate::model::{ListId, Model};
+use crate::rows::tables::audit::{self, Search};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Canvas, Text, bad, columns_of, dim, plain, strong, toned};
+use crate::widgets::{Text, bad, below, dim, good, spark, warning};
+
+/// The lines that are left for the selected record on a high screen.
+const SELECTED: u16 = 12;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let chain = match model.broken_record {
-        None => dim(format!("the chain of {} has no gap", format::count(model.cluster.audit.len(), "record"))),
-        Some(record) => bad(format!("the chain is broken at record {record}")),
+    let Some(records) = model.list(ListId::Audit) else { return };
+    let table = audit::table(model);
+    let note = match Search::new(records.filter.text(), model.now_ms).mistake {
+        Some(mistake) if model.overlay.is_none() => warning(mistake.to_string()),
+        _ if records.filter.is_empty() => chain(model),
+        _ => list::condition(records, &table.columns),
     };
-    // A large screen shows the selected record beside the list.
-    let details = details::selected(model).filter(|_| model.size.0 < WIDEST);
-    let [above, selected] =
-        stack(area, [(6, height(model, ListId::Audit)), (6, if details.is_some() { 9 } else { 0 })]);
-    list::draw(canvas, above, model, ListId::Audit, ("Audit", chain));
-    if let Some(details) = details {
-        details.draw(canvas, selected);
+    let mut inner = tabs::section(canvas, area, model, note, true);
+    if let Some(days) = days(model, inner.width.saturating_sub(44)) {
+        canvas.lines(inner, [days]);
+        inner = below(inner, 1);
+    }
+    if model.size.width < WIDEST && inner.height > 2 * SELECTED {
+        inner.height -= SELECTED;
+    }
+    list::draw_body(canvas, inner, model, ListId::Audit, &table);
+}
+
+/// How many records there are, and whether each contains the hash of the one before it.
+fn chain(model: &Model) -> Text {
+    let older = if let OlderRecords::Read(read) = &model.older_records { Some(read) } else { None };
+    if let Some(record) = model.broken_record.or(older.and_then(|read| read.broken)) {
+        return bad(format!("{} the chain is broken at record {record}", sign::BAD));
+    }
+    let known = model.record_count();
+    match (&model.older_records, older.map_or(0, |read| read.earlier)) {
+        (OlderRecords::Failed(cause), _) => warning(format!("only the newest {}: {cause}", format::number(known))),
+        _ if !model.has_all_records() => dim(format!("{} read, the older ones follow", format::count(known, "record"))),
+        // A longer note would hide the names of the other lists.
+        (_, earlier) if model.size.width < WIDE => {
+            good(sign::GOOD) + dim(format!(" {} chained", format::number(known - earlier)))
+        }
+        (_, 0) => good(sign::GOOD) + dim(format!(" {}, chained without a gap", format::count(known, "record"))),
+        (_, earlier) => {
+            let chained = format::count(known - earlier, "chained record");
+            good(sign::GOOD) + dim(format!(" {chained}, and {}", format::count(earlier, "earlier change")))
+        }
     }
 }
 
-pub fn rows(model: &Model) -> Vec<Row<'_>> {
-    model.cluster.audit.values().rev().map(row).collect()
-}
-
-pub fn row(record: &AuditRecord) -> Row<'_> {
-    Row::new(record.sequence.to_string(), &record.object).at(record.at_ms).problem(record.outcome != "ok")
-}
-
-/// The record as a sentence, with the name of its object.
-pub fn told(model: &Model, record: &AuditRecord) -> Text {
-    let told = history::sentence(&model.cluster, record);
-    plain(told.verb) + " ".into() + strong(told.object) + plain(told.rest.replace("->", sign::TO))
-}
-
-pub fn table(model: &Model) -> Table<'_> {
-    let cells = |key: &str| {
-        let record = model.cluster.audit.get(&key.parse().ok()?)?;
-        let (mark, tone) = if record.outcome == "ok" { (sign::GOOD, Tone::Good) } else { (sign::BAD, Tone::Bad) };
-        Some(vec![
-            plain(record.sequence.to_string()),
-            dim(time::clock_or_day(model.now_ms, record.at_ms)),
-            plain(history::who(&model.cluster, &record.actor)),
-            toned(mark, tone) + " ".into() + told(model, record),
-            dim(&record.from),
-            dim(&record.action),
-            dim(&record.outcome),
-        ])
-    };
-    Table::new(columns_of(">RECORD/2 | TIME | WHO | WHAT | FROM/3 | ACTION/4 | OUTCOME/5"), || rows(model), cells)
-        .or_empty("nothing has been recorded yet")
+/// A bar for each day, if the records are of several days.
+fn days(model: &Model, room: u16) -> Option<Text> {
+    let per_day = &model.gathered.audit.per_day;
+    let today_ms = time::midnight(model.now_ms);
+    let first_ms = (*per_day.keys().next()?).max(today_ms - i64::from(room) * DAY);
+    let days = (0..).map(|number| first_ms + number * DAY).take_while(|day_ms| *day_ms <= today_ms);
+    let counts: Vec<Option<u32>> = days.map(|day_ms| per_day.get(&day_ms).copied()).collect();
+    let first = dim(format!("{}  ", time::day(first_ms)));
+    (counts.len() > 1).then(|| first + spark(&counts, Tone::Accent) + dim("  today     left, right: a day"))
 }

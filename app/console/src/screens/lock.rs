@@ -1,12 +1,14 @@
 //! Draws the unlock screen of a locked manager.
 
-use ratatui::layout::Rect;
+use ratatui::layout::{Position, Rect};
 use wardroom_api::v1::LockFacts;
 use wardroom_view::{format, time};
 
+use super::Canvas;
+use crate::model::lock::Shares;
 use crate::model::{Locked, Model};
 use crate::theme::Tone;
-use crate::widgets::{Canvas, Text, bar, dim, extent, plain, strong, toned, warning, wrap};
+use crate::widgets::{Text, bar, dim, extent, plain, strong, toned, warning, wrap};
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked) {
     let inner = canvas.section(area, "This manager is locked", Text::default(), true);
@@ -14,17 +16,17 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked)
     let prose = |text: &str, tone| wrap(text, width.into()).into_iter().map(move |line| toned(line, tone));
     let named = |name: &str, text: Text| dim(format!("{name:<11}")) + text;
     let roomy = inner.height > 10;
-    let air = || roomy.then(Text::default);
+    let spacing = || roomy.then(Text::default);
     let mut lines: Vec<Text> = Vec::new();
     if roomy {
         lines.extend(prose("It cannot serve until you enter its unlock key, or enough shares.", Tone::Plain));
     }
-    lines.extend(air());
+    lines.extend(spacing());
     match &locked.facts {
         Some(facts) => lines.extend(managers(facts, usize::from(inner.height.saturating_sub(8)).max(1))),
         None => lines.push(dim("asking the manager ...")),
     }
-    if let Some((have, need)) = locked.shares() {
+    if let Some(Shares { have, need }) = locked.shares() {
         let shown = bar(have.into(), need.into(), 12, Tone::Accent);
         lines.push(named("shares", shown + plain(format!("  {have} of {need}"))));
     }
@@ -36,21 +38,21 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked)
         let until = if waits { format!("; the next attempt is allowed at {at}") } else { String::new() };
         lines.push(named("attempts", warning(format!("{}{until}", format::count(wrong, "wrong key")))));
     }
-    lines.extend(air());
+    lines.extend(spacing());
     let key = named(
         "key",
         plain(match (locked.is_sending(), locked.opened) {
             (true, _) => "(sent, waiting for the answer)".to_owned(),
             (_, true) => "(unlocked)".to_owned(),
-            _ => locked.input.shown(),
+            _ => locked.input.shown(model.now_ms),
         }),
     );
-    let cursor = (inner.x + 1 + extent(key.width()), inner.y + extent(lines.len()));
+    let cursor = Position::new(inner.x + 1 + extent(key.width()), inner.y + extent(lines.len()));
     lines.push(key);
     if roomy {
         lines.push(named("", dim("SWMKEY-1-... or SWMSHARE-1-..., typed or pasted; never shown")));
     }
-    lines.extend(air());
+    lines.extend(spacing());
     if let Some((level, text)) = &locked.note {
         lines.extend(prose(text, level.tone()));
     }
@@ -58,7 +60,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, locked: &Locked)
         lines.extend([Text::default(), named("in a shell", dim("wardroom swarm unlock"))]);
     }
     canvas.lines(inner, lines);
-    if cursor.1 < inner.bottom() {
+    if cursor.y < inner.bottom() {
         canvas.cursor = Some(cursor);
     }
 }

@@ -1,15 +1,17 @@
-//! Draws the output of tasks: the time and the task of every line, and as much of its text as fits. While the user reads
-//! older lines, the view is held and new lines are collected.
+//! Draws the output of tasks: the time and the task of every line, and as much of its text as fits. While the user
+//! reads older lines, the view is held and new lines are collected.
 
 use ratatui::layout::Rect;
 use unicode_width::UnicodeWidthChar;
 use wardroom_view::{format, time};
 
-use super::{Row, Table, below, flow, list, subject};
+use super::Canvas;
+use super::parts::layout::{flow, subject};
+use super::parts::list;
 use crate::model::logs::{Line, LoggedTask, Logs, Stream, Subject};
 use crate::model::{List, ListId, Model, ScreenId};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Canvas, SafeText, Text, bad, columns_of, dim, extent, good, line as rule, plain, toned, warning};
+use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, line as rule, plain, toned, warning};
 
 /// The width of a time, and of the longest name of a task beside a line.
 const TIME: u16 = 8;
@@ -26,11 +28,11 @@ const LEVELS: [(&str, Tone); 6] = [
 ];
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let ScreenId::Logs { service, task } = model.place() else { return };
+    let ScreenId::Logs { service, task } = model.screen() else { return };
     let service = model.cluster.services.get(service).map_or("a removed service", format::service_name);
     let task = task.as_ref().and_then(|id| model.cluster.tasks.get(id));
     let name = task.map_or_else(|| service.to_owned(), |task| format::with_hostnames(&model.cluster, &task.name));
-    let area = subject(canvas, area, ("Services", &name), dim("output"));
+    let area = subject(canvas, area, "Services", &name, dim("output"));
     let Some(logs) = model.logs.as_deref().filter(|logs| matches!(logs.about, Subject::Screen(_))) else {
         canvas.section(area, "Output", dim("opening"), true);
         return;
@@ -93,7 +95,7 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
     };
     let room = usize::from(area.height);
     let at = list.position().unwrap_or(0);
-    let mut from = list.seen.window(Some(at), list.keys.len(), room);
+    let mut from = canvas.geometry.viewport(ListId::Logs, list).scroll_to(Some(at), list.keys.len(), room);
     let mut needed = 0;
     for row in (from..=at).rev() {
         needed += parts(&list.keys[row]).len();
@@ -131,16 +133,16 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
             canvas.text((text_x, y), extent(width), before + text);
         }
     }
-    list.seen.note(area, shown);
-    list::select(canvas, area, list, true);
+    canvas.geometry.viewport(ListId::Logs, list).set_lines(area, shown);
+    list::select(canvas, area, ListId::Logs, list, true);
 }
 
 /// A rule across the output that says how a task has ended.
-fn ending(said: &str, width: usize) -> Text {
-    let said = dim(SafeText::prose(said));
+fn ending(message: &str, width: usize) -> Text {
+    let message = dim(SafeText::prose(message));
     let dashes = |length: usize| rule(std::iter::repeat_n(sign::RULE, length).collect::<String>());
-    let rest = width.saturating_sub(said.width() + 4);
-    dashes(2) + " ".into() + said + " ".into() + dashes(rest)
+    let rest = width.saturating_sub(message.width() + 4);
+    dashes(2) + " ".into() + message + " ".into() + dashes(rest)
 }
 
 /// Marks the word that says how bad a line is. Accents on letters are drawn, because the output of programs is not a
@@ -222,17 +224,6 @@ fn failures(model: &Model) -> Option<(&Logs, usize)> {
 /// The height that the last lines of failed tasks need; 0 if there are none.
 pub fn last_lines_height(model: &Model) -> u16 {
     failures(model).map_or(0, |(logs, _)| extent(logs.numbers().count()).saturating_add(1).min(12))
-}
-
-/// The lines, oldest first.
-pub fn table(model: &Model) -> Table<'_> {
-    let rows = || {
-        let numbers = model.logs.iter().flat_map(|logs| logs.numbers());
-        let row = |number: u64| Row::new(number.to_string(), "");
-        numbers.map(row).collect()
-    };
-    let cells = |key: &str| Some(vec![plain(&model.logs.as_ref()?.get(key.parse().ok()?)?.text)]);
-    Table::new(columns_of("TEXT"), rows, cells)
 }
 
 #[cfg(test)]

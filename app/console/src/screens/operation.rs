@@ -4,23 +4,28 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_view::plan_text::PlanLine;
 
-use super::WIDE;
-use crate::model::{ConsoleChange, Model, OperationPage};
-use crate::operations::{Field, Input};
+use super::Canvas;
+use crate::effect::PathFacts;
+use crate::model::size::WIDE;
+use crate::model::{Model, OperationPage};
+use crate::operations::ConsoleChange;
+use crate::operations::form::{Field, Input};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Canvas, Text, accent, bad, dim, extent, good, key, plain, strong, toned, warning, wrap};
+use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong, toned, warning, wrap};
 
 const TITLE: &str = "What will happen";
 /// The widest column for the subject of a step.
 const SUBJECT: usize = 26;
+/// The most options that are shown behind the chosen one.
+const OTHER_OPTIONS: usize = 6;
 /// The most command lines that are shown for a change to several objects.
 const SHELL_LINES: usize = 3;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
     let area = Rect { width: area.width.min(WIDE), ..area };
     let title = match &page.operation {
-        Ok(operation) => operation.title.clone(),
-        Err(_) => page.title.clone(),
+        Ok(operation) if !page.runs_command() => operation.title.clone(),
+        _ => page.page.title().to_owned(),
     };
     let colour = model.options.colour.unwrap_or(Tone::Warning);
     let context =
@@ -30,18 +35,18 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let shell = shell(page, width);
     let visible = page.page.form.visible();
     let fields = extent(visible.len());
-    let below = extent(shell.len()) + 2;
-    let y = self::fields(canvas, inner, page, &visible);
+    let shell_height = extent(shell.len()) + 2;
+    let y = self::fields(canvas, inner, model, page, &visible);
     // The form has a fixed height. The plan gets the remaining rows, and scrolls.
-    let room = inner.height.saturating_sub(fields).saturating_sub(below);
-    let air = u16::from(room > 5);
-    let middle = super::below(inner, y + air - inner.y);
+    let room = inner.height.saturating_sub(fields).saturating_sub(shell_height);
+    let spacing = u16::from(room > 5);
+    let middle = below(inner, y + spacing - inner.y);
     let (verdict, lines) = what_happens(page, width);
     let wanted = extent(lines.len()).saturating_add(1);
-    let height = wanted.min(middle.height.saturating_sub(below + air)).max(2).min(middle.height);
+    let height = wanted.min(middle.height.saturating_sub(shell_height + spacing)).max(2).min(middle.height);
     let shown = usize::from(height.saturating_sub(1));
     let top = page.top.min(lines.len().saturating_sub(shown));
-    page.last_top.set(lines.len().saturating_sub(shown));
+    canvas.geometry.plan_last_top = Some(lines.len().saturating_sub(shown));
     let more = lines.len().saturating_sub(top + shown);
     let more = if more > 0 { dim(format!("   {more} more: pgdn")) } else { Text::default() };
     // The verdict stands beside the title, where it is never scrolled away.
@@ -49,8 +54,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let middle = Rect { height, ..middle };
     let text = canvas.section(middle, TITLE, note, false);
     canvas.lines(text, lines.into_iter().skip(top));
-    let end = super::below(inner, middle.bottom() + air - inner.y);
-    if end.height < 2 {
+    let end = below(inner, middle.bottom() + spacing - inner.y);
+    if end.height < 2 || !page.has_command_line() {
         return;
     }
     let text = canvas.section(end, "The same from a shell", Text::default(), false);
@@ -59,14 +64,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
 
 /// Returns the command lines, and the input that they need.
 fn shell(page: &OperationPage, width: usize) -> Vec<Text> {
-    let lines = page.page.shell();
-    if page.page.lines().iter().all(Vec::is_empty) {
-        return vec![dim("several commands; here they are one change")];
+    let lines = page.page.shell_lines();
+    if !page.has_command_line() {
+        return Vec::new();
     }
     let more = lines.len().saturating_sub(SHELL_LINES);
     let more = (more > 0).then(|| dim(format!("  and {more} more")));
-    let shown = lines.iter().take(SHELL_LINES).flat_map(|line| {
-        let lines = wrap(line, width.saturating_sub(4));
+    let shown = lines.take(SHELL_LINES).flat_map(|line| {
+        let lines = wrap(&line, width.saturating_sub(4));
         let last = lines.len().saturating_sub(1);
         let shown = move |(at, line): (usize, String)| {
             let mark = if at == 0 { dim("$ ") } else { plain("  ") };
@@ -78,7 +83,7 @@ fn shell(page: &OperationPage, width: usize) -> Vec<Text> {
 }
 
 /// Draws the form. Returns the row below it.
-fn fields(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, visible: &[usize]) -> u16 {
+fn fields(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage, visible: &[usize]) -> u16 {
     let form = &page.page.form;
     let labels = visible.iter().map(|at| form.fields[*at].label.len()).max().unwrap_or(0).max(8);
     let x = area.x + 1 + extent(labels) + 3;
@@ -94,40 +99,57 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, visible: &[
         if focused {
             canvas.select(Rect { y, height: 1, ..area });
         }
-        input(canvas, (x, y), width, field, focused);
+        input(canvas, (x, y), width, field, hint(model, page, field), focused);
         y += 1;
     }
-    if let Some(name) = page.operation.as_ref().ok().and_then(|operation| operation.typed.as_deref())
+    if let Some(name) = page.operation.as_ref().ok().and_then(|operation| operation.confirm_name.as_deref())
         && y < area.bottom()
     {
-        let focused = page.asks_for_name().is_some();
+        let focused = page.name_to_confirm().is_some();
         canvas.text((area.x + 1, y), width, if focused { strong("Confirm") } else { plain("Confirm") });
         if focused {
             canvas.select(Rect { y, height: 1, ..area });
         }
-        let end = canvas.input((x, y), width / 2, &page.typed, focused);
-        let said = warning(format!("type {name} to confirm"));
+        let end = canvas.input((x, y), width / 2, &page.confirmation, focused);
+        let prompt = warning(format!("type {name} to confirm"));
         let room = area.right().saturating_sub(end + 3);
         // A name is never cut here, because the user has to type it.
-        if said.width() <= usize::from(room) {
-            canvas.text((end + 2, y), room, said);
+        if prompt.width() <= usize::from(room) {
+            canvas.text((end + 2, y), room, prompt);
         } else {
             y += 1;
-            canvas.text((area.x + 1, y), area.width - 2, said);
+            canvas.text((area.x + 1, y), area.width - 2, prompt);
         }
         y += 1;
     }
     if let Some((level, text)) = &page.note {
-        y = canvas.paragraph(super::below(area, y - area.y), text, level.tone()).y;
+        y = canvas.paragraph(below(area, y - area.y), text, level.tone()).y;
     }
     y
 }
 
-fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, focused: bool) {
-    let hint = dim(&field.hint);
+/// The text beside a field: what it contains, without showing a value, or else how to fill it.
+fn hint(model: &Model, page: &OperationPage, field: &Field) -> Text {
+    let found = match &field.input {
+        Input::Hidden(secret) if !secret.is_empty() => return plain(secret.shown(model.now_ms)),
+        Input::Hidden(_) if field.hint.is_empty() => return dim("(typed or pasted, never shown)"),
+        Input::Hidden(_) => return dim(format!("({})", field.hint)),
+        Input::Line(line) if field.path.is_some() && !line.text().is_empty() => page.found_at(line.text().trim()),
+        _ => None,
+    };
+    match found {
+        Some(PathFacts { file: Ok(description), .. }) => good(sign::GOOD) + plain(format!(" {description}")),
+        Some(PathFacts { names, .. }) if !names.is_empty() => key("tab") + dim(format!(" {}", names.join("  "))),
+        // Beside what the user has typed, an example would look like a part of it.
+        _ if field.is_edited && matches!(&field.input, Input::Line(line) if !line.text().is_empty()) => Text::default(),
+        _ => dim(&field.hint),
+    }
+}
+
+fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, hint: Text, focused: bool) {
     match &field.input {
         Input::Line(line) | Input::Number(line) => {
-            let room = if field.hint.is_empty() { width } else { width / 2 };
+            let room = if field.hint.is_empty() { width } else { width * 2 / 3 };
             let end = canvas.input((x, y), room, line, focused);
             canvas.text((end + 2, y), (x + width).saturating_sub(end + 2), hint);
         }
@@ -135,14 +157,11 @@ fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field,
             let mark = if *on { accent("[x] ") } else { dim("[ ] ") };
             canvas.text((x, y), width, mark + plain(&field.hint));
         }
-        Input::Hidden(secret) if secret.is_empty() => {
-            canvas.text((x, y), width, dim("typed or pasted, never shown  ") + hint);
-        }
-        Input::Hidden(secret) => {
-            canvas.text((x, y), width, plain(secret.shown()) + "  ".into() + hint);
+        Input::Hidden(_) => {
+            canvas.text((x, y), width, hint);
         }
         Input::Choice { options, chosen } => {
-            let option = |(at, (_, text)): (usize, &(String, String))| {
+            let option = |(at, text): (usize, &String)| {
                 if at == *chosen {
                     accent(format!("({}) ", sign::GOOD)) + plain(text)
                 } else {
@@ -155,9 +174,12 @@ fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field,
                 canvas.text((x, y), width, all);
                 return;
             }
-            let text = options.get(*chosen).map_or("", |(_, text)| text);
+            let text = options.get(*chosen).map_or("", String::as_str);
             let place = format!("  {} of {}", chosen + 1, options.len());
-            canvas.text((x, y), width, key("< ") + plain(text) + key(" >") + dim(place));
+            let others = options.iter().skip(chosen + 1).filter(|it| it.to_lowercase().contains(field.search.text()));
+            let others: Vec<&str> = others.take(OTHER_OPTIONS).map(String::as_str).collect();
+            let help = if focused { format!("; or type a name   {}", others.join(", ")) } else { String::new() };
+            canvas.text((x, y), width, key("< ") + plain(text) + key(" >") + dim(place) + dim(help));
         }
     }
 }
@@ -170,18 +192,26 @@ fn mark(level: CheckLevel) -> Text {
     }
 }
 
-/// Returns the fact that decides, if it fits beside the title, and the lines below it: first what else matters, then what
-/// happens to each service.
+/// Returns the fact that decides, if it fits beside the title, and the lines below it: first what else matters, then
+/// what happens to each service.
 fn what_happens(page: &OperationPage, width: usize) -> (Text, Vec<Text>) {
-    if let Err(reason) = &page.operation {
+    if let Err(error) = &page.operation {
+        let reason = error.to_string();
         // An edited text with a mistake is wrong. Any other form is only not complete yet.
-        let edited = matches!(page.own, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
+        let edited = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
         let mark = if edited { bad(sign::BAD) } else { warning(sign::WAITING) };
         let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
         let again = edited.then(|| key("e") + dim(" opens the text again"));
         return (Text::default(), lines.chain(again).collect());
     }
-    let Some(text) = &page.text else { return (Text::default(), vec![dim("asking the leader ...")]) };
+    if let Some(problem) = page.page.passphrase_problem().filter(|_| page.sent.is_none()) {
+        return (Text::default(), marked(&warning(sign::WAITING), &problem, width));
+    }
+    let Some(text) = &page.text else {
+        let waiting =
+            if page.plan_waits { "the plan follows when you leave the text fields" } else { "asking the leader ..." };
+        return (Text::default(), vec![dim(waiting)]);
+    };
     let verdict = mark(text.level) + plain(format!(" {}", text.verdict));
     let fits = verdict.width() + TITLE.len() + 8 <= width;
     let mut lines = if fits { Vec::new() } else { marked(&mark(text.level), &text.verdict, width) };
@@ -192,22 +222,30 @@ fn what_happens(page: &OperationPage, width: usize) -> (Text, Vec<Text>) {
         let widest = steps.iter().map(|step| plain(of(step)).width()).max().unwrap_or(0);
         if widest == 0 { 0 } else { widest.min(SUBJECT) + 3 }
     };
-    let (subjects, amounts) = (widest(|step| &step.subject), widest(|step| &step.amount));
+    let subjects = widest(|step| &step.subject);
+    let amounts = widest(|step| &step.amount);
     for step in &steps {
         let tone = match step.action {
             PlanAction::Destroy | PlanAction::Erase | PlanAction::Cut => Tone::Warning,
             PlanAction::Keep => Tone::Dim,
             _ => Tone::Strong,
         };
-        let head = toned(&step.subject, tone).padded(subjects) + plain(&step.amount).padded(amounts);
+        let mut subject = toned(&step.subject, tone);
+        if subject.width() > SUBJECT {
+            lines.push(std::mem::take(&mut subject));
+        }
+        let head = subject.padded(subjects) + plain(&step.amount).padded(amounts);
         let room = width.saturating_sub(subjects + amounts);
-        let told = match step.level {
+        let description = match step.level {
             CheckLevel::Ok => wrap(&step.text, room).into_iter().map(plain).collect(),
             level => marked(&mark(level), &step.text, room),
         };
-        let air = plain(" ".repeat(subjects + amounts));
-        lines.extend(std::iter::once(head).chain(std::iter::repeat(air)).zip(told).map(|(head, part)| head + part));
+        let spacing = plain(" ".repeat(subjects + amounts));
+        lines.extend(
+            std::iter::once(head).chain(std::iter::repeat(spacing)).zip(description).map(|(head, part)| head + part),
+        );
     }
+    lines.extend(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned());
     (if fits { verdict } else { Text::default() }, lines)
 }
 

@@ -4,26 +4,47 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::Role;
 use wardroom_view::keys;
 
-use super::{below, stack};
-use crate::model::overlay::{Columns, Page, Reveal, Stage, What, word_lines};
-use crate::model::{Model, Sort};
+use super::Canvas;
+use super::parts::layout::{Height, stack};
+use crate::keymap::{self, Offer};
+use crate::model::overlay::{Columns, Reveal, RevealKind, RevealStage, TextPage, word_lines};
+use crate::model::{Model, Sort, SortOrder};
+use crate::rows::selection;
 use crate::theme::Tone;
-use crate::widgets::{Canvas, Text, accent, dim, extent, plain, warning};
+use crate::widgets::{Column, key, strong, table};
+use crate::widgets::{Text, accent, below, dim, extent, plain, warning};
 
-pub fn page(canvas: &mut Canvas<'_>, area: Rect, page: &Page) {
+pub fn page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
     let target = page.link.and_then(|at| page.links.get(at));
     let note = target.map_or_else(|| dim("esc back"), |link| dim(format!("enter opens {}", link.page)));
     let inner = canvas.section(area, &page.title, note, true);
     let height = usize::from(inner.height);
     let top = page.top.min(page.lines.len().saturating_sub(height));
-    page.height.set(height);
-    canvas.lines(inner, page.lines.iter().skip(top).map(|line| line.clone().marked(&page.search)));
+    canvas.geometry.text_page_height = Some(height);
+    canvas.lines(inner, page.lines.iter().skip(top).map(|line| line.clone().marked(&page.search).scrolled(page.left)));
     if let Some((link, line)) = target.and_then(|link| Some((link, link.line.checked_sub(top)?)))
         && line < height
     {
-        let (x, y) = (inner.x.saturating_add(1).saturating_add(extent(link.column)), inner.y + extent(line));
+        let x = inner.x.saturating_add(1).saturating_add(extent(link.column));
+        let y = inner.y + extent(line);
         canvas.highlight(Rect::new(x, y, extent(link.width), 1));
     }
+}
+
+/// Draws all that can be done with the selected row.
+pub fn menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize) {
+    let offers = keymap::menu(model);
+    let title = selection::name(model)
+        .map_or_else(|| "What you can do here".to_owned(), |name| format!("What you can do with {name}"));
+    let inner = canvas.section(area, title, dim("a change shows its plan first"), true);
+    let first = (selected + 1).saturating_sub(inner.height.into());
+    let cells = |offer: &Offer| {
+        let word = if offer.binding.writes { strong(offer.binding.word) } else { plain(offer.binding.word) };
+        vec![key(offer.keys.first().map_or_else(String::new, |key| key.name())), word, dim(offer.binding.help)]
+    };
+    let rows: Vec<Vec<Text>> = offers.iter().skip(first).map(cells).collect();
+    table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
+    canvas.select(Rect { y: inner.y + extent(selected - first), height: 1, ..inner }.intersection(inner));
 }
 
 pub fn columns(canvas: &mut Canvas<'_>, area: Rect, model: &Model, columns: &Columns) {
@@ -34,8 +55,8 @@ pub fn columns(canvas: &mut Canvas<'_>, area: Rect, model: &Model, columns: &Col
         let is_hidden = hidden.is_some_and(|hidden| hidden.contains(title));
         let mark = if is_hidden { dim("[ ] ") } else { accent("[x] ") };
         let sorted = match order {
-            Some((Sort::Column(by), false)) if by == at => "  sorted",
-            Some((Sort::Column(by), true)) if by == at => "  sorted in reverse order",
+            Some(order) if order == SortOrder::by(Sort::Column(at)) => "  sorted",
+            Some(order) if order.by == Sort::Column(at) => "  sorted in reverse order",
             _ => "",
         };
         canvas.text((inner.x + 1, y), inner.width - 2, mark + plain(title) + dim(sorted));
@@ -47,26 +68,29 @@ pub fn columns(canvas: &mut Canvas<'_>, area: Rect, model: &Model, columns: &Col
 
 pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal) {
     let title = match shown.what {
-        What::Token(Role::Manager) => "Join token for managers",
-        What::Token(_) => "Join token for workers",
-        What::UnlockKey => "Unlock key",
+        RevealKind::Token(Role::Manager) => "Join token for managers",
+        RevealKind::Token(_) => "Join token for workers",
+        RevealKind::UnlockKey => "Unlock key",
+        RevealKind::RunnerToken => "Token of the new runner",
     };
-    let [area] = stack(area, [(area.height.min(12), 16)]);
+    let [area] = stack(area, [Height::new(area.height.min(12), 16)]);
     let inner = canvas.section(area, title, Text::default(), true);
     let text = Rect { x: inner.x + 1, width: inner.width - 2, ..inner };
-    let asks = match shown.what {
-        What::Token(_) => "Its holder can join machines to this cluster. It is shown for 30 seconds.",
-        What::UnlockKey => "Its holder can open the managers' disks. It is shown for 30 seconds: store it.",
+    let caution = match shown.what {
+        RevealKind::Token(_) => "Its holder can join machines to this cluster. It is shown for 30 seconds.",
+        RevealKind::RunnerToken => "It is stored nowhere. If you lose it, renew the runner.",
+        RevealKind::UnlockKey => "Its holder can open the managers' disks. It is shown for 30 seconds: store it.",
     };
     match &shown.stage {
-        Stage::Hidden(said) => {
-            let rest = if said.is_empty() { inner } else { below(canvas.paragraph(inner, said, Tone::Warning), 1) };
-            canvas.paragraph(rest, asks, Tone::Plain);
+        RevealStage::Hidden(message) => {
+            let rest =
+                if message.is_empty() { inner } else { below(canvas.paragraph(inner, message, Tone::Warning), 1) };
+            canvas.paragraph(rest, caution, Tone::Plain);
         }
-        Stage::Waiting(_) => {
+        RevealStage::Waiting(_) => {
             canvas.text((text.x, text.y), text.width, dim("asking the manager ..."));
         }
-        Stage::Open { text: hidden, address, until_ms, .. } => {
+        RevealStage::Open { text: hidden, address, until_ms, .. } => {
             let seconds = (until_ms.saturating_sub(model.now_ms).max(0) + 999) / 1000;
             canvas.text(
                 (text.x, text.y),
@@ -84,16 +108,19 @@ pub fn shown(canvas: &mut Canvas<'_>, area: Rect, model: &Model, shown: &Reveal)
                 canvas.ascii((text.x, y), text.width, line);
                 y += 1;
             }
-            let said = match shown.what {
-                What::Token(_) if keys::is_docker_swarm(&model.cluster) => {
+            let message = match shown.what {
+                RevealKind::Token(_) if keys::is_docker_swarm(&model.cluster) => {
                     format!("docker swarm join --token TOKEN {address}")
                 }
-                What::Token(_) => format!("wardroom swarm join --token-file FILE {address}"),
-                What::UnlockKey => "y confirms it: disks may need it from now on".to_owned(),
+                RevealKind::Token(_) => {
+                    format!("on the new machine: sudo wardroom swarm join {address}, which asks for it")
+                }
+                RevealKind::RunnerToken => "shown only now: store it as WARDROOM_TOKEN in the CI system".to_owned(),
+                RevealKind::UnlockKey => "y confirms it: disks may need it from now on".to_owned(),
             };
             if y + 1 < text.bottom() {
                 canvas.text((text.x, y), text.width, dim("one word: line breaks are not part of it; c copies it"));
-                canvas.text((text.x, y + 1), text.width, plain(said));
+                canvas.text((text.x, y + 1), text.width, plain(message));
             }
         }
     }

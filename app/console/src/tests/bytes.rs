@@ -7,17 +7,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::stream;
+use ratatui::layout::Size;
 use tokio::sync::mpsc;
 use wardroom_api::Client;
 
 use super::play::{Play, play};
-use crate::effects::Runner;
-use crate::event_loop::{EventLoop, now_ms};
-use crate::events::Signals;
 use crate::model::{Dirty, Model};
-use crate::operations::Answer;
-use crate::terminal::{Screen, TerminalScreen};
+use crate::operations::Response;
+use crate::options::TuiOptions;
+use crate::runtime::effects::EffectExecutor;
+use crate::runtime::event_loop::{EventLoop, now_ms};
+use crate::runtime::events::Signals;
+use crate::runtime::terminal::{Screen, TerminalScreen};
 use crate::theme::Theme;
+use crate::update::{rebuild_rows, store_geometry};
 
 const BEGIN: &[u8] = b"\x1b[?2026h";
 const END: &[u8] = b"\x1b[?2026l";
@@ -56,8 +59,9 @@ impl Line {
     }
 
     fn frame(&mut self, play: &mut Play) -> Vec<u8> {
-        play.model.rebuild_rows();
-        self.screen.draw(&play.model).unwrap();
+        rebuild_rows(&mut play.model);
+        let geometry = self.screen.draw(&play.model).unwrap();
+        store_geometry(&mut play.model, geometry);
         self.wire.take()
     }
 }
@@ -77,8 +81,9 @@ fn frames_stay_within_their_budgets() {
         assert!((1000..=4096).contains(&full), "a full paint has {full} bytes");
         assert!(unchanged <= 64, "an unchanged frame has {unchanged} bytes");
 
-        assert!(step < 400, "a step of the selection has {step} bytes");
-        assert!(typed <= 1200, "a filter's first letter has {typed} bytes");
+        // A step also draws the newly selected secret below the list.
+        assert!(step <= 2400, "a step of the selection has {step} bytes");
+        assert!(typed <= 2400, "a filter's first letter has {typed} bytes");
     }
 }
 
@@ -123,7 +128,7 @@ fn names_cannot_send_terminal_sequences() {
         view.tasks.values_mut().for_each(|task| task.message = hostile.into());
         view.audit.values_mut().for_each(|record| record.actor = hostile.into());
         view.lost_managers.insert("id-mgr-3".into(), hostile.into());
-        play.model.say(crate::model::Level::Bad, hostile);
+        play.model.show_message(crate::model::Level::Bad, hostile);
         play.recount();
         play.keys(keys);
         play.theme.is_ascii = false;
@@ -134,9 +139,9 @@ fn names_cannot_send_terminal_sequences() {
 
 #[test]
 fn a_hidden_token_is_overwritten_and_never_sent_again() {
-    let mut play = play("6ty");
+    let mut play = play("6{show a join token}y");
     let token = wardroom_api::v1::Confidential::new(b"SWMTKN-1-c4n4ry".to_vec());
-    play.answer(Ok(Answer::JoinToken(wardroom_api::v1::JoinTokenResponse {
+    play.respond(Ok(Response::JoinToken(wardroom_api::v1::JoinTokenResponse {
         token: Some(token),
         ..Default::default()
     })));
@@ -157,7 +162,7 @@ fn an_unchanged_model_requests_no_frame() {
     let mut line = Line::of(&play);
     line.frame(&mut play);
     play.model.dirty = Dirty::No;
-    play.model.rebuild_rows();
+    rebuild_rows(&mut play.model);
     line.screen.draw(&play.model).unwrap();
     assert_eq!(play.model.dirty, Dirty::No, "the loop draws only what is dirty");
 }
@@ -165,14 +170,14 @@ fn an_unchanged_model_requests_no_frame() {
 #[tokio::test]
 async fn an_idle_console_sends_nothing() {
     let wire = Wire::default();
-    let mut screen = TerminalScreen::elsewhere(wire.clone(), (80, 24), Theme::default()).unwrap();
+    let mut screen = TerminalScreen::elsewhere(wire.clone(), Size::new(80, 24), Theme::default()).unwrap();
     let (client, _incoming) = Client::in_memory("embedded");
-    let (out, inbox) = mpsc::channel(8);
+    let (sender, inbox) = mpsc::channel(8);
     let event_loop = EventLoop::new(
         &mut screen,
-        Model::new("embedded", (80, 24), now_ms()),
+        Model::new("embedded", Size::new(80, 24), now_ms()),
         inbox,
-        Runner::new(client, out),
+        EffectExecutor::new(client, sender, &TuiOptions::default()),
         Signals::listen().unwrap(),
     );
     let mut idle = Box::pin(event_loop.run(stream::pending));

@@ -2,18 +2,19 @@
 
 use wardroom_api::CallError;
 use wardroom_api::v1::{
-    CreateSecretResponse, RotateSecretResponse, RotateUnlockKeyResponse, UpdateGrantsResponse, UpdateServiceResponse,
-    Value,
+    CreateSecretResponse, RotateSecretResponse, RotateUnlockKeyResponse, Secret, UpdateGrantsResponse,
+    UpdateServiceResponse, Value,
 };
-use wardroom_cli::command::{COMMANDS, Changes};
+use wardroom_commands::command::{COMMANDS, Changes};
 
 use super::play::{Play, play, sized};
+use crate::effect::Effect;
 use crate::model::ScreenId;
-use crate::msg::{Effect, Msg};
-use crate::operations::call::{Answer, BatchResult, Call};
+use crate::msg::Msg;
+use crate::operations::call::{BatchResult, Call, Response};
 
-fn rotated() -> Answer {
-    Answer::changed(RotateSecretResponse { rotation_id: "r-9".into(), index: 18_900, ..Default::default() })
+fn rotated() -> Response {
+    Response::changed(RotateSecretResponse { rotation_id: "r-9".into(), index: 18_900, ..Default::default() })
 }
 
 #[test]
@@ -23,26 +24,36 @@ fn a_leaked_password_is_rotated_in_four_keys() {
     assert_eq!(request.reference, "s-pay_tls_key".replace("s-", ""));
     assert_eq!((request.erase_old, request.plan_only, request.plan_basis.as_str()), (true, false, "b1"));
     assert_eq!(request.value, Some(Value::generated(32)));
-    play.answer(Ok(rotated()));
-    assert_eq!(*play.model.place(), ScreenId::Secret("s-pay_tls_key".into()));
+    play.respond(Ok(rotated()));
+    assert_eq!(*play.model.screen(), ScreenId::Secret("s-pay_tls_key".into()));
     assert!(play.model.operation.is_none());
 }
 
 #[test]
 fn every_command_with_a_key_opens_its_page_or_screen() {
     for command in COMMANDS.iter().filter(|command| !command.key.is_empty()) {
-        let keys: String =
-            command.key.split(' ').map(|key| if key.len() > 1 { format!("<{key}>") } else { key.to_owned() }).collect();
+        let typed = |key: &str| match key.len() {
+            1 => key.to_owned(),
+            _ if key.starts_with(':') => format!("{key}<enter>"),
+            _ => format!("<{key}>"),
+        };
+        let keys: String = command.key.split(' ').map(typed).collect();
         let mut play = play(&keys);
         let path = command.path();
+        if keys.ends_with('.') {
+            play.shows("What you can do");
+            continue;
+        }
         let Some(page) = &play.model.operation else {
             // A rotation is paused at once, and some changes do not apply to the selected row.
-            let said = !play.model.messages.is_empty() || play.changes() > 0;
-            assert!(command.changes != Changes::Always || said, "{path}: {keys}\n{}", play.screen());
+            let has_reacted = !play.model.messages.is_empty() || play.changes() > 0;
+            assert!(command.changes != Changes::Always || has_reacted, "{path}: {keys}\n{}", play.screen());
             continue;
         };
         let words = page.page.lines()[0].join(" ");
         let same = words.starts_with(&path) || path.split(' ').next() == words.split(' ').next();
+        // The selected secret is being rotated, so its way back is to cancel that.
+        let same = same || (path == "secret rollback" && words.starts_with("rotation cancel"));
         assert!(same, "{keys} is {path} and opens {words}");
         play.screen();
     }
@@ -56,8 +67,8 @@ fn a_value_is_typed_and_sent_once() {
     play.keys("<tab><tab><tab>y");
     let Call::CreateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
     assert_eq!((request.name.as_str(), &request.value), ("new", &Some(Value::from_bytes(b"hunter2".to_vec()))));
-    play.answer(Ok(Answer::changed(CreateSecretResponse::default())));
-    play.shows("secret new is sealed and replicated");
+    play.respond(Ok(Response::changed(CreateSecretResponse::default())));
+    play.shows("secret new is encrypted and stored");
 }
 
 #[test]
@@ -85,7 +96,7 @@ fn a_version_in_use_is_not_destroyed_by_mistake() {
 #[test]
 fn an_outdated_plan_is_replaced_and_shown_again() {
     let mut play = play("4ry");
-    play.answer(Err(CallError::Conflict("the secret has changed".into())));
+    play.respond(Err(CallError::Conflict("the secret has changed".into())));
     play.shows("the cluster has changed meanwhile: this is the new plan");
     assert!(play.model.operation.is_some());
 }
@@ -94,19 +105,55 @@ fn an_outdated_plan_is_replaced_and_shown_again() {
 fn a_failure_is_shown_on_the_page() {
     let mut play = play("5s<bksp>5y");
     assert!(matches!(play.last_call().1, Call::UpdateService(request) if request.replicas == Some(5)));
-    play.answer(Err(CallError::Unavailable("no quorum".into())));
+    play.respond(Err(CallError::Unavailable("no quorum".into())));
     play.shows("no quorum");
     play.keys("y");
-    play.answer(Ok(Answer::changed(UpdateServiceResponse { id: "v-api".into(), ..Default::default() })));
-    assert_eq!(*play.model.place(), ScreenId::Service("v-api".into()));
+    play.respond(Ok(Response::changed(UpdateServiceResponse { id: "v-api".into(), ..Default::default() })));
+    assert_eq!(*play.model.screen(), ScreenId::Service("v-api".into()));
     play.keys("y");
     assert!(play.model.overlay.is_none(), "the key pressed twice hides no progress");
 }
 
 #[test]
+fn a_refused_plan_takes_the_place_of_the_wait_for_it() {
+    let mut play = play("5s");
+    // Unlike `keys`, this leaves the request for the plan open.
+    play.now_ms += 1_000;
+    play.burst("5");
+    assert!(play.model.operation.as_ref().is_some_and(|page| page.planning.is_some()));
+    play.respond(Err(CallError::Precondition("this cannot be scaled".into())));
+    play.shows("this cannot be scaled");
+    play.hides("asking the leader");
+}
+
+#[test]
+fn after_a_lost_answer_the_page_does_not_say_that_nothing_has_changed() {
+    let mut play = play("5s<bksp>5y");
+    play.respond(Err(CallError::Timeout("no answer".into()).of_change()));
+    play.shows("it is unknown whether the change was made");
+    play.shows("outcome unknown");
+    play.hides("nothing has changed");
+}
+
+#[test]
+fn a_node_whose_name_looks_like_an_option_is_changed_by_its_id() {
+    for key in ["{drain}", "{promote or demote}", "x", "e"] {
+        let mut play = play("");
+        play.model.cluster.nodes.get_mut("id-wrk-1").unwrap().hostname = "-x".into();
+        play.recount();
+        play.keys(&format!("6/-x<enter>{key}"));
+        if key == "e" {
+            play.keys(" a=b");
+        }
+        let page = play.model.operation.as_ref().unwrap();
+        assert!(page.operation.is_ok() && page.page.shell()[0].ends_with(" id-wrk-1"), "{key}: {page:?}");
+    }
+}
+
+#[test]
 fn a_new_unlock_key_is_shown_next() {
     let mut play = play("3ry");
-    play.answer(Ok(Answer::changed(RotateUnlockKeyResponse { epoch: 8, index: 18_900, ..Default::default() })));
+    play.respond(Ok(Response::changed(RotateUnlockKeyResponse { epoch: 8, index: 18_900, ..Default::default() })));
     play.shows("y shows it");
     play.keys("y");
     assert!(matches!(play.last_call().1, Call::GetUnlockKey(_)));
@@ -114,12 +161,12 @@ fn a_new_unlock_key_is_shown_next() {
 
 #[test]
 fn marks_in_the_matrix_are_sent_as_one_change() {
-    let mut play = play("5m<right><right> j p");
+    let mut play = play("5m<right><right> j y");
     assert_eq!(play.model.staged.len(), 2, "{}", play.screen());
     play.keys("y");
     let Call::UpdateGrants(request) = play.last_call().1 else { panic!("{}", play.screen()) };
     assert_eq!(request.changes.len(), 2);
-    play.answer(Ok(Answer::changed(UpdateGrantsResponse::default())));
+    play.respond(Ok(Response::changed(UpdateGrantsResponse::default())));
     assert!(play.model.staged.is_empty());
 }
 
@@ -151,15 +198,15 @@ fn typed_commands_open_the_same_pages_as_keys() {
 
 #[test]
 fn an_invalid_line_changes_nothing() {
-    for (line, said) in [
+    for (line, message) in [
         ("secret rotate nope", "there is no secret nope"),
         ("secret rotate", "<NAME>"),
         ("scale api many", "many"),
-        ("nonsense", "there is no object or command 'nonsense'"),
+        ("nonsense", "nothing has the name 'nonsense'"),
         ("secret rotate 'db", "a quote is not closed"),
     ] {
         let mut play = play(&format!(":{line}<enter>"));
-        play.shows(said);
+        play.shows(message);
         play.keys("y");
         assert_eq!(play.changes(), 0, "{line}");
     }
@@ -179,17 +226,17 @@ fn only_the_key_that_runs_a_change_is_delayed() {
     assert!(play.model.operation.as_ref().unwrap().page.form.takes_text(), "no key was lost");
 }
 
-fn left(answer: Result<Answer, CallError>) -> Play {
+fn left(response: Result<Response, CallError>) -> Play {
     let mut play = play("4r<esc>");
     let ticket = play.last_call().0;
-    play.send(crate::msg::Msg::Answered(ticket, answer));
+    play.send(crate::msg::Msg::Response(ticket, response));
     play
 }
 
 #[test]
 fn an_answer_to_a_closed_page_is_not_shown() {
     let play = left(Ok(rotated()));
-    assert!(play.model.messages.is_empty() && play.model.followed.is_none());
+    assert!(play.model.messages.is_empty() && play.model.last_change.is_none());
 }
 
 #[test]
@@ -206,7 +253,7 @@ fn marked_rows_are_changed_together() {
     };
     assert_ne!(first.reference, second.reference);
     assert!(first.value.is_some() && second.value.is_some() && !first.plan_only);
-    play.answer(Ok(Answer::Together(BatchResult {
+    play.respond(Ok(Response::Together(BatchResult {
         done: vec![("one".into(), rotated())],
         stopped: Some("Rotate b to v2: no quorum".into()),
     })));
@@ -230,14 +277,15 @@ fn esc_removes_marks_and_single_row_changes_refuse_them() {
     play.shows("this works on one row only");
     play.keys("<esc>");
     play.hides("marked");
-    assert_eq!(*play.model.place(), ScreenId::Secrets);
+    assert_eq!(*play.model.screen(), ScreenId::Secrets);
 }
 
 #[test]
 fn a_service_is_edited_as_text() {
     let mut play = play("5e");
     let Some(Effect::Edit(_, text)) = play.effects.pop() else { panic!("{}", play.screen()) };
-    let (name, text) = ("api", String::from_utf8(text).unwrap());
+    let name = "api";
+    let text = String::from_utf8(text).unwrap();
     assert!(text.contains(&format!("\n  {name}:\n")), "{text}");
     play.send(Msg::Edited(Ok(text.clone().into_bytes())));
     play.shows("the text is unchanged");
@@ -261,31 +309,51 @@ fn a_service_is_edited_as_text() {
 
 #[test]
 fn a_backup_needs_its_passphrase_twice() {
-    let mut play = play("1b");
+    let mut play = play("1{back up}");
     play.shows("wardroom backup create prod-eu.age");
     play.keys("<tab><tab>long passphrase<tab>another<tab>y");
     play.shows("the two passphrases are not the same");
     assert_eq!(play.changes(), 0);
-    play.keys("<up><ctrl-w>long passphrase<tab>y");
+    play.keys("long passphrase<tab>long passphrase<tab>y");
     let Call::Backup(order) = play.last_call().1 else { panic!("{}", play.screen()) };
     assert_eq!(order.path, "prod-eu.age");
     assert!(order.request.passphrase.is_some());
 }
 
+#[test]
+fn a_typed_backup_asks_for_its_passphrase() {
+    let mut play = play(":backup create mine.age<enter>");
+    play.shows("wardroom backup create mine.age");
+    play.shows("Passphrase");
+}
+
+#[test]
+fn a_typed_rotation_keeps_its_flag() {
+    for (line, erases) in [("db", false), ("--erase-old db", true), ("db --erase-old", true)] {
+        let secret = Secret { id: "s-db".into(), name: "db".into(), current: 1, ..Secret::default() };
+        let mut play = play("");
+        play.model.cluster.secrets.insert(secret.id.clone(), secret);
+        play.keys(&format!(":secret rotate {line}<enter>"));
+        let words = &play.model.operation.as_ref().unwrap().page.lines()[0];
+        assert_eq!(words.iter().any(|word| word == "--erase-old"), erases, "{line}");
+    }
+}
+
 /// The cluster tells that it is a demo.
 fn is_demo(play: &mut Play) {
     play.send(Msg::Feed(Box::new(wardroom_api::FeedEvent::Connected)));
-    let [demo, daemon] = play.model.probes;
-    play.send(Msg::Answered(demo, Err(CallError::NotFound("there is no node".into()))));
-    play.send(Msg::Answered(daemon, Err(CallError::Invalid(wardroom_api::UNKNOWN_CALL.into()))));
+    let demo = play.model.demo_probe.unwrap();
+    let daemon = play.model.daemon_probe.unwrap();
+    play.send(Msg::Response(demo, Err(CallError::NotFound("there is no node".into()))));
+    play.send(Msg::Response(daemon, Err(CallError::Invalid(wardroom_api::UNKNOWN_CALL.into()))));
 }
 
 #[test]
 fn the_overview_of_a_demo_offers_a_fault_in_the_leader() {
     let mut play = sized((120, 40), "");
-    play.hides("D demo");
+    play.hides("D break");
     is_demo(&mut play);
-    play.shows("D demo: break a node");
+    play.shows("D break a node");
     play.keys("D");
     play.shows("wardroom demo fault stop mgr-2");
     play.keys("<esc>6GD");
@@ -297,7 +365,7 @@ fn a_manager_of_a_demo_is_stopped_on_demand() {
     let mut play = play("2D");
     play.shows("only the nodes of `wardroom demo`");
     is_demo(&mut play);
-    play.keys("3L");
+    play.keys("3{lock}");
     play.shows("Lock the whole cluster prod-eu");
     play.keys("<esc>2D");
     play.shows("it leads: changes wait until another manager is elected");
@@ -305,11 +373,11 @@ fn a_manager_of_a_demo_is_stopped_on_demand() {
     play.keys("<right><right>y");
     let Call::Fault(request) = play.last_call().1 else { panic!("{}", play.screen()) };
     assert_eq!((request.node.as_str(), request.fault()), ("mgr-2", wardroom_api::v1::Fault::Freeze));
-    let answer = wardroom_api::v1::FaultResponse {
+    let response = wardroom_api::v1::FaultResponse {
         text: "mgr-2 has stopped; no write was accepted for 0.41 s".into(),
         gap_ms: 412,
     };
-    play.answer(Ok(Answer::Fault(answer)));
+    play.respond(Ok(Response::Fault(response)));
     play.shows("no write was accepted for 0.41 s");
 }
 
@@ -325,4 +393,28 @@ fn a_plan_says_in_sentences_what_happens_to_each_service() {
     play.keys("<esc>r");
     play.shows("! v4 stays until batch runs");
     play.shows("batch   0 of 1 run   ! fails now: exit code 1");
+}
+
+#[test]
+fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
+    let mut play = play("4a");
+    play.shows("--secret-add");
+    for _service in 0..play.model.cluster.services.len() {
+        play.hides("--secret-rm");
+        play.keys("<right>");
+    }
+    self::play("5ma").shows("--secret-rm db_password");
+}
+
+#[test]
+fn enter_skips_optional_fields_and_the_new_secret_is_selected() {
+    let mut play = play("4nzebra<tab><right><enter>hunter2<enter><enter>y");
+    let Call::CreateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
+    assert_eq!((request.name.as_str(), request.labels.len()), ("zebra", 0));
+    let mut view = super::fixture::cluster();
+    let zebra = wardroom_api::v1::Secret { id: "s-zebra".into(), name: "zebra".into(), ..Default::default() };
+    view.secrets.insert(zebra.id.clone(), zebra);
+    play.show(view);
+    play.respond(Ok(Response::changed(CreateSecretResponse::default()))).screen();
+    assert_eq!(play.model.selected(crate::model::ListId::Secrets), Some("s-zebra"));
 }

@@ -203,8 +203,10 @@ fn version(name: &str, number: u32, state: VersionState, days: i64, ended: i64) 
         created_at_ms: NOW - days * DAY,
         created_by: "admin:jo".into(),
         state_since_ms: NOW - ended * DAY,
+        same_as: 0,
         key_check: if state == VersionState::Destroyed { String::new() } else { "aa01".into() },
         generated: true,
+        ..Version::default()
     }
 }
 

@@ -3,9 +3,10 @@
 use wardroom_api::v1::{Confidential, GetUnlockKeyResponse, JoinTokenResponse, Node, Secret};
 
 use super::play::{Play, assert_no_canary, play, sized};
+use crate::effect::Effect;
 use crate::model::Overlay;
-use crate::msg::{Effect, Msg};
-use crate::operations::{Answer, Call};
+use crate::msg::Msg;
+use crate::operations::{Call, Response};
 
 const CANARY: &str = "c4n4ryVALUE";
 pub const SCREENS: [&str; 34] = [
@@ -24,14 +25,14 @@ pub const SCREENS: [&str; 34] = [
     "5<enter>",
     "5m",
     "5m ",
-    "5m p",
+    "5m y",
     "5s",
-    "5L",
+    "5l",
     "5n",
     "6",
     "6<enter>",
-    "6t",
-    "6a",
+    "6{show a join token}",
+    "6{drain}",
     "6e",
     "7",
     "7d",
@@ -40,8 +41,8 @@ pub const SCREENS: [&str; 34] = [
     ":rotate ",
     "?",
     "3r",
-    "1b",
-    "2s",
+    "1{back up}",
+    "2{step down}",
     "1d",
 ];
 
@@ -75,7 +76,7 @@ fn a_private_key_in_the_wrong_field_is_refused_and_not_shown() {
 
 #[test]
 fn suspending_or_choosing_another_source_wipes_the_value() {
-    let typed = |play: &Play| play.model.operation.as_ref().unwrap().page.form.hidden("Value").unwrap().len();
+    let typed = |play: &Play| play.model.operation.as_ref().unwrap().page.typed_value().unwrap().len();
     let mut play = play("4nnew<tab><right><tab>");
     play.keys(CANARY);
     assert_eq!(typed(&play), 11);
@@ -120,7 +121,9 @@ fn similar_looking_names_are_shown_differently() {
     let twin = Secret { id: "s-twin".into(), name: "db_pass\u{200b}word".into(), ..Secret::default() };
     play.model.cluster.secrets.insert(twin.id.clone(), twin);
     play.recount();
-    assert_eq!(play.screen().matches("db_password ").count(), 1);
+    let screen = play.screen();
+    let names = screen.lines().filter_map(|line| line.split_whitespace().next());
+    assert_eq!(names.filter(|name| name.starts_with("db_pass") && *name != "db_password").count(), 1, "{screen}");
 }
 
 #[test]
@@ -133,7 +136,7 @@ fn keys_right_after_a_paste_are_dropped() {
 
 #[test]
 fn no_single_key_changes_the_cluster() {
-    for screen in ["1", "2", "3", "4", "5", "5<enter>", "5m", "6", "6<enter>", "7", "8<tab>", "5L"] {
+    for screen in ["1", "2", "3", "4", "5", "5<enter>", "5m", "6", "6<enter>", "7", "8<tab>", "5l"] {
         for byte in 0x20..0x7f_u8 {
             for key in [format!("{}", char::from(byte)), format!("<ctrl-{}>", char::from(byte))] {
                 let mut play = play(screen);
@@ -149,22 +152,22 @@ fn token() -> Confidential {
 }
 
 fn bring(play: &mut Play) {
-    let answer = match play.last_call().1 {
+    let response = match play.last_call().1 {
         Call::GetUnlockKey(_) => {
-            Answer::UnlockKey(GetUnlockKeyResponse { key: Some(token()), epoch: 8, ..Default::default() })
+            Response::UnlockKey(GetUnlockKeyResponse { key: Some(token()), epoch: 8, ..Default::default() })
         }
-        _ => Answer::JoinToken(JoinTokenResponse {
+        _ => Response::JoinToken(JoinTokenResponse {
             token: Some(token()),
             address: "10.0.0.2:2377".into(),
             ..Default::default()
         }),
     };
-    play.answer(Ok(answer));
+    play.respond(Ok(response));
 }
 
 #[test]
 fn a_token_is_shown_for_30_seconds_and_then_wiped() {
-    for keys in ["6ty", "3uy"] {
+    for keys in ["6{show a join token}y", "3{show the unlock key}y"] {
         let mut play = play(keys);
         bring(&mut play);
         play.shows("SWMTKN-1-c4n4ry");
@@ -185,32 +188,32 @@ fn a_token_is_shown_for_30_seconds_and_then_wiped() {
 #[test]
 fn any_action_hides_a_token_at_once() {
     for keys in ["<esc>", "q", "<ctrl-z>", "<ctrl-c>"] {
-        let mut play = play("6ty");
+        let mut play = play("6{show a join token}y");
         bring(&mut play);
         play.keys(keys);
         assert_no_canary(&mut play);
     }
-    let mut play = play("6ty<esc>");
+    let mut play = play("6{show a join token}y<esc>");
     bring(&mut play);
     assert_no_canary(&mut play);
 }
 
 #[test]
 fn the_user_confirms_the_new_unlock_key() {
-    let mut play = play("3uy");
+    let mut play = play("3{show the unlock key}y");
     bring(&mut play);
     play.keys("y");
     assert!(matches!(play.last_call().1, Call::KeepUnlockKey(8)));
-    play.answer(Ok(Answer::UnlockKeyKept));
+    play.respond(Ok(Response::UnlockKeyKept));
     assert!(play.model.overlay.is_none());
     play.shows("the unlock key is confirmed");
 }
 
 #[test]
 fn an_answer_that_is_not_a_token_is_not_shown() {
-    let mut play = play("6ty");
+    let mut play = play("6{show a join token}y");
     let token = Some(Confidential::new(b"SWMTKN\x1b[2J".to_vec()));
-    play.answer(Ok(Answer::JoinToken(JoinTokenResponse { token, ..Default::default() })));
+    play.respond(Ok(Response::JoinToken(JoinTokenResponse { token, ..Default::default() })));
     play.shows("the manager's answer is not a token or key");
     assert!(matches!(play.model.overlay, Some(Overlay::Shown(_))));
 }

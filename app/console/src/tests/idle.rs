@@ -5,17 +5,20 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
+use ratatui::layout::Size;
 use tokio::sync::mpsc;
 use wardroom_api::Client;
 
-use crate::Exit;
-use crate::effects::Runner;
-use crate::event_loop::{EventLoop, now_ms};
-use crate::events::Signals;
 use crate::input::Key;
 use crate::model::Model;
+use crate::model::geometry::Geometry;
 use crate::msg::Msg;
-use crate::terminal::Screen;
+use crate::options::TuiOptions;
+use crate::runtime::Exit;
+use crate::runtime::effects::EffectExecutor;
+use crate::runtime::event_loop::{EventLoop, now_ms};
+use crate::runtime::events::Signals;
+use crate::runtime::terminal::Screen;
 
 #[derive(Default)]
 struct Counted {
@@ -25,13 +28,13 @@ struct Counted {
 }
 
 impl Screen for Counted {
-    fn size(&self) -> (u16, u16) {
-        (120, 40)
+    fn size(&self) -> Size {
+        Size::new(120, 40)
     }
 
-    fn draw(&mut self, _model: &Model) -> io::Result<()> {
+    fn draw(&mut self, _model: &Model) -> io::Result<Geometry> {
         self.draws += 1;
-        Ok(())
+        Ok(Geometry::default())
     }
 
     fn forget(&mut self) -> io::Result<()> {
@@ -58,10 +61,11 @@ impl Screen for Counted {
 async fn run(keys: &str) -> (Counted, Exit) {
     let mut screen = Counted::default();
     let (client, _incoming) = Client::in_memory("embedded");
-    let (out, inbox) = mpsc::channel(8);
-    let model = Model::new("embedded", (80, 24), now_ms());
+    let (sender, inbox) = mpsc::channel(8);
+    let model = Model::new("embedded", Size::new(80, 24), now_ms());
     let signals = Signals::listen().unwrap();
-    let event_loop = EventLoop::new(&mut screen, model, inbox, Runner::new(client, out), signals);
+    let event_loop =
+        EventLoop::new(&mut screen, model, inbox, EffectExecutor::new(client, sender, &TuiOptions::default()), signals);
     // The terminal closes when the keys are long complete.
     let closing = || stream::once(tokio::time::sleep(Duration::from_secs(1))).map(|()| None);
     let input = || stream::iter(Key::script(keys).into_iter().map(|key| Some(Msg::Key(key)))).chain(closing()).boxed();
@@ -86,10 +90,11 @@ async fn a_command_quits_and_a_redraw_forgets_the_screen() {
 async fn an_idle_console_draws_once() {
     let mut screen = Counted::default();
     let (client, _incoming) = Client::in_memory("embedded");
-    let (out, inbox) = mpsc::channel(8);
-    let model = Model::new("embedded", (80, 24), now_ms());
+    let (sender, inbox) = mpsc::channel(8);
+    let model = Model::new("embedded", Size::new(80, 24), now_ms());
     let signals = Signals::listen().unwrap();
-    let event_loop = EventLoop::new(&mut screen, model, inbox, Runner::new(client, out), signals);
+    let event_loop =
+        EventLoop::new(&mut screen, model, inbox, EffectExecutor::new(client, sender, &TuiOptions::default()), signals);
     let idle = event_loop.run(stream::pending);
     assert!(tokio::time::timeout(Duration::from_millis(300), idle).await.is_err(), "it waits");
     assert_eq!(screen.draws, 1);

@@ -83,6 +83,20 @@ fn the_problem_list_distinguishes_no_leader_from_no_quorum() {
     play.shows("no quorum: 1 of 3 managers answer, nothing can be changed");
 }
 
+#[test]
+fn a_manager_without_a_quorum_does_not_lead() {
+    let mut play = play("1");
+    elect(&mut play, "id-mgr-2", 41, 0);
+    lose(&mut play, "id-mgr-1");
+    play.shows("leads");
+    lose(&mut play, "id-mgr-3");
+    play.shows("x no quorum, 1/3 managers");
+    play.shows("#18842, ");
+    play.shows("start more than half of the managers");
+    play.hides("leads");
+    assert_eq!(play.model.problems[0].name, "quorum");
+}
+
 fn reconnect(play: &mut Play) {
     play.send(Msg::Feed(Box::new(FeedEvent::Lost(CallError::Unavailable("connection reset".into())))));
     play.send(Msg::Feed(Box::new(FeedEvent::Connected)));
@@ -115,7 +129,7 @@ fn old_data_of_a_manager_that_is_behind_is_not_shown() {
     play.feed(put("smtp_newer"), 18_850);
     play.shows("smtp_newer");
     play.shows("live");
-    assert!(play.model.behind.is_none());
+    assert!(play.model.lagging.is_none());
 }
 
 #[test]
@@ -123,7 +137,7 @@ fn a_restored_cluster_is_shown_after_a_while_with_a_message() {
     let mut play = play("4");
     reconnect(&mut play);
     play.feed(snapshot(&earlier()), 18_800);
-    assert_eq!(play.model.behind.as_ref().unwrap().until_ms - play.now_ms, 3000);
+    assert_eq!(play.model.lagging.as_ref().unwrap().until_ms - play.now_ms, 3000);
     // The time without a connection does not count.
     reconnect(&mut play);
     play.now_ms += 60_000;
@@ -148,5 +162,5 @@ fn another_cluster_at_the_same_address_is_shown_at_once() {
     }
     play.feed(snapshot(&view), 12);
     play.shows("fresh");
-    assert_eq!((play.model.cluster.index, play.model.behind.is_none()), (12, true));
+    assert_eq!((play.model.cluster.index, play.model.lagging.is_none()), (12, true));
 }

@@ -1,12 +1,14 @@
-//! Tests lists, text fields, the command line and the mouse: which keys are offered, sorting, columns, marks and search.
+//! Tests lists, text fields, the command line and the mouse: which keys are offered, sorting, columns, marks and
+//! search.
 
 use ratatui::layout::Position;
 use wardroom_api::v1::Secret;
 
 use super::fixture::cluster;
 use super::play::{Play, play, sized};
+use crate::effect::Effect;
 use crate::model::{ListId, Overlay, ScreenId};
-use crate::msg::{Effect, Mouse, Msg};
+use crate::msg::{Mouse, Msg};
 
 fn last_line(play: &mut Play) -> String {
     play.screen().lines().last().unwrap_or_default().to_owned()
@@ -24,7 +26,7 @@ fn a_text_field_offers_no_letter_as_a_command() {
         }
     }
     let mut play = play("4r<right><tab>");
-    assert!(last_line(&mut play).contains("enter next field"));
+    assert!(last_line(&mut play).contains("enter go on"));
     play.keys("y");
     play.shows("(1 byte, hidden)");
     assert_eq!(play.changes(), 0);
@@ -37,7 +39,7 @@ fn the_command_line_lists_commands_and_opens_the_marked_match() {
     let mut play = play(":");
     play.shows("secret create");
     play.keys("pass<enter>");
-    assert_eq!(*play.model.place(), ScreenId::Secret("s-db_password".into()));
+    assert_eq!(*play.model.screen(), ScreenId::Secret("s-db_password".into()));
     play.keys(":mess");
     play.shows("messages");
     play.keys("<enter>");
@@ -79,8 +81,8 @@ fn lists_are_sorted_by_any_column() {
     let order = |play: &Play| play.model.list(ListId::Secrets).unwrap().keys.join(" ").replace("s-", "");
     let mut play = sized((120, 40), "4");
     play.screen();
-    // By version, then by state, then by age.
-    play.keys("OOOO");
+    // By the columns from left to right.
+    play.keys("OOOOOOOO");
     play.shows("by age");
     assert!(order(&play).starts_with("db_password pay_tls_key session_seed"), "{}", order(&play));
     play.keys("I");
@@ -195,7 +197,7 @@ fn a_broken_chain_leads_to_its_remedy() {
     play.shows("batch.1 breaks at the assignment");
     play.keys("c");
     assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == "wardroom node rm id-wrk-2"));
-    play.keys("y");
+    play.keys("f");
     assert!(play.model.operation.is_some(), "{}", play.screen());
     assert_eq!(play.changes(), 0);
 }
@@ -207,20 +209,20 @@ fn every_command_of_a_remedy_opens_its_screen_or_page() {
         ("node inspect wrk-1 --pretty", ScreenId::Node("id-wrk-1".into())),
         ("service ps api", ScreenId::Service("v-api".into())),
     ] {
-        assert_eq!(*play(&format!(":{line}<enter>")).model.place(), screen, "{line}");
+        assert_eq!(*play(&format!(":{line}<enter>")).model.screen(), screen, "{line}");
     }
     let mut play = play("5j<enter>w");
     let secret = play.model.cluster.secrets.get_mut("s-db_password").unwrap();
     secret.current = 0;
     play.recount();
     play.shows("batch breaks at the version");
-    play.keys("y");
+    play.keys("f");
     play.shows("Rotate db_password");
 }
 
 #[test]
 fn a_record_shows_what_was_before_and_after() {
-    let mut play = play("7jj");
+    let mut play = play("7j");
     play.shows("scaled api 1 -> 3");
     play.keys("<enter>");
     play.shows("before   1 replica");
@@ -229,15 +231,15 @@ fn a_record_shows_what_was_before_and_after() {
 
 #[test]
 fn the_keys_and_words_of_another_program_are_understood() {
-    for keys in ["5l", "5L", "8<tab>l"] {
-        assert!(matches!(play(keys).model.place(), ScreenId::Logs { .. }), "{keys}");
+    for keys in ["5l", "8<tab>l"] {
+        assert!(matches!(play(keys).model.screen(), ScreenId::Logs { .. }), "{keys}");
     }
-    for keys in ["5h", "4l", "4h"] {
-        assert_eq!(*play(keys).model.place(), ScreenId::Audit, "{keys}");
+    for keys in ["5h", "4h"] {
+        assert!(matches!(play(keys).model.screen(), ScreenId::Audit(_)), "{keys}");
     }
     let mut services = play("5");
     let line = last_line(&mut services);
-    for word in ["l logs", "s scale", "e edit", "x remove", "O sort"] {
+    for word in ["l logs", "s scale", "e edit", ". more"] {
         assert!(line.contains(word), "{word}: {line}");
     }
     for (word, command) in [("delete", "service rm"), ("describe", "node inspect"), ("edit", "service update")] {
@@ -249,10 +251,14 @@ fn the_keys_and_words_of_another_program_are_understood() {
 #[test]
 fn a_key_without_a_meaning_says_where_it_has_one() {
     let mut play = play("4s");
-    play.shows("s does nothing here; on screen 5 it means: scale");
+    play.shows("s does nothing here; . lists what you can do");
+    play.keys("3L");
+    play.shows("L does nothing here; use the menu under . for \"lock\"");
     play.keys("5S");
     play.shows("by state");
     play.keys("4y");
+    play.shows("y does nothing here; use d for \"details\"");
+    play.keys("d");
     play.shows("  Name: db_password");
 }
 
@@ -279,7 +285,7 @@ fn many_equal_problems_are_one_line_that_opens_their_list() {
     play.keys("G<enter>");
     play.shows("6 of 11 have 'state=unused'");
     play.keys("<esc>");
-    assert_eq!(*play.model.place(), ScreenId::Cluster);
+    assert_eq!(*play.model.screen(), ScreenId::Cluster);
 }
 
 #[test]
@@ -290,7 +296,8 @@ fn many_services_that_run_well_are_one_line() {
     view.tasks.clear();
     for number in 0..60 {
         idle.id = format!("idle-{number}");
-        (idle.spec.get_or_insert_default().replicas, idle.update_status) = (0, None);
+        idle.spec.get_or_insert_default().replicas = 0;
+        idle.update_status = None;
         view.services.insert(idle.id.clone(), idle.clone());
     }
     let mut play = play("");

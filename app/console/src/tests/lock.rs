@@ -1,12 +1,14 @@
 //! Tests the unlock screen: it opens automatically, accepts keys and shares, never shows them, and closes after the
 //! unlock.
 
+use ratatui::layout::Size;
 use wardroom_api::v1::{Confidential, LockFacts, LockedManager};
 use wardroom_api::{CallError, FeedEvent};
 
 use super::play::{Play, assert_no_canary, empty, play, sized};
-use crate::msg::{Effect, Msg};
-use crate::operations::{Answer, Call};
+use crate::effect::Effect;
+use crate::msg::Msg;
+use crate::operations::{Call, Response};
 
 const KEY: &str = "SWMKEY-1-c4n4ryKEYc4n4ryKEYc4n4ryKEYc4n4ryKEYc4n4r";
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used.";
@@ -31,8 +33,8 @@ fn facts(names: &[&str]) -> LockFacts {
     }
 }
 
-fn told(play: &mut Play, facts: LockFacts) {
-    play.answer(Ok(Answer::Lock(facts)));
+fn respond_with(play: &mut Play, facts: LockFacts) {
+    play.respond(Ok(Response::Lock(facts)));
 }
 
 /// A console whose manager is locked.
@@ -40,7 +42,7 @@ fn locked(size: (u16, u16)) -> Play {
     let mut play = empty(size);
     refused(&mut play);
     assert_eq!(play.last_call().1, &Call::GetLock);
-    told(&mut play, facts(&["mgr-1"]));
+    respond_with(&mut play, facts(&["mgr-1"]));
     play
 }
 
@@ -91,17 +93,17 @@ fn the_unlock_screen_fits_large_and_small_terminals() {
     let mut play = empty((120, 40));
     refused(&mut play);
     play.shows("asking the manager ...");
-    told(&mut play, facts(&["mgr-1", "mgr-2", "mgr-3"]));
-    play.send(Msg::Resize(40, 10));
+    respond_with(&mut play, facts(&["mgr-1", "mgr-2", "mgr-3"]));
+    play.send(Msg::Resize(Size::new(40, 10)));
     play.shows("mgr-1 needs unlock key");
-    play.send(Msg::Resize(120, 40));
+    play.send(Msg::Resize(Size::new(120, 40)));
 }
 
 #[test]
 fn the_key_unlocks_the_manager_and_the_previous_screen_returns() {
     let mut play = play("4j");
     refused(&mut play);
-    told(&mut play, facts(&["mgr-1"]));
+    respond_with(&mut play, facts(&["mgr-1"]));
     play.shows("This manager is locked");
     for character in KEY.chars() {
         play.keys(&character.to_string());
@@ -114,7 +116,7 @@ fn the_key_unlocks_the_manager_and_the_previous_screen_returns() {
     assert!(play.model.lock.as_ref().unwrap().input.is_empty(), "it is wiped at once");
     assert_no_canary(&mut play);
     play.shows("(sent, waiting for the answer)");
-    told(&mut play, facts(&[]));
+    respond_with(&mut play, facts(&[]));
     play.shows("unlocked: the log is being read");
     assert!(matches!(play.effects.last(), Some(Effect::Reconnect)));
     play.send(Msg::Feed(Box::new(FeedEvent::Connected)));
@@ -134,15 +136,16 @@ fn shares_are_collected_one_by_one() {
         play.keys("<enter>");
         assert!(matches!(play.last_call().1, Call::Unlock(_)));
         let mut progress = facts(&["mgr-1"]);
-        (progress.shares_have, progress.shares_need) = (have, 3);
-        told(&mut play, progress);
+        progress.shares_have = have;
+        progress.shares_need = 3;
+        respond_with(&mut play, progress);
         play.shows(&format!("{have} of 3"));
     }
-    play.send(Msg::Resize(40, 10));
+    play.send(Msg::Resize(Size::new(40, 10)));
     // Another client sends the third share.
     refused(&mut play);
     assert_eq!(play.last_call().1, &Call::GetLock);
-    told(&mut play, facts(&[]));
+    respond_with(&mut play, facts(&[]));
     assert!(matches!(play.effects.last(), Some(Effect::Reconnect)));
 }
 
@@ -152,13 +155,14 @@ fn after_wrong_keys_the_next_attempt_has_to_wait() {
     play.paste(KEY);
     play.now_ms += 1000;
     play.keys("<enter>");
-    play.answer(Err(CallError::PermissionDenied("swarm could not be unlocked: invalid key provided".into())));
+    play.respond(Err(CallError::PermissionDenied("swarm could not be unlocked: invalid key provided".into())));
     play.shows("swarm could not be unlocked: invalid key provided");
     assert!(!play.screen().contains("use an account"), "it is not about accounts");
     assert_eq!(play.last_call().1, &Call::GetLock, "the console asks how long it has to wait");
     let mut wrong = facts(&["mgr-1"]);
-    (wrong.wrong, wrong.wait_ms) = (4, 8000);
-    told(&mut play, wrong);
+    wrong.wrong = 4;
+    wrong.wait_ms = 8000;
+    respond_with(&mut play, wrong);
     play.paste(KEY);
     play.now_ms += 1000;
     let calls = play.changes();
@@ -174,7 +178,7 @@ fn after_wrong_keys_the_next_attempt_has_to_wait() {
     play.shows("4 wrong keys");
     play.keys("<enter>");
     assert!(matches!(play.last_call().1, Call::Unlock(_)));
-    play.answer(Err(CallError::Unavailable("too many wrong keys: wait 16 s".into())));
+    play.respond(Err(CallError::Unavailable("too many wrong keys: wait 16 s".into())));
     play.shows("too many wrong keys: wait 16 s");
     assert_no_canary(&mut play);
 }
@@ -214,9 +218,9 @@ fn no_other_screen_opens_while_the_manager_is_locked() {
     let mut play = play("4r<right><tab>");
     play.keys("c4n4ry");
     refused(&mut play);
-    told(&mut play, facts(&["mgr-1"]));
+    respond_with(&mut play, facts(&["mgr-1"]));
     assert_no_canary(&mut play);
-    assert!(play.model.operation.as_ref().unwrap().page.form.hidden("Value").unwrap().is_empty());
+    assert!(play.model.operation.as_ref().unwrap().page.typed_value().unwrap().is_empty());
     play.keys(":q<enter>");
     assert!(play.model.overlay.is_none() && play.changes() == 0);
     play.keys("<ctrl-w>");
@@ -235,7 +239,7 @@ fn a_repeated_refusal_draws_nothing() {
     let mut play = locked((80, 24));
     play.model.dirty = crate::model::Dirty::No;
     refused(&mut play);
-    told(&mut play, facts(&["mgr-1"]));
+    respond_with(&mut play, facts(&["mgr-1"]));
     assert_eq!(play.model.dirty, crate::model::Dirty::No);
 }
 
@@ -256,7 +260,7 @@ fn a_manager_that_is_being_unlocked_may_be_gone_for_a_moment() {
     play.paste(KEY);
     play.now_ms += 1000;
     play.keys("<enter>");
-    told(&mut play, facts(&[]));
+    respond_with(&mut play, facts(&[]));
     let gone = FeedEvent::Lost(CallError::Unavailable("connection reset".into()));
     play.send(Msg::Feed(Box::new(gone)));
     play.shows("unlocked: the log is being read");
@@ -267,7 +271,7 @@ fn a_manager_that_is_being_unlocked_may_be_gone_for_a_moment() {
 #[test]
 fn a_call_to_a_locked_manager_opens_the_unlock_screen() {
     let mut play = play("3ry");
-    play.answer(Err(CallError::Locked(LOCKED.into())));
+    play.respond(Err(CallError::Locked(LOCKED.into())));
     play.shows("This manager is locked");
 }
 
@@ -275,7 +279,7 @@ fn a_call_to_a_locked_manager_opens_the_unlock_screen() {
 fn a_read_only_session_cannot_unlock() {
     let mut play = play(":ro<enter>");
     refused(&mut play);
-    told(&mut play, facts(&["mgr-1"]));
+    respond_with(&mut play, facts(&["mgr-1"]));
     let calls = play.changes();
     play.paste(KEY);
     play.now_ms += 1000;
@@ -289,11 +293,11 @@ fn a_read_only_session_cannot_unlock() {
 fn managers_with_another_key_are_asked_for_next() {
     let mut play = sized((80, 24), "");
     refused(&mut play);
-    told(&mut play, facts(&["mgr-1", "mgr-2", "mgr-3"]));
+    respond_with(&mut play, facts(&["mgr-1", "mgr-2", "mgr-3"]));
     play.paste(KEY);
     play.now_ms += 1000;
     play.keys("<enter>");
-    told(&mut play, facts(&["mgr-3"]));
+    respond_with(&mut play, facts(&["mgr-3"]));
     play.shows("2 managers unlocked; 1 more need another key");
 }
 
@@ -303,7 +307,7 @@ fn names_from_outside_are_cleaned() {
     let mut hostile = facts(&["evil\x1b[2J\u{202e}"]);
     hostile.managers[0].unlock_key_check = "\x07".into();
     refused(&mut play);
-    told(&mut play, hostile);
+    respond_with(&mut play, hostile);
     let screen = play.screen();
     assert!(screen.contains("evil"), "{screen}");
     assert!(!screen.contains(['\x1b', '\x07', '\u{202e}']), "{screen}");
@@ -313,12 +317,15 @@ fn names_from_outside_are_cleaned() {
 fn every_size_is_drawn() {
     let mut play = locked((80, 24));
     let mut many = facts(&["a", "b", "c", "d", "e", "f", "g"]);
-    (many.shares_have, many.shares_need, many.wrong, many.wait_ms) = (1, 3, 9, 60_000);
+    many.shares_have = 1;
+    many.shares_need = 3;
+    many.wrong = 9;
+    many.wait_ms = 60_000;
     refused(&mut play);
-    told(&mut play, many);
+    respond_with(&mut play, many);
     for width in (1..130).step_by(7) {
         for height in 1..45 {
-            play.send(Msg::Resize(width, height));
+            play.send(Msg::Resize(Size::new(width, height)));
             play.screen();
         }
     }

@@ -8,8 +8,9 @@ use wardroom_api::v1::{
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::play::{Play, sized};
+use crate::effect::Effect;
 use crate::model::Link;
-use crate::msg::{Effect, Msg};
+use crate::msg::Msg;
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
@@ -23,6 +24,12 @@ fn looks(name: &str, view: &ClusterView, act: impl Fn(&mut Play)) {
         format!("{}x{}\n{}", size.0, size.1, play.screen())
     };
     insta::assert_snapshot!(name, SIZES.map(picture).join("\n\n"));
+}
+
+#[test]
+fn people_and_teams_show_what_they_reach() {
+    looks("member", &super::teams::with_teams(), |play| _ = play.keys("33"));
+    looks("teams", &super::teams::with_teams(), |play| _ = play.keys("333"));
 }
 
 #[test]
@@ -41,6 +48,11 @@ fn every_screen_has_its_look() {
         ("audit", "7"),
         ("tasks", "8<tab>"),
         ("why", "4<enter>w"),
+        ("people", "33"),
+        ("due", ":due<enter>"),
+        ("join", "66"),
+        ("menu", "4."),
+        ("leak", "4{it leaked}"),
         ("rotate", "4jr"),
         ("value", "4r<right><tab>secret"),
         ("columns", "4C"),
@@ -58,7 +70,8 @@ fn every_screen_has_its_look() {
 /// The rotation of the test cluster, with 240 tasks on 12 workers, of which 148 have the new version.
 fn travelling() -> ClusterView {
     let mut view = cluster();
-    let (service, task) = (view.services["v-api"].clone(), view.tasks["t-api.1"].clone());
+    let service = view.services["v-api"].clone();
+    let task = view.tasks["t-api.1"].clone();
     let holding = view.holdings.values().find(|it| it.task_id == task.id && it.secret_name == "db_password").cloned();
     let worker = view.nodes["id-wrk-1"].clone();
     view.tasks.clear();
@@ -214,13 +227,13 @@ fn lines() -> Vec<LogLine> {
 fn every_line_of_output_has_its_time_and_task() {
     let show = |keys: &'static str| {
         move |play: &mut Play| {
-            play.keys("5L");
+            play.keys("5l");
             output(play, lines());
             play.keys(keys);
         }
     };
     looks("logs", &cluster(), show(""));
-    looks("logs_wrapped", &cluster(), show("w"));
+    looks("logs_wrapped", &cluster(), show("W"));
     looks("logs_search", &cluster(), show("/timeout<enter>"));
     let mut play = sized((80, 24), "");
     show("/timeout<enter>")(&mut play);
@@ -230,7 +243,7 @@ fn every_line_of_output_has_its_time_and_task() {
     play.keys("<right><right>");
     play.shows("12:03:16");
     play.hides("ERROR");
-    play.keys("<left><left>w");
+    play.keys("<left><left>W");
     play.shows("from orders");
 }
 
@@ -290,7 +303,8 @@ fn a_drained_node_has_nothing_in_memory() {
 /// 408 secrets in six groups, and 60 services.
 fn many() -> ClusterView {
     let mut view = cluster();
-    let (secret, service) = (view.secrets["s-session_seed"].clone(), view.services["v-worker"].clone());
+    let secret = view.secrets["s-session_seed"].clone();
+    let service = view.services["v-worker"].clone();
     let held = view.holdings.values().find(|it| it.secret_name == "session_seed").cloned().unwrap();
     view.secrets.clear();
     view.holdings.clear();
@@ -324,11 +338,11 @@ fn many() -> ClusterView {
 fn hundreds_of_secrets_fit_on_a_screen() {
     looks("cluster_many", &many(), |_| {});
     looks("matrix_many", &many(), |play| {
-        play.keys("5m<tab>/ident<enter><tab>");
+        play.keys("5m/prod_ident<enter>");
     });
     let mut play = sized((80, 24), "");
     play.show(many());
-    for words in ["2 SECRETS A SIGN", "checkout  ", "ident     x", "60 services have failed"] {
+    for words in ["EACH SIGN IS 2 SECRETS", "checkout  ", "ident     x", "60 services have failed"] {
         play.shows(words);
     }
     looks("rotate_many", &many(), |play| {
@@ -336,7 +350,7 @@ fn hundreds_of_secrets_fit_on_a_screen() {
     });
     let mut play = sized((120, 40), "");
     play.show(many());
-    play.keys("5m<tab>/ident<enter><tab>");
+    play.keys("5m/prod_ident<enter>");
     play.shows("prod_ident_~_token");
     play.shows("0001 0007 0013 0019");
 }
@@ -351,7 +365,7 @@ fn old_data_is_shown_with_its_age() {
     looks("cluster_old", &cluster(), age);
     let mut play = sized((120, 40), "");
     age(&mut play);
-    play.shows("as of #18842, 12 s old");
+    play.shows("change 18,842, 12 s old");
     play.hides("live");
     let good = play.theme.style(crate::theme::Tone::Good).fg;
     assert!(play.buffer().content().iter().all(|cell| Some(cell.fg) != good), "nothing old is green");
@@ -363,7 +377,7 @@ fn what_a_silent_worker_has_is_not_called_proved() {
     view.nodes.get_mut("id-wrk-2").unwrap().state = NodeState::Down.into();
     let mut play = sized((120, 40), "");
     play.show(view);
-    play.shows("files are on workers that do not answer");
+    play.shows("files are on silent workers");
     play.hides("every file in memory is proved");
 }
 
@@ -373,7 +387,7 @@ fn reading_a_secret_is_no_change() {
         let mut play = sized((120, 40), "");
         play.show(view);
         let screen = play.screen();
-        screen.lines().find(|line| line.contains("changes a minute")).unwrap().to_owned()
+        screen.lines().find(|line| line.contains("changes per minute")).unwrap().to_owned()
     };
     let mut view = cluster();
     let last = view.audit.values().next_back().unwrap().clone();

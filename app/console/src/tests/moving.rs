@@ -3,23 +3,24 @@
 use ratatui::layout::Position;
 
 use super::play::{play, sized};
+use crate::effect::Effect;
 use crate::model::{ListId, Overlay, ScreenId};
-use crate::msg::{Effect, Mouse, Msg};
+use crate::msg::{Mouse, Msg};
 
 #[test]
 fn esc_goes_back_to_the_previous_screen() {
     let mut play = play("4j<enter><esc>");
     assert_eq!(
-        (play.model.place(), play.model.selected(ListId::Secrets)),
+        (play.model.screen(), play.model.selected(ListId::Secrets)),
         (&ScreenId::Secrets, Some("s-pay_tls_cert"))
     );
     play.keys("u");
     play.shows("edge");
     play.hides("batch");
     play.keys("<esc>");
-    assert_eq!(*play.model.place(), ScreenId::Secrets);
+    assert_eq!(*play.model.screen(), ScreenId::Secrets);
     play.keys("5ml<esc>");
-    assert_eq!(*play.model.place(), ScreenId::Grants);
+    assert_eq!(*play.model.screen(), ScreenId::Grants);
 }
 
 #[test]
@@ -47,7 +48,7 @@ fn a_part_of_a_name_finds_the_object() {
         ("pods", ScreenId::Tasks),
     ] {
         let play = play(&format!(":{line}<enter>"));
-        assert_eq!(*play.model.place(), place, "{line}: {:?}", play.model.messages);
+        assert_eq!(*play.model.screen(), place, "{line}: {:?}", play.model.messages);
     }
 }
 
@@ -66,7 +67,7 @@ fn the_mouse_chooses_screens_and_rows() {
     let mut click = |x, y| {
         play.send(Msg::Mouse(Mouse::Click(Position::new(x, y))));
         play.buffer();
-        play.model.place().clone()
+        play.model.screen().clone()
     };
     assert_eq!(click(30, 1), ScreenId::Secrets);
     assert_eq!(click(5, 6), ScreenId::Secrets);
@@ -94,16 +95,16 @@ fn held_output_does_not_scroll_when_lines_arrive() {
         };
         (from..to).map(line).collect::<Vec<_>>()
     };
-    let mut play = play("5L");
+    let mut play = play("5l");
     let Some(Effect::ReadLogs(ticket, _)) = play.effects.last() else { panic!("{:?}", play.effects) };
     let ticket = *ticket;
     play.send(Msg::Logged(ticket, lines(0, 40)));
     play.shows("line 39");
-    play.keys("f");
+    play.keys(" ");
     play.send(Msg::Logged(ticket, lines(40, 5040)));
     play.shows("line 39");
     play.shows("5,000 lines since then");
-    play.keys("f");
+    play.keys(" ");
     play.shows("line 5039");
 }
 
@@ -120,11 +121,11 @@ fn ctrl_z_does_not_stop_a_program_that_runs_managers() {
 fn a_failure_replaces_a_success_and_a_success_disappears() {
     use crate::model::Level;
     let mut play = play("");
-    play.model.say(Level::Good, "it worked");
+    play.model.show_message(Level::Good, "it worked");
     play.shows("it worked");
     play.now_ms += 11_000;
     play.send(Msg::Tick);
     play.hides("it worked");
-    play.model.say(Level::Bad, "it failed");
+    play.model.show_message(Level::Bad, "it failed");
     play.shows("it failed");
 }

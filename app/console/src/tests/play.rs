@@ -3,18 +3,21 @@
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
+use ratatui::layout::Size;
 use wardroom_api::v1::{Confidential, Plan, PlanAction, PlanStep, WatchMessage, watch_message};
 use wardroom_api::{CallError, ClusterView, FeedEvent};
-use wardroom_cli::arguments;
+use wardroom_commands::arguments;
 
 use super::fixture::{NOW, cluster};
+use crate::effect::{Effect, Ticket};
 use crate::input::Key;
+use crate::keymap;
 use crate::model::{Link, Model, Rebuild};
-use crate::msg::{Effect, Msg, Ticket};
-use crate::operations::{Answer, Call};
+use crate::msg::Msg;
+use crate::operations::{Call, Response};
 use crate::screens;
 use crate::theme::Theme;
-use crate::update::update;
+use crate::update::{rebuild_rows, store_geometry, update};
 
 /// The time between two keys of a script. It is longer than the delay before a plan can be run.
 const KEY_MS: i64 = 400;
@@ -42,7 +45,7 @@ pub fn sized(size: (u16, u16), keys: &str) -> Play {
 /// A console that has not received any data yet.
 pub fn empty(size: (u16, u16)) -> Play {
     Play {
-        model: Model::new("unix:///run/w.sock", size, NOW),
+        model: Model::new("unix:///run/w.sock", size.into(), NOW),
         effects: Vec::new(),
         now_ms: NOW,
         theme: Theme::default().in_ascii(true),
@@ -61,7 +64,7 @@ impl Play {
         self.model.link = Link::Live;
         self.model.attached = Some("id-mgr-1".into());
         self.model.show(view);
-        self.model.rebuild_rows();
+        rebuild_rows(&mut self.model);
     }
 
     /// Has to be called after a test has changed the view without a message.
@@ -76,12 +79,30 @@ impl Play {
         self
     }
 
+    /// Presses the keys of a script. `{lock}` chooses that entry of the menu.
     pub fn keys(&mut self, script: &str) -> &mut Self {
-        for key in Key::script(script) {
-            self.now_ms += KEY_MS;
-            self.send(Msg::Key(key));
-            self.plan();
+        if let Some((before, rest)) = script.split_once('{')
+            && let Some((word, after)) = rest.split_once('}')
+        {
+            return self.keys(before).choose(word).keys(after);
         }
+        for key in Key::script(script) {
+            self.press(key);
+        }
+        self
+    }
+
+    fn press(&mut self, key: Key) {
+        self.now_ms += KEY_MS;
+        self.send(Msg::Key(key));
+        self.plan();
+    }
+
+    fn choose(&mut self, word: &str) -> &mut Self {
+        self.keys(".");
+        let offer = keymap::menu(&self.model).into_iter().find(|offer| offer.binding.word == word);
+        let Some(offer) = offer else { panic!("the menu has no '{word}':\n{}", self.screen()) };
+        self.press(offer.keys[0]);
         self
     }
 
@@ -118,7 +139,7 @@ impl Play {
             ..Plan::default()
         };
         let response = wardroom_api::v1::UpdateGrantsResponse { plan: Some(plan), ..Default::default() };
-        self.send(Msg::Answered(ticket, Ok(Answer::changed(response))));
+        self.send(Msg::Response(ticket, Ok(Response::changed(response))));
     }
 
     pub fn paste(&mut self, text: &str) -> &mut Self {
@@ -132,10 +153,10 @@ impl Play {
     }
 
     /// Answers the last call.
-    pub fn answer(&mut self, answer: Result<Answer, CallError>) -> &mut Self {
+    pub fn respond(&mut self, response: Result<Response, CallError>) -> &mut Self {
         let ticket = self.last_call().0;
         self.now_ms += KEY_MS;
-        self.send(Msg::Answered(ticket, answer))
+        self.send(Msg::Response(ticket, response))
     }
 
     pub fn last_call(&self) -> (Ticket, &Call) {
@@ -149,7 +170,7 @@ impl Play {
     /// The number of calls that would change the cluster.
     pub fn changes(&self) -> usize {
         let changes = |effect: &&Effect| match effect {
-            Effect::Call(_, call) => !only_looks(call),
+            Effect::Call(_, call) => !only_reads(call),
             _ => false,
         };
         self.effects.iter().filter(changes).count()
@@ -159,12 +180,14 @@ impl Play {
         if self.model.cluster_moved {
             self.model.needs(Rebuild::Rows);
         }
-        self.model.rebuild_rows();
-        let (width, height) = self.model.terminal;
+        rebuild_rows(&mut self.model);
+        let Size { width, height } = self.model.terminal;
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal
             .draw(|frame| {
-                if let Some(cursor) = screens::draw(&self.model, frame.buffer_mut(), self.theme) {
+                let drawn = screens::draw(&self.model, frame.buffer_mut(), self.theme);
+                store_geometry(&mut self.model, drawn.geometry);
+                if let Some(cursor) = drawn.cursor {
                     frame.set_cursor_position(cursor);
                 }
             })
@@ -175,7 +198,9 @@ impl Play {
     /// Returns the screen as text, without trailing spaces. Asserts that a command line on it is valid.
     pub fn screen(&mut self) -> String {
         let screen = text(&self.buffer());
-        if let Some(page) = self.model.operation.as_ref().filter(|page| page.operation.is_ok() && page.own.is_none()) {
+        if let Some(page) =
+            self.model.operation.as_ref().filter(|page| page.operation.is_ok() && page.page.console_change.is_none())
+        {
             for line in page.page.shell() {
                 assert!(parses(&line), "{line}");
             }
@@ -196,7 +221,7 @@ impl Play {
     }
 }
 
-fn only_looks(call: &Call) -> bool {
+fn only_reads(call: &Call) -> bool {
     match call {
         Call::RotateSecret(request) => request.plan_only,
         Call::RevokeSecret(request) => request.plan_only,
@@ -204,13 +229,14 @@ fn only_looks(call: &Call) -> bool {
         Call::UpdateGrants(request) => request.plan_only,
         Call::RollbackService(request) => request.plan_only,
         Call::PruneVersions(request) => request.plan_only,
+        Call::WriteOffCopies(request) => request.plan_only,
         Call::UpdateNode(request) => request.plan_only,
         Call::RemoveNode(request) => request.plan_only,
         Call::RotateRoot(request) => request.plan_only,
         Call::RotateUnlockKey(request) => request.plan_only,
         Call::RotateDek(request) => request.plan_only,
         Call::UpdateCluster(request) => request.plan_only,
-        Call::Together(parts) => parts.iter().all(|(_, call)| only_looks(call)),
+        Call::Together(parts) => parts.iter().all(|(_, call)| only_reads(call)),
         Call::Status | Call::List(_) | Call::ReadConfig(_) | Call::GetLock | Call::Daemon => true,
         _ => false,
     }

@@ -2,13 +2,15 @@
 //! change.
 
 use proptest::prelude::*;
-use ratatui::layout::Position;
+use ratatui::layout::{Position, Size};
 use wardroom_api::{CallError, FeedEvent};
 
 use super::play::{Play, empty, sized};
 use crate::input::{Code, Key, char_key, ctrl, key};
 use crate::model::Dirty;
 use crate::msg::{Mouse, Msg};
+
+const COMMON_KEYS: &str = "12345678rnapstyRDb:/?jdmwLie $fPU";
 
 fn any_key() -> impl Strategy<Value = Key> {
     let named = [
@@ -30,7 +32,7 @@ fn any_key() -> impl Strategy<Value = Key> {
     ];
     prop_oneof![
         4 => (0x20..0x7f_u8).prop_map(|byte| char_key(char::from(byte))),
-        2 => prop::sample::select(vec!['1', '2', '3', '4', '5', '6', '7', '8', 'r', 'n', 'a', 'p', 's', 't', 'y', 'R', 'D', 'b', ':', '/', '?', 'j', 'd', 'm', 'w', 'L', 'i', 'e', ' ', '$', 'f', 'P', 'U']).prop_map(char_key),
+        2 => prop::sample::select(COMMON_KEYS.chars().collect::<Vec<_>>()).prop_map(char_key),
         1 => prop::sample::select(vec!['d', 'l', 'r', 'f', 'u', 'w', 'z']).prop_map(ctrl),
         4 => prop::sample::select(named.to_vec()).prop_map(key),
         1 => any::<char>().prop_map(char_key),
@@ -73,7 +75,7 @@ fn run(mut play: Play, steps: Vec<Step>) {
             }
             Step::Paste(text) => drop(play.paste(&text)),
             Step::Mouse(event) => drop(play.send(Msg::Mouse(event))),
-            Step::Size(width, height) => drop(play.send(Msg::Resize(width, height))),
+            Step::Size(width, height) => drop(play.send(Msg::Resize(Size::new(width, height)))),
         }
         assert_settled(&mut play);
     }
@@ -121,7 +123,7 @@ fn every_screen_draws_at_every_small_size() {
         let mut play = sized((80, 24), keys);
         for width in (1..90).step_by(4) {
             for height in 1..30 {
-                play.send(Msg::Resize(width, height));
+                play.send(Msg::Resize(Size::new(width, height)));
                 play.buffer();
             }
         }

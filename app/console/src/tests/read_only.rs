@@ -1,14 +1,16 @@
 //! Tests read-only sessions: keys that change the cluster are not offered, and are refused with a message.
 
+use ratatui::layout::Size;
+
 use super::play::{Play, empty, play};
 use crate::model::{Model, Overlay};
-use crate::{OperatorIdentity, TuiOptions};
+use crate::options::{OperatorIdentity, TuiOptions};
 
 /// The hand-made cluster in a session with these rights.
 fn session(read_only: bool, role: Option<&'static str>) -> Play {
     let mut session = empty((80, 24));
     let myself = role.map(|role| OperatorIdentity { id: "o-jo".into(), role });
-    session.model = Model::new("unix:///run/w.sock", (80, 24), session.now_ms).with(TuiOptions {
+    session.model = Model::new("unix:///run/w.sock", Size::new(80, 24), session.now_ms).with(TuiOptions {
         read_only,
         myself,
         ..TuiOptions::default()
@@ -17,27 +19,23 @@ fn session(read_only: bool, role: Option<&'static str>) -> Play {
     session
 }
 
-const CHANGES: [&str; 24] = [
-    "1b",
-    "2s",
-    "3c",
+const CHANGES: [&str; 20] = [
+    "4b",
+    "44n",
+    "4444n",
+    "55n",
+    "33n",
+    ":stack rm shop<enter>",
     "3r",
-    "3a",
-    "3L",
-    "3R",
     "4n",
     "4r",
     "4x",
     "4a",
-    "4D",
-    "4P",
     "5n",
     "5x",
     "5s",
     "5b",
     "5m ",
-    "6p",
-    "6a",
     "6e",
     "6x",
     ":scale api 5<enter>",
@@ -53,7 +51,7 @@ fn no_change_is_started() {
         for keys in CHANGES {
             let mut play = session(read_only, role);
             play.keys(keys);
-            assert!(play.model.operation.is_none() && play.effects.is_empty(), "{keys}");
+            assert!(play.model.operation.is_none() && play.changes() == 0, "{keys}");
             assert!(play.model.staged.is_empty());
             play.shows(words);
             play.shows("read-only");
@@ -95,4 +93,14 @@ fn read_only_mode_can_be_turned_on_and_off() {
     play.shows("this session is read-only; :rw lifts that");
     play.keys(":rw<enter>r");
     assert!(play.model.operation.is_some());
+}
+
+#[test]
+fn the_menu_offers_no_change() {
+    for tab in crate::model::TABS.iter().chain(&crate::model::LIST_TABS) {
+        let mut play = session(true, None);
+        play.keys(&format!(":{}<enter>.", tab.name.to_lowercase()));
+        let offers = crate::keymap::menu(&play.model);
+        assert!(!offers.is_empty() && offers.iter().all(|offer| !offer.binding.writes), "{}", tab.name);
+    }
 }

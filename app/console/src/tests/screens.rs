@@ -3,7 +3,7 @@
 use wardroom_api::v1::Plan;
 
 use super::play::{play, sized};
-use crate::operations::Answer;
+use crate::operations::Response;
 use crate::theme::Theme;
 
 #[test]
@@ -27,15 +27,15 @@ fn larger_screens_show_more() {
 fn a_reason_is_never_cut() {
     let reason =
         "no other manager answers: start one first, or the cluster cannot be changed any more until somebody does";
-    let mut console = play("6Gp");
+    let mut console = play("6G{promote or demote}");
     let ticket = console.last_call().0;
     let check =
         wardroom_api::v1::PlanCheck { level: wardroom_api::v1::CheckLevel::Blocked.into(), text: reason.into() };
     let plan = Plan { checks: vec![check], ..Plan::default() };
     // Replaces the ticket, because the script has already answered the first request.
     console.model.operation.as_mut().unwrap().planning = Some(ticket);
-    let answer = wardroom_api::v1::UpdateNodeResponse { plan: Some(plan), ..Default::default() };
-    console.send(crate::msg::Msg::Answered(ticket, Ok(Answer::changed(answer))));
+    let response = wardroom_api::v1::UpdateNodeResponse { plan: Some(plan), ..Default::default() };
+    console.send(crate::msg::Msg::Response(ticket, Ok(Response::changed(response))));
     let screen = console.screen().replace(['\n'], " ");
     let words: Vec<&str> = screen.split_whitespace().collect();
     assert!(words.join(" ").contains(reason), "{screen}");

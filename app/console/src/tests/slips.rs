@@ -1,12 +1,13 @@
 //! Tests that a paste, a default or a slip of the finger destroys nothing.
 
-use wardroom_api::v1::{ReadConfigResponse, Value};
+use wardroom_api::v1::{Confidential, ReadConfigResponse, Value};
 
 use super::hidden::SCREENS;
 use super::play::{Play, assert_no_canary, play};
+use crate::effect::Effect;
 use crate::input::Key;
-use crate::msg::{Effect, Msg};
-use crate::operations::{Answer, Call};
+use crate::msg::Msg;
+use crate::operations::{Call, Response};
 
 const PEM: &str = "-----BEGIN PRIVATE KEY-----\nc4n4ry/yMIIEvQy\ncyIBADy\n-----END PRIVATE KEY-----\n";
 
@@ -36,7 +37,7 @@ fn a_paste_that_arrives_as_keys_is_one_value_even_in_parts() {
         unmarked(&mut play, 1_000, &PEM[..cut]);
         unmarked(&mut play, 200, &PEM[cut..]);
         assert_eq!(play.changes(), 0);
-        play.shows(&format!("({} bytes in 4 lines, hidden)", PEM.len()));
+        play.shows("(private key, 4 lines, hidden)");
         play.keys("<tab>y");
         let Call::RotateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
         assert_eq!(request.value, Some(Value::from_bytes(PEM.as_bytes().to_vec())), "{cut}");
@@ -45,7 +46,7 @@ fn a_paste_that_arrives_as_keys_is_one_value_even_in_parts() {
 
 #[test]
 fn keys_that_arrive_together_change_copy_and_show_nothing() {
-    for screen in SCREENS.into_iter().chain(["4n", "4Gx", "4Gxsmtp_key", "3u", ":", "4/"]) {
+    for screen in SCREENS.into_iter().chain(["4n", "4Gx", "4Gxsmtp_key", "3{show the unlock key}", ":", "4/"]) {
         for text in [PEM, "y\n", "yy", "cy", "pp", "ry\ry", "smtp_key\r", "\r\r", "x\ny\nc4n4ry\n"] {
             let mut play = play(screen);
             unmarked(&mut play, 1_000, text);
@@ -87,6 +88,45 @@ fn a_value_that_was_given_is_neither_replaced_at_random_nor_erased_by_default() 
 }
 
 #[test]
+fn a_value_that_is_typed_on_the_choice_above_its_field_goes_into_that_field() {
+    let mut play = with_given("db_password");
+    play.keys(":db_password<enter>rcopy");
+    play.shows("(4 bytes, hidden)");
+}
+
+#[test]
+fn a_typed_name_chooses_its_service_and_an_unknown_one_grants_nothing() {
+    let mut play = with_given("db_password");
+    play.keys(":db_password<enter>agateway<enter>y");
+    play.shows("Service: no option has the letters that you typed");
+    assert_eq!(play.changes(), 0);
+    play.keys("<right>edge<enter>");
+    assert!(shell(&play).ends_with(" edge"), "{}", shell(&play));
+    play.plan();
+    play.keys("pay");
+    play.shows("letters go nowhere here");
+    assert_eq!(play.changes(), 0);
+}
+
+#[test]
+fn a_private_key_is_not_pasted_as_a_recipient() {
+    let mut play = with_given("db_password");
+    play.keys(":backup schedule<enter>");
+    play.paste("AGE-SECRET-KEY-1QQQQ");
+    play.shows("that is a private key");
+    assert!(!play.screen().contains("1QQQQ"), "{}", play.screen());
+}
+
+#[test]
+fn a_verb_that_is_cut_short_and_a_mistyped_list_are_understood() {
+    let mut play = with_given("db_password");
+    play.keys(":secrest<enter>");
+    play.shows("did you mean secrets?");
+    play.keys(":rot db_p<enter>");
+    play.shows("Rotate db_password to v5");
+}
+
+#[test]
 fn e_edits_a_config_and_leaves_a_secret_alone() {
     let mut play = play(":db_password<enter>ey");
     assert_eq!(play.changes(), 0);
@@ -95,7 +135,7 @@ fn e_edits_a_config_and_leaves_a_secret_alone() {
     let version = config.current;
     play.recount();
     play.keys("<esc>:config/app<enter>e");
-    play.answer(Ok(Answer::Config(ReadConfigResponse { data: b"port=80\n".to_vec(), version })));
+    play.respond(Ok(Response::Config(ReadConfigResponse { data: b"port=80\n".to_vec(), version })));
     assert!(matches!(play.effects.last(), Some(Effect::Edit(_, text)) if text == b"port=80\n"));
     play.send(Msg::Edited(Ok(b"port=81\n".to_vec()))).plan();
     play.shows("Change config app");
@@ -143,6 +183,73 @@ fn a_change_to_several_objects_is_under_way_until_it_is_answered() {
     let ticket = play.keys("y").last_call().0;
     assert_eq!(play.model.batches_under_way(), [ticket]);
     assert_eq!(play.keys("<esc>").model.batches_under_way(), [ticket]);
-    play.answer(Ok(Answer::Together(crate::operations::call::BatchResult::default())));
+    play.respond(Ok(Response::Together(crate::operations::call::BatchResult::default())));
     assert_eq!(play.model.batches_under_way(), [0; 0]);
+}
+
+#[test]
+fn the_plan_warns_of_a_newline_after_a_pasted_password() {
+    let mut play = play("4r<right><tab>");
+    play.paste("c4n4ry\n");
+    play.shows("the value ends with a newline");
+    play.keys("<bksp>");
+    play.hides("the value ends with a newline");
+}
+
+#[test]
+fn a_file_with_a_byte_order_mark_is_sent_after_a_warning_or_converted() {
+    for (keys, expected) in [("", &b"\xef\xbb\xbfpw"[..]), (" ", b"pw")] {
+        let mut play = play(&format!("4r<right><right><tab>f<tab>{keys}y"));
+        let Some(&Effect::ReadFile(ticket, _)) = play.effects.last() else { panic!("{}", play.screen()) };
+        play.send(Msg::FileRead(ticket, Ok(Confidential::new(b"\xef\xbb\xbfpw".to_vec()))));
+        if keys.is_empty() {
+            assert_eq!(play.changes(), 0);
+            play.shows("byte order mark");
+            play.keys("y");
+        }
+        let Call::RotateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
+        assert_eq!(request.value, Some(Value::from_bytes(expected.to_vec())));
+    }
+}
+
+#[test]
+fn the_plan_refuses_a_name_that_the_managers_would_refuse() {
+    let mut play = play("4nschl\u{fc}ssel");
+    play.shows("a name has at most 64 of");
+    play.hides("no problem found");
+}
+
+#[test]
+fn one_esc_does_not_discard_a_typed_value() {
+    let mut play = play("4r<right><tab>");
+    play.paste(PEM).keys("<esc>");
+    play.shows("press esc again");
+    play.keys("<tab><esc>");
+    play.shows("(private key, 4 lines, hidden)");
+    play.keys("<esc>");
+    assert!(play.model.operation.is_none());
+    assert!(self::play("4r<esc>").model.operation.is_none(), "a page without input closes at once");
+}
+
+#[test]
+fn r_in_the_key_tree_rotates_the_selected_key() {
+    assert_eq!(shell(&play("3jr")), "wardroom swarm dek --rotate");
+    assert!(shell(&play("3Gkr")).starts_with("wardroom secret rotate"));
+    assert!(shell(&play("3r")).contains("unlock-key"));
+}
+
+#[test]
+fn a_value_that_is_pasted_on_random_becomes_the_value() {
+    let mut play = play("4nweb_key<tab>");
+    play.shows("32 random characters");
+    play.paste(PEM);
+    play.shows("(private key, 4 lines, hidden)");
+    assert_eq!(shell(&play), "wardroom secret create web_key -");
+}
+
+#[test]
+fn a_refused_text_is_named_by_its_field() {
+    let mut play = play("33nzoe<tab><tab><tab><tab>soon");
+    play.shows("Ends after: ");
+    play.hides("invalid value");
 }

@@ -1,13 +1,19 @@
 //! Executes the action of a key on a screen, such as to move, open, sort or copy. None of these actions changes the
 //! cluster.
 
-use super::{columns, command, grants, logs, navigation, open_operation, reveal, selection, text_pages};
+use wardroom_commands::advice::quoted;
+use wardroom_commands::requests::secret::exposed_version;
+use wardroom_view::time::midnight;
+
+use super::operation::{self, edit, grants};
+use super::{columns, command, help, logs, navigation, reveal, text_pages};
+use crate::effect::Effect;
 use crate::input::{Key, LineInput, char_key};
-use crate::keymap::{self, Action, Context};
-use crate::model::{Access, FOLD, Level, ListId, Model, Overlay, Rebuild, ScreenId, Sort, TABS, What};
-use crate::msg::Effect;
-use crate::operations::Call;
-use crate::screens;
+use crate::keymap::{self, Action, Context, Offer};
+use crate::model::{Access, AuditView, FOLD, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort};
+use crate::operations::catalog::edit_config::is_config;
+use crate::operations::{Call, OperationId};
+use crate::rows::{selection, tables};
 
 pub fn perform(model: &mut Model, action: Action) {
     let list = keymap::movement_list(model);
@@ -23,71 +29,67 @@ pub fn perform(model: &mut Model, action: Action) {
             list.step(if action == Action::PageDown { rows } else { -rows });
         }
         Action::Left | Action::Right => sideways(model, list, action),
-        Action::Wrap => logs::look(model, action),
+        Action::Wrap => logs::adjust_view(model, action),
         Action::NextHit => logs::next_hit(model, true),
         Action::PreviousHit => logs::next_hit(model, false),
         Action::Next => navigation::part(model, 1),
         Action::Previous => navigation::part(model, -1),
-        Action::Tab(at) => navigation::show(model, TABS[at].0.clone()),
+        Action::Tab(at) => navigation::tab(model, at),
         Action::Back => navigation::back(model),
         Action::Command => command::open(model),
         Action::Filter => {
             model.overlay = Some(Overlay::Filter(model.focused(), LineInput::default()));
         }
-        Action::SortByName | Action::SortByAge => {
-            let by = if action == Action::SortByName { Sort::Name } else { Sort::Age };
-            let focused = model.focused();
-            model.list_mut(focused).toggle_sort(by);
-            model.needs(Rebuild::Rows);
-        }
-        Action::SortByColumn | Action::ReverseOrder => {
-            let focused = model.list_mut(list);
-            if action == Action::SortByColumn {
-                focused.sort_by_next_column();
-            } else {
-                focused.reverse_order();
-            }
-            model.needs(Rebuild::Rows);
+        Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder => {
+            sort(model, list, action);
         }
         Action::Columns => columns::open(model),
         Action::Remedy => match selection::remedy(model) {
             Some(line) => command::run(model, &line),
-            None => open(model),
+            None if selection::problem(model).is_some() => open(model),
+            None => model.show_message(Level::Info, "no command helps with this row; d says more about it"),
         },
-        Action::QuitHint => model.say(Level::Info, ":q quits, or ctrl-c twice; esc goes back"),
+        Action::QuitHint => model.show_message(Level::Info, ":q quits, or ctrl-c twice; esc goes back"),
         Action::ProblemsOnly => {
             model.problems_only = !model.problems_only;
             model.needs(Rebuild::Rows);
         }
-        Action::Help => text_pages::help(model),
+        Action::Help => help::open(model),
         Action::Open => open(model),
         Action::Details => text_pages::details(model),
         Action::Why => text_pages::why(model),
         Action::Logs => logs::open(model),
         Action::Hold => logs::hold(model),
+        Action::Join => navigation::show(model, ScreenId::Join),
         Action::Matrix => navigation::show(model, ScreenId::Grants),
         Action::UsedBy => {
             if let Some(name) = selection::secret(model).map(|secret| secret.name.clone()) {
                 navigation::filtered(model, ScreenId::Services, &format!("secrets={name}"));
             }
         }
-        Action::AuditOf => {
-            if let Some(name) = selection::name(model) {
-                navigation::filtered(model, ScreenId::Audit, &name.replace(' ', "|"));
-            }
-        }
+        Action::AuditOf => history(model),
+        Action::Menu => model.overlay = Some(Overlay::Menu(0)),
+        Action::Leak => leak(model),
+        Action::Test => test(model),
+        Action::WhoCanRead => who_can_read(model),
+        Action::Checks => navigation::show(model, ScreenId::Checks),
+        Action::Start(command) if model.is_first_visit() => model.effects.push(Effect::Start(command)),
+        Action::Start(command) => model.show_message(Level::Info, format!("`wardroom {command}` in a shell starts it")),
+        Action::ToggleColumn => grants::toggle_column(model),
         Action::NextRefused => next_refused(model),
-        Action::ShowToken => reveal::open(model, What::Token(selection::token_role(model))),
-        Action::ShowUnlockKey => reveal::open(model, What::UnlockKey),
-        Action::Change(wanted) => open_operation::open(model, wanted),
+        Action::ShowToken => reveal::open(model, RevealKind::Token(selection::token_role(model))),
+        Action::ShowUnlockKey => reveal::open(model, RevealKind::UnlockKey),
+        Action::Change(OperationId::RotateUnlockKey) => operation::open_selected(model, key_rotation(model)),
+        Action::Change(id) => operation::open_selected(model, id),
         Action::Mark => {
             let list = model.list_mut(list);
             list.mark();
             list.step(1);
         }
         Action::MarkAll => model.list_mut(list).mark_all(),
-        Action::Edit => super::edit::service(model),
-        Action::EditConfig => super::edit::config(model),
+        Action::Edit => edit::service(model),
+        Action::EditSecret if selection::secret(model).is_some_and(is_config) => edit::config(model),
+        Action::EditSecret => operation::open_selected(model, OperationId::EditPolicy),
         Action::Toggle => grants::toggle(model),
         Action::Undo => grants::undo(model),
         Action::Plan => grants::plan(model),
@@ -103,29 +105,97 @@ pub fn perform(model: &mut Model, action: Action) {
     }
 }
 
-/// Answers a key that has no meaning in this list. As in k9s, a capital letter sorts by the column that begins with it,
-/// and `y` shows the selected object as YAML.
+/// Answers a key that has no meaning in this list. As in k9s, a capital letter sorts by the column that begins with it.
 pub fn unknown(model: &mut Model, key: Key) {
     let list = model.focused();
-    let titles = screens::titles(model, list);
-    let column = titles.iter().skip(1).position(|title| key.typed().is_some_and(|letter| title.starts_with(letter)));
-    if let Some(at) = column {
+    let titles = tables::titles(model, list);
+    let is_free = |letter: &char| letter.is_uppercase() && !keymap::changes_somewhere(&model.options.keys, key);
+    let letter = key.typed().filter(is_free);
+    if let Some(at) = titles.iter().skip(1).position(|title| letter.is_some_and(|letter| title.starts_with(letter))) {
         model.list_mut(list).toggle_sort(Sort::Column(at + 1));
         return model.needs(Rebuild::Rows);
     }
-    if key != char_key('y') {
-        let elsewhere = [4, 3, 5, 7, 1, 2, 6].into_iter().find_map(|tab| {
-            let list = Context::List(TABS[tab].0.lists()[0]);
-            let label = keymap::binding(&model.options.keys, list, key)?.bar;
-            (!label.is_empty()).then(|| format!("on screen {} it means: {label}", tab + 1))
-        });
-        let next = elsewhere.unwrap_or_else(|| "? shows the keys that do".to_owned());
-        return model.say(Level::Info, format!("{} does nothing here; {next}", key.name()));
+    // `y` runs a change. Pressed twice, it must not hide the progress.
+    if key == char_key('y') && model.last_change.as_ref().is_some_and(|it| it.is_shown(model.now_ms)) {
+        return;
     }
-    // `y` also runs a change. Pressed twice, it must not hide the progress.
-    if !model.followed.as_ref().is_some_and(|it| it.is_shown(model.now_ms)) {
-        text_pages::details(model);
+    let former = keymap::former::action(list, key);
+    let offers = keymap::offers(model, Context::List(list));
+    let next = match offers.iter().find(|offer| Some(offer.binding.action) == former) {
+        Some(Offer { keys, binding }) => {
+            let now = keys.first().map_or_else(|| "the menu under .".to_owned(), |key| key.name());
+            format!("use {now} for \"{}\"", binding.word)
+        }
+        None => ". lists what you can do".to_owned(),
+    };
+    model.show_message(Level::Info, format!("{} does nothing here; {next}", key.name()));
+}
+
+fn sort(model: &mut Model, list: ListId, action: Action) {
+    let focused = model.focused();
+    match action {
+        Action::SortByName => model.list_mut(focused).toggle_sort(Sort::Name),
+        Action::SortByAge => model.list_mut(focused).toggle_sort(Sort::Age),
+        Action::SortByColumn => model.list_mut(list).sort_by_next_column(),
+        _ => model.list_mut(list).reverse_order(),
     }
+    model.needs(Rebuild::Rows);
+}
+
+/// The rotation for the selected row of the key tree.
+fn key_rotation(model: &Model) -> OperationId {
+    let row = model.selected(ListId::Keys).filter(|_| model.focused() == ListId::Keys);
+    match row.and_then(|row| row.split_once('/')) {
+        Some(("disk", _)) => OperationId::RotateDiskKeys,
+        Some(("secret", _)) => OperationId::RotateSecret,
+        _ => OperationId::RotateUnlockKey,
+    }
+}
+
+/// Shows the audit records of the selected row. Those of a task or node are mostly deliveries.
+fn history(model: &mut Model) {
+    let Some(filter) = selection::history_filter(model) else {
+        return model.show_message(Level::Info, "this row has no records of its own; 7 lists all");
+    };
+    let has_receipts = selection::task(model).is_some() || selection::node(model).is_some();
+    let view = if has_receipts { AuditView::Everything } else { AuditView::People };
+    navigation::filtered(model, ScreenId::Audit(view), &filter);
+}
+
+fn test(model: &mut Model) {
+    let source = selection::source(model).map(|source| format!("source test {}", quoted(source.name())));
+    let receiver = || selection::receiver(model).map(|receiver| format!("alert test {}", quoted(&receiver.name)));
+    if let Some(line) = source.or_else(receiver) {
+        command::run(model, &line);
+    }
+}
+
+fn who_can_read(model: &mut Model) {
+    if let Some(line) = selection::secret(model).map(|secret| format!("secret access {}", quoted(&secret.name))) {
+        command::run(model, &line);
+    }
+}
+
+fn leak(model: &mut Model) {
+    let Some(secret) = selection::secret(model) else { return };
+    match exposed_version(secret, selection::version(model).unwrap_or(0)) {
+        Ok(version) => navigation::show(model, ScreenId::Leak { secret: secret.id.clone(), version: version.number }),
+        Err(report) => model.show_message(Level::Warn, report.message),
+    }
+}
+
+/// Selects the newest record of the day before the selected one, or of the day after it.
+fn other_day(model: &mut Model, is_later: bool) {
+    let Some(list) = model.list(ListId::Audit) else { return };
+    let day = |key: &String| model.record_of(key).map_or(0, |record| midnight(record.at_ms));
+    let Some(selected) = list.selected.as_ref().map(day) else { return };
+    let at = if is_later {
+        let later = list.keys[..list.keys.partition_point(|key| day(key) > selected)].last().map_or(selected, day);
+        list.keys.partition_point(|key| day(key) > later)
+    } else {
+        list.keys.partition_point(|key| day(key) >= selected)
+    };
+    model.list_mut(ListId::Audit).select_at(at);
 }
 
 /// Scrolls long lines or hidden columns. If everything is shown, moves to the next part of the screen.
@@ -133,7 +203,12 @@ fn sideways(model: &mut Model, list: ListId, action: Action) {
     let right = action == Action::Right;
     match list {
         ListId::Matrix => model.list_mut(ListId::MatrixSecrets).step(if right { 1 } else { -1 }),
-        ListId::Logs => logs::look(model, action),
+        ListId::Variables => {
+            let environments = model.gathered.environments.len();
+            model.list_mut(list).step_cell(right, environments);
+        }
+        ListId::Logs => logs::adjust_view(model, action),
+        ListId::Audit => other_day(model, right),
         list if model.list_mut(list).scroll_sideways(right) => {}
         _ => navigation::part(model, if right { 1 } else { -1 }),
     }
@@ -147,13 +222,33 @@ fn open(model: &mut Model) {
         model.needs(Rebuild::Rows);
         return;
     }
+    let key = model.selected(focused).unwrap_or_default().to_owned();
+    match focused {
+        ListId::Keys if key == "unlock-key" && !model.read_only() => return reveal::open(model, RevealKind::UnlockKey),
+        _ if key.is_empty() => return,
+        ListId::Stacks => return navigation::filtered(model, ScreenId::Services, &format!("stack=={key}")),
+        ListId::Teams => return navigation::filtered(model, ScreenId::People, &format!("team=={key}")),
+        ListId::Due if key.starts_with("operator/") => {
+            return navigation::selecting(model, ScreenId::People, key.trim_start_matches("operator/"));
+        }
+        ListId::Sources => {
+            let name = selection::name(model).unwrap_or_default();
+            return navigation::filtered(model, ScreenId::Secrets, &format!("source=={name}"));
+        }
+        _ => {}
+    }
     let secret = || selection::secret(model).map(|secret| ScreenId::Secret(secret.id.clone()));
     let service = || selection::service(model).map(|service| ScreenId::Service(service.id.clone()));
     let node = || selection::node(model).map(|node| ScreenId::Node(node.id.clone()));
-    let place = match model.focused() {
-        ListId::Attention => selection::noted(model).map(|item| ScreenId::about(&item.about)),
+    let screen = match model.focused() {
+        ListId::Attention | ListId::Checks | ListId::Due => selection::about(model).map(ScreenId::about),
         ListId::Rotations => model.selected(ListId::Rotations).map(|id| ScreenId::Rotation(id.to_owned())),
-        ListId::Secrets | ListId::Memory | ListId::NodeFiles | ListId::ServiceGrants => secret(),
+        ListId::Secrets
+        | ListId::Configs
+        | ListId::Variables
+        | ListId::Memory
+        | ListId::NodeFiles
+        | ListId::ServiceGrants => secret(),
         ListId::Services
         | ListId::RotationTasks
         | ListId::Tasks
@@ -161,24 +256,24 @@ fn open(model: &mut Model) {
         | ListId::Readers
         | ListId::Matrix
         | ListId::MatrixSecrets => service(),
-        ListId::Nodes | ListId::Managers => node(),
+        ListId::Nodes | ListId::Managers | ListId::Joined => node(),
         ListId::Keys => secret().or_else(node),
         _ => None,
     };
-    let filter = selection::noted(model).map_or("", |item| item.about.filter());
-    match place {
-        Some(place) if filter.is_empty() => navigation::show(model, place),
-        Some(place) => navigation::filtered(model, place, filter),
+    let filter = selection::problem(model).map_or("", |item| item.about.filter());
+    match screen {
+        Some(screen) if filter.is_empty() => navigation::show(model, screen),
+        Some(screen) => navigation::filtered(model, screen, filter),
         None => text_pages::details(model),
     }
 }
 
 fn copy(model: &mut Model) {
     let Some(name) = selection::remedy(model).or_else(|| selection::name(model)) else {
-        model.say(Level::Info, "nothing is selected");
+        model.show_message(Level::Info, "nothing is selected");
         return;
     };
-    model.say(Level::Info, format!("'{name}' was sent to the terminal's clipboard, if it has one"));
+    model.show_message(Level::Info, format!("'{name}' was sent to the terminal's clipboard, if it has one"));
     model.effects.push(Effect::Copy(name));
 }
 
@@ -186,13 +281,10 @@ fn copy(model: &mut Model) {
 fn next_refused(model: &mut Model) {
     let Some(list) = model.list(ListId::Audit) else { return };
     let from = list.position().unwrap_or(0);
-    let refused = |key: &&String| {
-        let record = key.parse().ok().and_then(|sequence: u64| model.cluster.audit.get(&sequence));
-        record.is_some_and(|record| record.outcome != "ok")
-    };
+    let refused = |key: &&String| model.record_of(key).is_some_and(|record| record.outcome != "ok");
     match list.keys.iter().skip(from + 1).find(refused).cloned() {
         Some(key) => model.list_mut(ListId::Audit).select(&key),
-        None => model.say(Level::Info, "there is no older refusal"),
+        None => model.show_message(Level::Info, "there is no older refusal"),
     }
 }
 
@@ -201,9 +293,9 @@ pub fn read_only(model: &mut Model, wanted: bool) {
     match (wanted, model.access) {
         (true, Access::ReadWrite) => model.access = Access::ReadOnly,
         (false, Access::ReadOnly) => model.access = Access::ReadWrite,
-        (false, Access::Locked | Access::Viewer) => return model.say_read_only(),
+        (false, Access::Locked | Access::Viewer) => return model.warn_read_only(),
         _ => {}
     }
     let text = if wanted { "read-only: nothing can be changed from here" } else { "changes are allowed again" };
-    model.say(Level::Info, text);
+    model.show_message(Level::Info, text);
 }

@@ -8,11 +8,12 @@ use crate::input::Key;
 use crate::input::burst::may_be_typed;
 use crate::keymap::{self, Action, Context};
 use crate::model::{Level, Model, UnmarkedPaste};
+use crate::operations::OperationId;
 
 /// A burst within this time after a paste is its next part.
 const NEXT_PART_MS: i64 = 500;
 
-pub fn take(model: &mut Model, keys: &[Key]) {
+pub fn handle(model: &mut Model, keys: &[Key]) {
     let mut rest = keys;
     while !rest.is_empty() {
         let text = &rest[..rest.iter().take_while(|key| key.text().is_some()).count()];
@@ -39,7 +40,8 @@ fn hides_input(model: &Model) -> bool {
     model.operation.as_ref().is_some_and(|page| page.page.form.hides_input())
 }
 
-/// Whether the first key is a tab that leads to another field. Only a long value, or a later part of one, begins with a tab.
+/// Whether the first key is a tab that leads to another field. Only a long value, or a later part of one, begins with a
+/// tab.
 fn moves_focus(model: &Model, text: &[Key]) -> bool {
     let may_be_value = || (hides_input(model) || earlier_part(model).is_some()) && !may_be_typed(text);
     text.first().is_some_and(|key| key.text() == Some('\t')) && !may_be_value()
@@ -77,8 +79,8 @@ fn opens_line(model: &Model, keys: &[Key]) -> bool {
 /// Whether the keys are the next letters of the name that the page asks for.
 fn continues_name(model: &Model, keys: &[Key]) -> bool {
     let Some(page) = &model.operation else { return false };
-    let typed: String = page.typed.text().chars().chain(keys.iter().filter_map(|key| key.typed())).collect();
-    page.asks_for_name().is_some_and(|name| name.starts_with(&typed))
+    let typed: String = page.confirmation.text().chars().chain(keys.iter().filter_map(|key| key.typed())).collect();
+    page.name_to_confirm().is_some_and(|name| name.starts_with(&typed))
 }
 
 /// Pastes the keys up to the last character. Returns their number.
@@ -107,7 +109,7 @@ fn type_ahead(model: &mut Model, keys: &[Key]) -> usize {
         } else if keymap::context(model) == Context::Change {
             operation::refuse(model, REFUSED);
         } else {
-            model.say(Level::Warn, REFUSED);
+            model.show_message(Level::Warn, REFUSED);
         }
     }
     keys.len()
@@ -120,9 +122,9 @@ fn confirms(model: &Model, key: Key) -> bool {
     }
     let context = keymap::context(model);
     match keymap::binding(&model.options.keys, context, key).map(|binding| binding.action) {
-        Some(Action::Run | Action::Copy | Action::Change(keymap::PAUSE)) => true,
+        Some(Action::Run | Action::Copy | Action::Change(OperationId::PauseOrResumeRotation)) => true,
         Some(Action::Accept) if context == Context::Change => {
-            model.operation.as_ref().is_some_and(|page| page.asks_for_name().is_some())
+            model.operation.as_ref().is_some_and(|page| page.name_to_confirm().is_some())
         }
         _ => false,
     }

@@ -3,20 +3,22 @@
 use crate::keymap::Action;
 use crate::model::overlay::{Columns, Overlay};
 use crate::model::{Level, Model, Rebuild, Sort};
-use crate::screens;
+use crate::rows::tables;
 
 pub fn open(model: &mut Model) {
     let list = model.focused();
-    let titles = screens::titles(model, list);
+    let titles = tables::titles(model, list);
     if titles.len() < 2 {
-        return model.say(Level::Info, "this list has no columns to choose from");
+        return model.show_message(Level::Info, "this list has no columns to choose from");
     }
     model.overlay = Some(Overlay::Columns(Columns { list, titles, at: 0 }));
 }
 
 pub fn key(model: &mut Model, action: Option<Action>) {
     let Some(Overlay::Columns(columns)) = &mut model.overlay else { return };
-    let (id, at, count) = (columns.list, columns.at, columns.titles.len());
+    let id = columns.list;
+    let at = columns.at;
+    let count = columns.titles.len();
     match action {
         Some(Action::Down) => columns.at = (at + 1).min(count - 1),
         Some(Action::Up) => columns.at = at.saturating_sub(1),

@@ -6,19 +6,19 @@ use wardroom_api::{CallError, CallKind};
 use wardroom_view::format;
 
 use super::feed;
+use crate::effect::{Effect, Ticket};
 use crate::input::Key;
 use crate::keymap::Action;
-use crate::model::{ConsoleChange, Dirty, Level, Link, Locked, Model, PendingRequest};
-use crate::msg::{Effect, Ticket};
-use crate::operations::{Answer, Call};
+use crate::model::{Dirty, Level, Link, Locked, Model, PendingRequest};
+use crate::operations::{Call, ConsoleChange, Response};
 
 /// Handles a refusal because the manager is locked.
 pub fn refused(model: &mut Model) {
     if model.lock.is_none() {
         enter(model);
-        model.say(Level::Warn, "the connected manager is locked");
+        model.show_message(Level::Warn, "the connected manager is locked");
     }
-    ask(model);
+    request_facts(model);
 }
 
 /// Opens the unlock screen. Closes overlays and pages, and wipes what was typed there.
@@ -28,7 +28,7 @@ fn enter(model: &mut Model) {
     if let Some(page) = &mut model.operation {
         page.wipe();
     }
-    if model.operation.as_ref().is_some_and(|page| page.own == Some(ConsoleChange::Lock)) {
+    if model.operation.as_ref().is_some_and(|page| page.page.console_change == Some(ConsoleChange::Lock)) {
         model.operation = None;
     }
     model.wants_frame(Dirty::Now);
@@ -37,15 +37,15 @@ fn enter(model: &mut Model) {
 /// This console has locked the manager, and the manager has confirmed it.
 pub fn closed(model: &mut Model, facts: LockFacts) {
     enter(model);
-    model.say(Level::Good, "the manager is locked, and has wiped its keys");
-    take_in(model, facts);
+    model.show_message(Level::Good, "the manager is locked, and has wiped its keys");
+    apply_facts(model, facts);
 }
 
 /// Asks for the state of the lock, unless a request is running.
-fn ask(model: &mut Model) {
+fn request_facts(model: &mut Model) {
     let ticket = model.ticket();
-    let Some(locked) = model.lock.as_mut().filter(|locked| locked.asked.is_none()) else { return };
-    locked.asked = Some(PendingRequest::Facts(ticket));
+    let Some(locked) = model.lock.as_mut().filter(|locked| locked.pending.is_none()) else { return };
+    locked.pending = Some(PendingRequest::Facts(ticket));
     model.effects.push(Effect::Call(ticket, Call::GetLock));
 }
 
@@ -54,7 +54,7 @@ pub fn connected(model: &mut Model) {
     if model.lock.take().is_none() {
         return;
     }
-    model.say(Level::Good, "the manager is unlocked");
+    model.show_message(Level::Good, "the manager is unlocked");
     match &mut model.link {
         Link::Connecting(reason) => *reason = None,
         Link::Stale { reason, .. } => "the manager is unlocked and sends the latest data".clone_into(reason),
@@ -101,7 +101,9 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
                 let too_long = "the text is too long for an unlock key";
                 locked.note = pushed.err().map(|_too_long| (Level::Warn, too_long.to_owned()));
             }
-            Some(_) => locked.say(Level::Warn, "an unlock key has no spaces and only plain letters, digits and signs"),
+            Some(_) => {
+                locked.set_note(Level::Warn, "an unlock key has no spaces and only plain letters, digits and signs");
+            }
             None => {}
         },
     }
@@ -111,17 +113,19 @@ pub fn paste(model: &mut Model, pasted: Vec<u8>) {
     let Some(locked) = &mut model.lock else { return };
     locked.note = match locked.input.replace_trimmed(pasted) {
         Ok(()) => None,
-        Err(text) => Some((Level::Warn, text.to_owned())),
+        Err(error) => Some((Level::Warn, error.to_string())),
     };
 }
 
 /// Sends the typed key to the manager, and wipes it here.
 fn send(model: &mut Model) {
-    let (ticket, now_ms, read_only) = (model.ticket(), model.now_ms, model.read_only());
+    let ticket = model.ticket();
+    let now_ms = model.now_ms;
+    let read_only = model.read_only();
     let Some(locked) = model.lock.as_mut().filter(|locked| !locked.is_sending() && !locked.opened) else { return };
     if read_only {
         locked.input.clear();
-        locked.say(
+        locked.set_note(
             Level::Warn,
             "this session is read-only: run `wardroom swarm unlock` on this machine, then continue here",
         );
@@ -132,33 +136,33 @@ fn send(model: &mut Model) {
         if now_ms >= locked.until_ms {
             locked.input.clear();
         }
-        locked.say(Level::Warn, text);
+        locked.set_note(Level::Warn, text);
         return;
     }
     let key = Confidential::new(locked.input.copy(false));
     locked.input.clear();
     locked.note = None;
     // Ignore an answer about the lock's state that is still on its way.
-    locked.asked = Some(PendingRequest::Try(ticket));
+    locked.pending = Some(PendingRequest::Try(ticket));
     model.effects.push(Effect::Call(ticket, Call::Unlock(UnlockRequest { key: Some(key) })));
 }
 
 /// Whether the screen waits for this answer.
 pub fn awaits(model: &Model, ticket: Ticket) -> bool {
-    let asked = model.lock.as_ref().and_then(|locked| locked.asked);
-    matches!(asked, Some(PendingRequest::Facts(it) | PendingRequest::Try(it)) if it == ticket)
+    let pending = model.lock.as_ref().and_then(|locked| locked.pending);
+    matches!(pending, Some(PendingRequest::Facts(it) | PendingRequest::Try(it)) if it == ticket)
 }
 
-pub fn answered(model: &mut Model, answer: Result<Answer, CallError>) {
+pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(locked) = &mut model.lock else { return };
     let tried = locked.is_sending();
-    locked.asked = None;
-    match answer {
-        Ok(Answer::Lock(facts)) => {
+    locked.pending = None;
+    match response {
+        Ok(Response::Lock(facts)) => {
             if tried {
                 describe_attempt(locked, &facts);
             }
-            take_in(model, facts);
+            apply_facts(model, facts);
         }
         Ok(_) => {}
         Err(error) if tried => {
@@ -169,8 +173,8 @@ pub fn answered(model: &mut Model, answer: Result<Answer, CallError>) {
         Err(error) => {
             let known = locked.facts.is_some();
             if !known {
-                let text = format!("{}; run `wardroom swarm unlock` on its machine", plainly(&error));
-                locked.say(Level::Bad, text);
+                let text = format!("{}; run `wardroom swarm unlock` on its machine", error_text(&error));
+                locked.set_note(Level::Bad, text);
                 model.wants_frame(Dirty::Now);
             }
         }
@@ -191,16 +195,16 @@ fn describe_attempt(locked: &mut Locked, facts: &LockFacts) {
     } else {
         "accepted".to_owned()
     };
-    locked.say(Level::Good, text);
+    locked.set_note(Level::Good, text);
 }
 
-fn take_in(model: &mut Model, facts: LockFacts) {
+fn apply_facts(model: &mut Model, facts: LockFacts) {
     let now_ms = model.now_ms;
     let Some(locked) = &mut model.lock else { return };
     let was_opened = locked.opened;
     locked.opened = !facts.locked;
     let opens = locked.opened && !was_opened;
-    if locked.take_in(facts, now_ms) || opens {
+    if locked.apply_facts(facts, now_ms) || opens {
         model.wants_frame(Dirty::Now);
     }
     if opens {
@@ -213,21 +217,21 @@ fn failed(model: &mut Model, error: &CallError) {
     let Some(locked) = &mut model.lock else { return };
     if error.kind() == CallKind::Precondition {
         // The manager was unlocked by another client meanwhile.
-        locked.say(Level::Good, plainly(error));
+        locked.set_note(Level::Good, error_text(error));
         locked.opened = true;
         return model.effects.push(Effect::Reconnect);
     }
-    locked.say(Level::Bad, plainly(error));
-    ask(model);
+    locked.set_note(Level::Bad, error_text(error));
+    request_facts(model);
 }
 
 /// Returns the manager's own message, without the general advice about accounts and connections, which does not apply
 /// here.
-fn plainly(error: &CallError) -> String {
+fn error_text(error: &CallError) -> String {
     match error.kind() {
         CallKind::PermissionDenied | CallKind::Unavailable | CallKind::Invalid | CallKind::Precondition => {
             error.to_string()
         }
-        _ => feed::words(error),
+        _ => feed::error_with_hint(error),
     }
 }

@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::CallError;
 use wardroom_api::v1::{LogLine, LogsRequest, Task, TaskState};
 
-use super::{feed, selection};
+use super::{feed, rebuild_rows};
+use crate::effect::{Effect, Ticket};
 use crate::keymap::Action;
 use crate::model::logs::{Logs, Stream, Subject};
+use crate::model::size::WIDEST;
 use crate::model::{Dirty, Level, List, ListId, Model, Rebuild, ScreenId};
-use crate::msg::{Effect, Ticket};
-use crate::screens::WIDEST;
+use crate::rows::selection;
 
 /// The number of earlier lines that are requested for each task.
 const TAIL: u32 = 500;
@@ -25,9 +26,9 @@ const SIDEWAYS: usize = 20;
 
 /// Starts, ends or replaces the stream, so that it belongs to the current screen.
 pub fn sync_stream(model: &mut Model) {
-    let wanted = match model.place() {
+    let wanted = match model.screen() {
         _ if model.lock.is_some() => None,
-        place @ ScreenId::Logs { .. } => Some(Subject::Screen(place.clone())),
+        screen @ ScreenId::Logs { .. } => Some(Subject::Screen(screen.clone())),
         _ => Some(failures(model)).filter(|failed| !failed.is_empty()).map(Subject::Failures),
     };
     match (&model.logs, wanted) {
@@ -44,21 +45,26 @@ pub fn sync_stream(model: &mut Model) {
 /// The newest failed task of each name, of the service that the screen shows in full, or of those that a rotation
 /// changes.
 fn failures(model: &Model) -> Vec<String> {
-    let wide = model.size.0 >= WIDEST;
-    let (services, from_ms, to_ms): (BTreeSet<&str>, i64, i64) = match model.place() {
-        ScreenId::Service(id) => ([id.as_str()].into(), 0, i64::MAX),
+    let wide = model.size.width >= WIDEST;
+    let mut from_ms = model.now_ms.saturating_sub(FAILURES_SHOWN_MS).max(0);
+    let mut to_ms = i64::MAX;
+    let services: BTreeSet<&str> = match model.screen() {
+        ScreenId::Service(id) => [id.as_str()].into(),
+        ScreenId::Why { pairs, .. } => pairs.iter().map(|pair| pair.service_id.as_str()).collect(),
         ScreenId::Rotation(id) => {
             let Some(rotation) = model.cluster.rotations.get(id) else { return Vec::new() };
-            let end_ms = if rotation.finished_at_ms > 0 { rotation.finished_at_ms } else { i64::MAX };
-            (rotation.services.iter().map(|part| part.service_id.as_str()).collect(), rotation.started_at_ms, end_ms)
+            from_ms = from_ms.max(rotation.started_at_ms);
+            if rotation.finished_at_ms > 0 {
+                to_ms = rotation.finished_at_ms;
+            }
+            rotation.services.iter().map(|part| part.service_id.as_str()).collect()
         }
         ScreenId::Services | ScreenId::Cluster | ScreenId::Tasks if wide => {
             let Some(service) = selection::service(model) else { return Vec::new() };
-            ([service.id.as_str()].into(), 0, i64::MAX)
+            [service.id.as_str()].into()
         }
         _ => return Vec::new(),
     };
-    let from_ms = from_ms.max(model.now_ms.saturating_sub(FAILURES_SHOWN_MS));
     let mut newest: BTreeMap<&str, &Task> = BTreeMap::new();
     let failed = model.cluster.tasks.values().filter(|task| {
         matches!(task.state(), TaskState::Failed | TaskState::Rejected)
@@ -113,9 +119,9 @@ fn reading(model: &mut Model, ticket: Ticket) -> Option<&mut Logs> {
     model.logs.as_deref_mut().filter(|logs| logs.ticket == ticket)
 }
 
-pub fn take_in(model: &mut Model, ticket: Ticket, lines: Vec<LogLine>) {
+pub fn append(model: &mut Model, ticket: Ticket, lines: Vec<LogLine>) {
     if let Some(logs) = reading(model, ticket) {
-        logs.take_in(lines);
+        logs.append(lines);
         model.cluster_moved = true;
         model.wants_frame(Dirty::Background);
     }
@@ -125,7 +131,7 @@ pub fn ended(model: &mut Model, ticket: Ticket, how: Result<(), CallError>) {
     if let Some(logs) = reading(model, ticket) {
         logs.stream = match how {
             Ok(()) => Stream::Over,
-            Err(error) => Stream::Broken(feed::words(&error)),
+            Err(error) => Stream::Broken(feed::error_with_hint(&error)),
         };
         model.wants_frame(Dirty::Background);
     }
@@ -150,11 +156,17 @@ pub fn moved(model: &mut Model, action: Action) {
 }
 
 /// Scrolls or wraps long lines.
-pub fn look(model: &mut Model, action: Action) {
+pub fn adjust_view(model: &mut Model, action: Action) {
     let Some(logs) = &mut model.logs else { return };
     match action {
-        Action::Wrap => (logs.wraps, logs.shift) = (!logs.wraps, 0),
-        Action::Right => (logs.wraps, logs.shift) = (false, logs.shift + SIDEWAYS),
+        Action::Wrap => {
+            logs.wraps = !logs.wraps;
+            logs.shift = 0;
+        }
+        Action::Right => {
+            logs.wraps = false;
+            logs.shift += SIDEWAYS;
+        }
         _ => logs.shift = logs.shift.saturating_sub(SIDEWAYS),
     }
 }
@@ -169,7 +181,8 @@ pub fn find(model: &mut Model, text: &str) {
 pub fn next_hit(model: &mut Model, older: bool) {
     let at = model.list(ListId::Logs).and_then(List::position).unwrap_or(0);
     let Some(logs) = &mut model.logs else { return };
-    let (first, hits) = (logs.numbers().start, logs.hits());
+    let first = logs.numbers().start;
+    let hits = logs.hits();
     let selected = first + u64::try_from(at).unwrap_or(0);
     let next = if older {
         hits.iter().rev().find(|hit| **hit < selected).or(hits.last())
@@ -178,12 +191,12 @@ pub fn next_hit(model: &mut Model, older: bool) {
     };
     let Some(next) = next.copied() else {
         let text = if logs.search().is_empty() { "/ searches the output" } else { "no line has this text" };
-        return model.say(Level::Info, text);
+        return model.show_message(Level::Info, text);
     };
     if !logs.is_held() {
         logs.hold(true);
         model.needs(Rebuild::Rows);
-        model.rebuild_rows();
+        rebuild_rows(model);
     }
     model.list_mut(ListId::Logs).select(&next.to_string());
 }
@@ -194,6 +207,6 @@ pub fn open(model: &mut Model) {
     let found = task.or_else(|| Some((selection::service(model)?.id.clone(), None)));
     match found {
         Some((service, task)) => super::navigation::show(model, ScreenId::Logs { service, task }),
-        None => model.say(Level::Info, "no service or task is selected: screen 5 lists the services"),
+        None => model.show_message(Level::Info, "no service or task is selected: screen 5 lists the services"),
     }
 }

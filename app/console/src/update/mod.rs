@@ -2,32 +2,35 @@
 
 mod actions;
 mod burst;
-mod catch_up;
 mod columns;
 mod command;
-mod edit;
+mod config_text;
 mod feed;
-mod grants;
+mod help;
+pub mod lesson;
 mod lock;
 mod logs;
+mod menu;
 mod mouse;
 mod navigation;
-mod open_operation;
 mod operation;
+mod rebuild;
 mod reveal;
-mod secret_pages;
-mod suggestions;
 mod text_pages;
 
 use wardroom_api::v1::Confidential;
 use zeroize::Zeroizing;
 
+use crate::effect::Effect;
 use crate::input::Key;
 use crate::keymap::{self, Action, Context};
-use crate::lesson;
-use crate::model::{Dirty, Level, MIN_TERMINAL_SIZE, Model};
-use crate::msg::{Effect, Msg};
-use crate::screens::selection;
+use crate::model::geometry::Geometry;
+use crate::model::size::MIN_TERMINAL_SIZE;
+use crate::model::{Dirty, Level, Model, OperationPage, Overlay, RevealKind, TABS};
+use crate::msg::Msg;
+use feed::{catch_up, records, secret_pages};
+use operation::edit;
+pub use rebuild::rebuild_rows;
 
 /// Keys that follow a paste within this time belong to the paste. The terminal ends a paste early if the text contains
 /// the end marker.
@@ -36,28 +39,44 @@ const PASTE_WINDOW_MS: i64 = 100;
 /// Applies one message at the time `now_ms`, in Unix milliseconds.
 pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
     model.now_ms = now_ms;
-    take(model, msg);
+    dispatch(model, msg);
+    navigation::select_created(model);
     lesson::observe(model);
-    // Any message may have changed the screen, and logs are read only while their screen is shown.
+    // Any message may have changed the screen, and these are read only for a screen that shows them.
     logs::sync_stream(model);
+    records::sync(model);
+    config_text::sync(model);
     std::mem::take(&mut model.effects)
 }
 
-fn take(model: &mut Model, msg: Msg) {
+/// Stores what a frame has found out. Must be called with the model that was drawn. Causes no effect and no frame.
+pub fn store_geometry(model: &mut Model, geometry: Geometry) {
+    for (id, viewport) in geometry.viewports {
+        model.list_mut(id).viewport = viewport;
+    }
+    if let (Some(Overlay::Page(page)), Some(height)) = (&mut model.overlay, geometry.text_page_height) {
+        page.height = height;
+    }
+    if let (Some(page), Some(last_top)) = (&mut model.operation, geometry.plan_last_top) {
+        page.last_top = last_top;
+    }
+}
+
+fn dispatch(model: &mut Model, msg: Msg) {
     match msg {
         Msg::Key(key) => pressed(model, key),
         Msg::Burst(_) if swallowed(model) => {}
         Msg::Burst(keys) => {
             model.wants_frame(Dirty::Now);
-            burst::take(model, &keys);
+            burst::handle(model, &keys);
         }
         Msg::Paste(pasted) => {
             model.swallow_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
             paste(model, pasted);
         }
-        Msg::Mouse(event) => mouse::take(model, event),
-        Msg::Resize(width, height) => {
-            model.terminal = (width, height);
+        Msg::Mouse(event) => mouse::handle(model, event),
+        Msg::Resize(size) => {
+            model.terminal = size;
             lesson::fit(model);
             model.wants_frame(Dirty::Now);
             // Redraw even if the size is the same: sizes in between, which were too short to be noticed here, have cut
@@ -68,15 +87,16 @@ fn take(model: &mut Model, msg: Msg) {
             model.wants_frame(Dirty::Now);
             model.effects.push(Effect::Redraw);
         }
-        Msg::Feed(event) => feed::take_in(model, *event),
-        Msg::Answered(ticket, answer) => feed::answered(model, ticket, answer),
+        Msg::Feed(event) => feed::apply(model, *event),
+        Msg::Response(ticket, response) => feed::on_response(model, ticket, response),
         Msg::FileRead(ticket, read) => operation::file_read(model, ticket, read),
-        Msg::Edited(answer) => edit::edited(model, answer),
+        Msg::PathSeen(ticket, facts) => operation::paths::seen(model, ticket, facts),
+        Msg::Edited(response) => edit::edited(model, response),
         Msg::Tick => tick(model),
         Msg::Progress(ticket, text) => operation::progress(model, ticket, text),
-        Msg::Logged(ticket, lines) => logs::take_in(model, ticket, lines),
+        Msg::Logged(ticket, lines) => logs::append(model, ticket, lines),
         Msg::LogsEnded(ticket, how) => logs::ended(model, ticket, how),
-        Msg::Lesson(ticket, answer) => lesson::prepared(model, ticket, answer),
+        Msg::Lesson(ticket, response) => lesson::prepared(model, ticket, response),
     }
 }
 
@@ -109,7 +129,7 @@ pub fn key(model: &mut Model, key: Key) {
     let types = |model: &Model| keymap::context(model) == Context::Line && key.typed().is_some();
     if !types(model) {
         model.finish_search();
-        model.rebuild_rows();
+        rebuild_rows(model);
     }
     let armed = std::mem::take(&mut model.quit_armed);
     if let Some(action) = keymap::always(key) {
@@ -122,26 +142,54 @@ pub fn key(model: &mut Model, key: Key) {
     let context = keymap::context(model);
     let binding = keymap::binding(&model.options.keys, context, key);
     let action = binding.map(|binding| binding.action);
+    if let Some(tab) = screen_behind_page(model, key).filter(|_| action.is_none()) {
+        model.operation = None;
+        navigation::show(model, TABS[tab].screen.clone());
+        return rebuild_rows(model);
+    }
     match context {
+        Context::Menu => menu::key(model, action, key),
         Context::Line => command::key(model, action, key),
         Context::Text => text_pages::key(model, action),
         Context::Columns => columns::key(model, action),
         Context::Shown => reveal::key(model, action),
         Context::Lock => lock::key(model, action, key),
         Context::Change => operation::key(model, action, key),
-        Context::List(_) if binding.is_some_and(|binding| binding.writes) && model.read_only() => model.say_read_only(),
+        Context::List(_) if binding.is_some_and(|binding| binding.writes) && model.read_only() => {
+            model.warn_read_only();
+        }
         Context::List(_) => match action {
             Some(action) => actions::perform(model, action),
             None => actions::unknown(model, key),
         },
     }
     if !types(model) {
-        model.rebuild_rows();
+        rebuild_rows(model);
+    }
+}
+
+/// The screen of a digit that is pressed on a page which has no use for digits, and no input that would be lost.
+fn screen_behind_page(model: &Model, key: Key) -> Option<usize> {
+    let is_blank = |page: &OperationPage| {
+        page.page.form.fields.is_empty()
+            && page.page.console_change.is_none()
+            && !page.takes_text()
+            && page.sent.is_none()
+    };
+    let may_leave = match &model.overlay {
+        Some(Overlay::Page(page)) => page.typed.is_none(),
+        Some(Overlay::Shown(shown)) => shown.what != RevealKind::RunnerToken || shown.until_ms().is_none(),
+        Some(overlay) => matches!(overlay, Overlay::Columns(_)),
+        None => model.operation.as_deref().is_some_and(is_blank),
+    };
+    match keymap::binding(&model.options.keys, Context::List(model.focused()), key)?.action {
+        Action::Tab(tab) if may_leave && model.lock.is_none() => Some(tab),
+        _ => None,
     }
 }
 
 fn is_tiny(model: &Model) -> bool {
-    model.size.0 < MIN_TERMINAL_SIZE.0 || model.size.1 < MIN_TERMINAL_SIZE.1
+    model.size.width < MIN_TERMINAL_SIZE.width || model.size.height < MIN_TERMINAL_SIZE.height
 }
 
 /// Each dropped key extends the window, so that the rest of a long paste is dropped completely.
@@ -161,7 +209,7 @@ fn paste(model: &mut Model, mut pasted: Confidential) {
         Context::Line => command::paste(model, &text(&pasted)),
         Context::Lock => lock::paste(model, pasted.take()),
         Context::Change => operation::paste(model, &text(&pasted)),
-        _ => model.say(Level::Info, "there is no field to paste into"),
+        _ => model.show_message(Level::Info, "there is no field to paste into"),
     }
 }
 
@@ -170,7 +218,7 @@ fn always(model: &mut Model, action: Action, armed: bool) {
     match action {
         Action::Suspend if model.options.is_own => {
             let text = "ctrl-z would also stop the managers, which run in this program. Open another terminal instead";
-            model.say(Level::Warn, text);
+            model.show_message(Level::Warn, text);
         }
         Action::Suspend => {
             // Wipe the value, so that another person at the terminal cannot find it.
@@ -190,7 +238,7 @@ fn always(model: &mut Model, action: Action, armed: bool) {
                 0 => String::new(),
                 count => format!("; {count} marked in the matrix and not sent will be lost"),
             };
-            model.say(Level::Info, format!("press ctrl-c again to quit{lost}"));
+            model.show_message(Level::Info, format!("press ctrl-c again to quit{lost}"));
         }
         _ => model.effects.push(Effect::Redraw),
     }

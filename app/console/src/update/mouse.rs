@@ -1,17 +1,18 @@
 //! Handles the mouse, which selects screens, rows and keys, sorts by a column and scrolls pages. It never changes the
 //! cluster: a click on a key that runs a change only says which key to press.
 
-use super::{actions, navigation};
+use super::{actions, navigation, rebuild_rows};
 use crate::input::Key;
 use crate::keymap::{self, Action, Context};
-use crate::model::{Dirty, Level, List, Model, Overlay, Rebuild, Sort, TABS};
+use crate::model::{Dirty, Level, List, Model, Overlay, Rebuild, Sort};
 use crate::msg::Mouse;
+use crate::operations::OperationId;
 use crate::screens;
 
 /// The number of rows that one step of the wheel moves.
 const STEP: isize = 3;
 
-pub fn take(model: &mut Model, event: Mouse) {
+pub fn handle(model: &mut Model, event: Mouse) {
     model.wants_frame(Dirty::Now);
     let context = keymap::context(model);
     if let Mouse::Click(at) = event
@@ -28,32 +29,32 @@ pub fn take(model: &mut Model, event: Mouse) {
             }
         }
         (Mouse::Up | Mouse::Down, Context::List(_)) => {
-            model.rebuild_rows();
+            rebuild_rows(model);
             let action = if event == Mouse::Up { Action::Up } else { Action::Down };
             for _ in 0..STEP {
                 actions::perform(model, action);
             }
         }
         (Mouse::Click(at), Context::List(_)) => {
-            if let Some(tab) = screens::tab_at(model.terminal.0, at) {
-                navigation::show(model, TABS[tab].0.clone());
+            if let Some(tab) = screens::tab_at(model.terminal.width, at) {
+                navigation::tab(model, tab);
             } else {
                 click(model, at);
             }
         }
         _ => {}
     }
-    model.rebuild_rows();
+    rebuild_rows(model);
 }
 
 /// Presses a key of the last line.
 fn press(model: &mut Model, key: Key) {
     let action = keymap::binding(&model.options.keys, keymap::context(model), key).map(|binding| binding.action);
-    let runs = matches!(action, Some(Action::Run | Action::Change(keymap::PAUSE)))
+    let runs = matches!(action, Some(Action::Run | Action::Change(OperationId::PauseOrResumeRotation)))
         || (action == Some(Action::Accept)
-            && model.operation.as_ref().is_some_and(|page| page.asks_for_name().is_some()));
+            && model.operation.as_ref().is_some_and(|page| page.name_to_confirm().is_some()));
     if runs {
-        model.say(Level::Info, format!("press {} on the keyboard: the mouse changes nothing", key.name()));
+        model.show_message(Level::Info, format!("press {} on the keyboard: the mouse changes nothing", key.name()));
         return;
     }
     super::key(model, key);
@@ -61,15 +62,15 @@ fn press(model: &mut Model, key: Key) {
 
 /// Selects a row, or opens it if it is selected already.
 fn click(model: &mut Model, at: ratatui::layout::Position) {
-    model.rebuild_rows();
-    let headings = model.place().lists().iter();
-    let heading = headings.copied().find_map(|id| Some((id, model.list(id)?.seen.heading_at(at)?)));
+    rebuild_rows(model);
+    let headings = model.screen().lists().iter();
+    let heading = headings.copied().find_map(|id| Some((id, model.list(id)?.viewport.heading_at(at)?)));
     if let Some((id, column)) = heading {
         model.list_mut(id).toggle_sort(Sort::Column(column));
         return model.needs(Rebuild::Rows);
     }
-    let lists = model.place().lists().iter().enumerate();
-    let hit = lists.clone().find_map(|(place, id)| Some((place, *id, model.list(*id)?.seen.row_at(at)?)));
+    let lists = model.screen().lists().iter().enumerate();
+    let hit = lists.clone().find_map(|(place, id)| Some((place, *id, model.list(*id)?.viewport.row_at(at)?)));
     let Some((place, id, row)) = hit else { return };
     let was = model.history.here().focus == place && model.list(id).and_then(List::position) == Some(row);
     model.history.here_mut().focus = place;

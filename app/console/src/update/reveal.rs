@@ -4,15 +4,15 @@ use wardroom_api::CallError;
 use wardroom_api::v1::{GetJoinTokenRequest, GetUnlockKeyRequest, Role};
 
 use super::feed;
+use crate::effect::{Effect, Ticket};
 use crate::keymap::Action;
-use crate::model::overlay::{Reveal, SHOWN_MS, Stage, What, word};
+use crate::model::overlay::{Reveal, RevealKind, RevealStage, SHOWN_MS, word};
 use crate::model::{Dirty, Level, Model, Overlay};
-use crate::msg::{Effect, Ticket};
-use crate::operations::{Answer, Call};
+use crate::operations::{Call, Response};
 
-pub fn open(model: &mut Model, what: What) {
+pub fn open(model: &mut Model, what: RevealKind) {
     if model.read_only() {
-        model.say_read_only();
+        model.warn_read_only();
         return;
     }
     model.overlay = Some(Overlay::Shown(Reveal::new(what)));
@@ -29,62 +29,63 @@ pub fn key(model: &mut Model, action: Option<Action>) {
     let ticket = model.ticket();
     let Some(shown) = opened(model) else { return };
     match (action, &shown.stage) {
-        (Some(Action::Run), Stage::Hidden(_)) => {
-            shown.stage = Stage::Waiting(ticket);
+        (Some(Action::Run), RevealStage::Hidden(_)) => {
+            shown.stage = RevealStage::Waiting(ticket);
             let call = match shown.what {
-                What::Token(role) => Call::GetJoinToken(GetJoinTokenRequest { role: role.into() }),
-                What::UnlockKey => Call::GetUnlockKey(GetUnlockKeyRequest::default()),
+                RevealKind::Token(role) => Call::GetJoinToken(GetJoinTokenRequest { role: role.into() }),
+                RevealKind::UnlockKey => Call::GetUnlockKey(GetUnlockKeyRequest::default()),
+                RevealKind::RunnerToken => return shown.hide("it cannot be shown again"),
             };
             model.effects.push(Effect::Call(ticket, call));
         }
         // The user has stored the key. From now on the managers may need it.
-        (Some(Action::Run), Stage::Open { epoch, .. }) if shown.what == What::UnlockKey => {
+        (Some(Action::Run), RevealStage::Open { epoch, .. }) if shown.what == RevealKind::UnlockKey => {
             let call = Call::KeepUnlockKey(*epoch);
-            shown.stage = Stage::Waiting(ticket);
+            shown.stage = RevealStage::Waiting(ticket);
             model.effects.push(Effect::Call(ticket, call));
         }
-        (Some(Action::Copy), Stage::Open { text, .. }) => {
+        (Some(Action::Copy), RevealStage::Open { text, .. }) => {
             let copy = text.clone();
-            model.say(Level::Info, "sent to the terminal's clipboard, if it has one: paste it in a safe place");
+            model
+                .show_message(Level::Info, "sent to the terminal's clipboard, if it has one: paste it in a safe place");
             model.effects.push(Effect::CopyHidden(copy));
         }
-        (Some(Action::Next), Stage::Hidden(_)) => {
-            if let What::Token(role) = shown.what {
+        (Some(Action::Next), RevealStage::Hidden(_)) => {
+            if let RevealKind::Token(role) = shown.what {
                 let other = if role == Role::Manager { Role::Worker } else { Role::Manager };
-                *shown = Reveal::new(What::Token(other));
+                *shown = Reveal::new(RevealKind::Token(other));
             }
         }
-        (Some(Action::Back), Stage::Hidden(_)) => model.overlay = None,
-        (Some(Action::Back), _) => shown.hide("it is hidden"),
+        (Some(Action::Back), _) => model.overlay = None,
         _ => {}
     }
 }
 
 /// Whether the page waits for this answer.
 pub fn awaits(model: &mut Model, ticket: Ticket) -> bool {
-    opened(model).is_some_and(|shown| matches!(shown.stage, Stage::Waiting(waiting) if waiting == ticket))
+    opened(model).is_some_and(|shown| matches!(shown.stage, RevealStage::Waiting(waiting) if waiting == ticket))
 }
 
-pub fn answered(model: &mut Model, answer: Result<Answer, CallError>) {
+pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let until_ms = model.now_ms.saturating_add(SHOWN_MS);
     let Some(shown) = opened(model) else { return };
-    let (text, address, epoch) = match answer {
-        Ok(Answer::JoinToken(it)) => (it.token, it.address, 0),
-        Ok(Answer::UnlockKey(it)) if it.key.is_some() => (it.key, String::new(), it.epoch),
-        Ok(Answer::UnlockKey(_)) => {
+    let open = |text, address, epoch| match word(text) {
+        Some(text) => RevealStage::Open { text, address, epoch, until_ms },
+        None => RevealStage::Hidden("the manager's answer is not a token or key: check the manager's log".to_owned()),
+    };
+    shown.stage = match response {
+        Ok(Response::JoinToken(it)) => open(it.token, it.address, 0),
+        Ok(Response::UnlockKey(it)) if it.key.is_some() => open(it.key, String::new(), it.epoch),
+        Ok(Response::UnlockKey(_)) => {
             return shown.hide("there is no unlock key: autolock is off, and no disk needs one");
         }
-        Ok(Answer::UnlockKeyKept) => {
+        Ok(Response::UnlockKeyKept) => {
             model.overlay = None;
-            model.say(Level::Good, "the unlock key is confirmed: all managers switch to it");
+            model.show_message(Level::Good, "the unlock key is confirmed: all managers switch to it");
             return;
         }
         Ok(_) => return shown.hide(""),
-        Err(error) => return shown.hide(&feed::words(&error)),
-    };
-    shown.stage = match word(text) {
-        Ok(text) => Stage::Open { text, address, epoch, until_ms },
-        Err(words) => Stage::Hidden(words.to_owned()),
+        Err(error) => return shown.hide(&feed::error_with_hint(&error)),
     };
 }
 
@@ -101,7 +102,7 @@ pub fn tick(model: &mut Model) {
 /// Hides the text at once, and ignores an answer that is on its way.
 pub fn hide(model: &mut Model) {
     if let Some(shown) = opened(model)
-        && !matches!(shown.stage, Stage::Hidden(_))
+        && !matches!(shown.stage, RevealStage::Hidden(_))
     {
         shown.hide("it is hidden");
     }

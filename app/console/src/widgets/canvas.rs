@@ -2,7 +2,7 @@
 //! area for every size of the terminal, and has the theme and the characters.
 
 use ratatui::buffer::Buffer;
-use ratatui::layout::Rect;
+use ratatui::layout::{Position, Rect};
 use ratatui::style::Style;
 
 use super::text::Text;
@@ -10,21 +10,33 @@ use super::{SafeText, line, strong, toned};
 use crate::input::LineInput;
 use crate::theme::{Theme, Tone, sign};
 
-pub struct Canvas<'a> {
+/// The surface of one frame. `G` collects what its user has to know later about the places of things.
+pub struct Canvas<'a, G> {
     buffer: &'a mut Buffer,
     pub theme: Theme,
     /// The position of the terminal's own cursor: the selected row or the focused field.
-    pub cursor: Option<(u16, u16)>,
+    pub cursor: Option<Position>,
     /// Whether the colours of states are left out, because the data is old.
     fades: bool,
+    pub geometry: G,
 }
 
-impl<'a> Canvas<'a> {
-    pub fn new(buffer: &'a mut Buffer, theme: Theme) -> Self {
-        Self { buffer, theme, cursor: None, fades: false }
+impl<'a, G> Canvas<'a, G> {
+    pub fn new(buffer: &'a mut Buffer, theme: Theme) -> Self
+    where
+        G: Default,
+    {
+        Self { buffer, theme, cursor: None, fades: false, geometry: G::default() }
     }
 
     pub fn fade(&mut self, fades: bool) {
+        self.fades = fades;
+    }
+
+    /// Draws something that is current on a screen whose other data may be old.
+    pub fn unfaded(&mut self, draw: impl FnOnce(&mut Self)) {
+        let fades = std::mem::take(&mut self.fades);
+        draw(self);
         self.fades = fades;
     }
 
@@ -107,7 +119,14 @@ impl<'a> Canvas<'a> {
     pub fn select(&mut self, row: Rect) {
         let row = row.intersection(self.area());
         self.highlight(row);
-        self.cursor = Some((row.x, row.y));
+        self.cursor = Some(row.as_position());
+    }
+
+    /// The part of the area below the last row on which anything is drawn.
+    pub fn unused(&self, area: Rect) -> Rect {
+        let area = area.intersection(self.area());
+        let is_used = |row: &Rect| row.positions().any(|position| self.buffer[position].symbol() != " ");
+        below(area, area.rows().rfind(is_used).map_or(0, |row| row.bottom() - area.y))
     }
 
     pub fn clear(&mut self, area: Rect) {
@@ -119,6 +138,11 @@ impl<'a> Canvas<'a> {
 
     /// Draws a title with a thin rule and a note at its end. Returns the area below.
     pub fn section(&mut self, area: Rect, title: impl Into<SafeText>, note: Text, focused: bool) -> Rect {
+        self.titled_section(area, strong(title), note, focused)
+    }
+
+    /// The same with a title of several tones.
+    pub fn titled_section(&mut self, area: Rect, title: Text, note: Text, focused: bool) -> Rect {
         if area.height == 0 || area.width < 4 {
             return Rect { height: 0, ..area };
         }
@@ -126,13 +150,13 @@ impl<'a> Canvas<'a> {
             self.text((area.x, area.y), 1, toned(sign::FOCUS.to_string(), Tone::Accent));
         }
         let room = area.width - 2;
-        let at = self.text((area.x + 1, area.y), room, strong(title) + " ".into());
+        let at = self.text((area.x + 1, area.y), room, title + " ".into());
         let end = area.x + 1 + room;
-        let noted = extent(note.width());
-        let note_from = if noted == 0 { end } else { end.saturating_sub(noted + 2).max(at) };
+        let note_width = extent(note.width());
+        let note_from = if note_width == 0 { end } else { end.saturating_sub(note_width + 2).max(at) };
         let rule: String = std::iter::repeat_n(sign::RULE, usize::from(note_from.saturating_sub(at))).collect();
         let at = self.text((at, area.y), note_from.saturating_sub(at), line(rule));
-        if noted > 0 {
+        if note_width > 0 {
             self.text((at + 1, area.y), end.saturating_sub(at + 1), note);
         }
         below(area, 1)
@@ -146,7 +170,7 @@ impl<'a> Canvas<'a> {
         let cursor = self.text((x, y), width, head);
         let end = self.text((cursor, y), width.saturating_sub(cursor - x), after);
         if focused {
-            self.cursor = Some((cursor, y));
+            self.cursor = Some(Position::new(cursor, y));
         }
         end
     }
@@ -194,7 +218,7 @@ mod tests {
     fn a_canvas_clips_at_any_size() {
         for (width, height) in [(0, 0), (1, 1), (3, 2), (20, 3)] {
             let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
-            let mut canvas = Canvas::new(&mut buffer, Theme::default());
+            let mut canvas = Canvas::<()>::new(&mut buffer, Theme::default());
             let inner = canvas.section(Rect::new(0, 0, 200, 100), "a title that is long", "note".into(), true);
             canvas.text((inner.x, inner.y), 500, "text");
             canvas.text((u16::MAX, u16::MAX), u16::MAX, "text");
@@ -220,9 +244,9 @@ mod tests {
                 line.input(key);
             }
             let mut buffer = Buffer::empty(Rect::new(0, 0, 8, 1));
-            let mut canvas = Canvas::new(&mut buffer, Theme::default());
+            let mut canvas = Canvas::<()>::new(&mut buffer, Theme::default());
             canvas.input((0, 0), 6, &line, true);
-            assert_eq!(canvas.cursor, Some((at, 0)));
+            assert_eq!(canvas.cursor, Some(Position::new(at, 0)));
             let cells = buffer.content().iter().map(ratatui::buffer::Cell::symbol);
             assert_eq!(cells.collect::<String>().trim_end(), shown);
         }

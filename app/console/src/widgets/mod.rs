@@ -8,5 +8,5 @@ pub mod text;
 
 pub use canvas::{Canvas, below, extent, wrap};
 pub use safe_text::SafeText;
-pub use table::{Column, Layout, column, columns_of};
+pub use table::Column;
 pub use text::{Text, accent, bad, bar, dim, good, heading, key, line, plain, span, spark, strong, toned, warning};

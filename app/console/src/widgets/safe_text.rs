@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
@@ -124,9 +125,19 @@ fn is_harmless(character: char) -> bool {
 }
 
 fn is_reordering(character: char) -> bool {
-    matches!(u32::from(character),
-        0x80..=0x9f | 0xad | 0x061c | 0x180e | 0x200b..=0x200f | 0x2028..=0x202e | 0x2060..=0x206f | 0xfeff | 0xfff9..=0xfffb
-            | 0xe0000..=0xe007f)
+    const RANGES: [RangeInclusive<u32>; 10] = [
+        0x80..=0x9f,
+        0xad..=0xad,
+        0x061c..=0x061c,
+        0x180e..=0x180e,
+        0x200b..=0x200f,
+        0x2028..=0x202e,
+        0x2060..=0x206f,
+        0xfeff..=0xfeff,
+        0xfff9..=0xfffb,
+        0xe0000..=0xe007f,
+    ];
+    RANGES.iter().any(|range| range.contains(&u32::from(character)))
 }
 
 impl fmt::Display for SafeText {

@@ -2,6 +2,8 @@
 //! very wide ones, and only then the least important column is dropped. Names lose the beginning that they have in
 //! common. Dropped columns can be scrolled into view.
 
+use std::ops::Range;
+
 use ratatui::layout::Rect;
 
 use super::{Canvas, SafeText, Text, extent, heading, line, names, toned};
@@ -17,48 +19,63 @@ const MIDDLE: u16 = 32;
 pub struct Column {
     pub title: String,
     /// The order in which columns are dropped, highest first. Columns with 0 always stay.
-    pub drop: u8,
-    pub right: bool,
+    drop_level: u8,
+    is_right_aligned: bool,
 }
 
 impl Column {
+    pub fn new(title: impl Into<String>) -> Self {
+        Self { title: title.into(), drop_level: 0, is_right_aligned: false }
+    }
+
+    /// A table in which no column has a title has no line of headings.
+    pub fn untitled() -> Self {
+        Self::new("")
+    }
+
+    /// Lets a narrow table drop the column. Those with the highest level go first.
+    pub fn optional(self, drop_level: u8) -> Self {
+        Self { drop_level, ..self }
+    }
+
+    pub fn right_aligned(self) -> Self {
+        Self { is_right_aligned: true, ..self }
+    }
+
     /// The first word of the title, by which a filter names the column.
     pub fn word(&self) -> &str {
         self.title.split(' ').next().unwrap_or_default()
     }
 }
 
-pub fn column(title: impl Into<String>) -> Column {
-    Column { title: title.into(), drop: 0, right: false }
-}
-
-/// The columns from a line such as `SECRET | VERSION/2 | >SIZE/1`: `>` aligns to the right, and the number is the order in
-/// which columns are dropped.
-pub fn columns_of(line: &str) -> Vec<Column> {
-    let column = |text: &str| {
-        let numbered = text.rsplit_once('/').and_then(|(title, drop)| Some((title, drop.parse().ok()?)));
-        let (title, drop) = numbered.unwrap_or((text, 0));
-        let (right, title) = title.strip_prefix('>').map_or((false, title), |title| (true, title));
-        Column { title: title.to_owned(), drop, right }
-    };
-    line.split(" | ").map(column).collect()
-}
-
-/// How a table was last laid out, and which columns the user has chosen.
-#[derive(Debug, Default)]
-pub struct Layout {
-    /// The widest content of each column so far, so that a table does not jump when it scrolls.
-    pub widths: Vec<u16>,
+/// How a table is shown, beside its content.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options<'a> {
+    /// The widths in the previous frame. No column gets narrower, so that a table does not jump when it scrolls.
+    pub previous_widths: &'a [u16],
     /// The number of columns behind the first one that are scrolled out of view.
     pub skip: usize,
     /// Titles of the columns that the user has hidden.
-    pub hidden: Vec<String>,
+    pub hidden: &'a [String],
     /// Whether a line connects the cells of a row.
     pub is_linked: bool,
+}
+
+/// Where the columns of a table were drawn.
+#[derive(Clone, Debug, Default)]
+pub struct Layout {
+    /// The widest content of each column so far.
+    pub widths: Vec<u16>,
     /// Whether columns on the right are cut or missing.
-    pub more: bool,
-    /// The place of each heading on the screen: from, to, column.
-    pub heads: Vec<(u16, u16, usize)>,
+    pub has_more: bool,
+    pub headings: Vec<Heading>,
+}
+
+/// The place of a column's heading on the screen.
+#[derive(Clone, Debug)]
+pub struct Heading {
+    pub x: Range<u16>,
+    pub column: usize,
 }
 
 fn needed(widths: &[u16], gap: u16) -> u16 {
@@ -75,7 +92,7 @@ fn cut(columns: &[Column], widths: &[u16], gap: u16, room: u16) -> Option<Vec<u1
         if missing == 0 {
             return Some(cut);
         }
-        let (at, limit) = if cut[last] > LAST && !columns[last].right {
+        let (at, limit) = if cut[last] > LAST && !columns[last].is_right_aligned {
             (last, LAST)
         } else {
             let wide = (0..cut.len()).filter(|at| cut[*at] > MIDDLE);
@@ -88,7 +105,7 @@ fn cut(columns: &[Column], widths: &[u16], gap: u16, room: u16) -> Option<Vec<u1
 /// Returns the width of every column, 0 for dropped ones, and the space between columns.
 fn fit(columns: &[Column], wanted: &[u16], room: u16) -> (Vec<u16>, u16) {
     let mut widths = wanted.to_vec();
-    let most = columns.iter().map(|column| column.drop).max().unwrap_or(0);
+    let most = columns.iter().map(|column| column.drop_level).max().unwrap_or(0);
     // With a single space between them, headings would look like one.
     let least = if columns.iter().any(|column| !column.title.is_empty()) { 2 } else { 1 };
     for level in (0..=most).rev() {
@@ -101,7 +118,7 @@ fn fit(columns: &[Column], wanted: &[u16], room: u16) -> (Vec<u16>, u16) {
             return (widths, least);
         }
         for (width, column) in widths.iter_mut().zip(columns) {
-            if level > 0 && column.drop == level {
+            if level > 0 && column.drop_level == level {
                 *width = 0;
             }
         }
@@ -132,9 +149,21 @@ fn scrolled(wanted: &[u16], skip: usize, room: u16) -> (Vec<u16>, u16) {
     (widths, 2)
 }
 
-/// Draws the headings, if there are any, and the rows into the area, with one free column at the left. The last cell of a
-/// row with fewer cells may use the rest of its line.
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, columns: &[Column], rows: &[Vec<Text>], layout: &mut Layout) {
+/// Draws the headings, if there are any, and the rows into the area, with one free column at the left. The last cell of
+/// a row with fewer cells may use the rest of its line.
+pub fn draw<G>(canvas: &mut Canvas<'_, G>, area: Rect, columns: &[Column], rows: &[Vec<Text>]) {
+    draw_with(canvas, area, columns, rows, Options::default());
+}
+
+/// Draws like [`draw`], and returns where the columns are.
+pub fn draw_with<G>(
+    canvas: &mut Canvas<'_, G>,
+    area: Rect,
+    columns: &[Column],
+    rows: &[Vec<Text>],
+    options: Options<'_>,
+) -> Layout {
+    let mut layout = Layout { widths: options.previous_widths.to_vec(), ..Layout::default() };
     if layout.widths.len() != columns.len() {
         layout.widths = vec![0; columns.len()];
     }
@@ -144,22 +173,23 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, columns: &[Column], rows: &[Vec
         let needed = cells.max(SafeText::new(&column.title).width());
         *width = (*width).max(extent(needed));
     }
-    let (x, room) = (area.x + 1, area.width.saturating_sub(2));
-    let is_hidden = |column: &Column| layout.hidden.contains(&column.title);
+    let x = area.x + 1;
+    let room = area.width.saturating_sub(2);
+    let is_hidden = |column: &Column| options.hidden.contains(&column.title);
     let wanted = layout.widths.iter().zip(columns).map(|(width, column)| if is_hidden(column) { 0 } else { *width });
     let wanted: Vec<u16> = wanted.collect();
     let (widths, gap) =
-        if layout.skip == 0 { fit(columns, &wanted, room) } else { scrolled(&wanted, layout.skip, room) };
+        if options.skip == 0 { fit(columns, &wanted, room) } else { scrolled(&wanted, options.skip, room) };
     let columns_shown = extent(widths.iter().filter(|width| **width > 0).count()).max(1);
     let spare = room.saturating_sub(needed(&widths, gap)) / columns_shown;
-    let gap = if layout.is_linked { gap + spare.min(6) } else { gap };
+    let gap = if options.is_linked { gap + spare.min(6) } else { gap };
     let last = widths.iter().rposition(|width| *width > 0).unwrap_or(0);
-    layout.more = if layout.skip == 0 {
+    layout.has_more = if options.skip == 0 {
         widths.iter().zip(&wanted).any(|(has, wants)| *has == 0 && *wants > 0)
     } else {
         wanted.iter().skip(last + 1).any(|wants| *wants > 0)
     };
-    layout.heads.clear();
+
     let heads: Vec<Text> = columns.iter().map(|column| heading(&column.title)).collect();
     let headed = columns.iter().any(|column| !column.title.is_empty());
     let lines = headed.then_some(&heads).into_iter().chain(rows);
@@ -175,22 +205,23 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, columns: &[Column], rows: &[Vec
             let left = (x + room).saturating_sub(at);
             let ends = index + 1 == row.len();
             let width = if ends && row.len() < columns.len() { left } else { (*width).min(left) };
-            if column.right {
+            if column.is_right_aligned {
                 canvas.right((at, y), width, cell.clone());
             } else {
                 let end = canvas.text((at, y), width, shortened(cell, usize::from(width), *common));
                 let next = at.saturating_add(width).saturating_add(gap);
-                if layout.is_linked && index > 0 && !ends && !(headed && number == 0) && next > end + 2 {
+                if options.is_linked && index > 0 && !ends && !(headed && number == 0) && next > end + 2 {
                     let rule = std::iter::repeat_n(sign::RULE, usize::from(next - end - 2));
                     canvas.text((end + 1, y), left.saturating_sub(end + 1 - at), line(rule.collect::<String>()));
                 }
             }
             if headed && number == 0 {
-                layout.heads.push((at, at.saturating_add(width), index));
+                layout.headings.push(Heading { x: at..at.saturating_add(width), column: index });
             }
             at = at.saturating_add(width).saturating_add(gap);
         }
     }
+    layout
 }
 
 /// Returns the length of the beginning that all names of the column have in common, if some do not fit. A cell may list
@@ -230,9 +261,9 @@ mod tests {
         let rows: Vec<Vec<Text>> =
             names.iter().map(|name| vec![(*name).into(), "tier=1".into(), "9B".into()]).collect();
         let mut buffer = Buffer::empty(Rect::new(0, 0, width + 2, 4));
-        let mut canvas = Canvas::new(&mut buffer, Theme::default());
-        let columns = columns_of("NAME | LABELS/1 | >SIZE");
-        draw(&mut canvas, Rect::new(0, 0, width, 4), &columns, &rows, &mut Layout::default());
+        let mut canvas = Canvas::<()>::new(&mut buffer, Theme::default());
+        let columns = [Column::new("NAME"), Column::new("LABELS").optional(1), Column::new("SIZE").right_aligned()];
+        draw(&mut canvas, Rect::new(0, 0, width, 4), &columns, &rows);
         let lines = buffer.content().chunks(usize::from(width) + 2);
         let lines = lines.map(|line| line.iter().map(ratatui::buffer::Cell::symbol).collect::<String>());
         lines.map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
@@ -269,7 +300,7 @@ mod tests {
     #[test]
     fn the_last_column_is_cut_and_the_others_stay() {
         let widths = |wanted: &[u16], room| {
-            let columns = columns_of("TIME/2 | TASK/1 | TEXT");
+            let columns = [Column::new("TIME").optional(2), Column::new("TASK").optional(1), Column::new("TEXT")];
             fit(&columns, wanted, room).0
         };
         assert_eq!(widths(&[8, 10, 160], 78), [8, 10, 56]);

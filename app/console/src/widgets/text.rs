@@ -1,6 +1,6 @@
 //! Represents one line of text whose parts have different tones.
 
-use std::ops::Add;
+use std::ops::{Add, Range};
 
 use super::SafeText;
 use crate::theme::{Tone, sign};
@@ -50,13 +50,25 @@ impl Text {
             let lower = text.as_str().to_ascii_lowercase();
             let mut at = 0;
             while let Some(found) = lower[at..].find(search) {
-                let (from, to) = (at + found, at + found + search.len());
+                let from = at + found;
+                let to = at + found + search.len();
                 marked.0.extend([(text.part(at, from), tone), (text.part(from, to), Tone::Hit)]);
                 at = to;
             }
             marked.0.push((text.part(at, lower.len()), tone));
         }
         marked
+    }
+
+    /// The text without its first characters.
+    pub fn scrolled(mut self, mut characters: usize) -> Self {
+        for (text, _) in &mut self.0 {
+            let whole = text.as_str();
+            let start = whole.char_indices().nth(characters).map_or(whole.len(), |(at, _)| at);
+            characters = characters.saturating_sub(whole.chars().count());
+            *text = text.part(start, whole.len());
+        }
+        self
     }
 
     pub fn padded(self, width: usize) -> Self {
@@ -108,9 +120,10 @@ pub fn spark(counts: &[Option<u32>], tone: Tone) -> Text {
     toned(bars, if most == 0 { Tone::Line } else { tone })
 }
 
-/// Draws a time span on a timeline, from `start` to `end`, or to now if it has no end. The whole line covers the times
-/// `(from, to)`.
-pub fn span((from, to): (i64, i64), start: i64, end: Option<i64>, width: usize, tone: Tone) -> Text {
+/// Draws a time span on a timeline, from `start` to `end`, or to now if it has no end. The whole line covers
+/// `timeline`.
+pub fn span(timeline: Range<i64>, start: i64, end: Option<i64>, width: usize, tone: Tone) -> Text {
+    let Range { start: from, end: to } = timeline;
     if width == 0 || to <= from {
         return Text::default();
     }
@@ -163,9 +176,9 @@ mod tests {
     #[test]
     fn spans_start_and_end_in_proportion() {
         let drawn = |time, start, end, width| span(time, start, end, width, Tone::Good).string();
-        assert_eq!(drawn((0, 9), 0, Some(4), 10), "━━━━╸     ");
-        assert_eq!(drawn((0, 9), 5, None, 10), "     ━━━━▶");
-        assert_eq!(drawn((0, 9), -5, Some(90), 3), "━━╸");
-        assert_eq!(drawn((5, 5), 5, None, 3), "");
+        assert_eq!(drawn(0..9, 0, Some(4), 10), "━━━━╸     ");
+        assert_eq!(drawn(0..9, 5, None, 10), "     ━━━━▶");
+        assert_eq!(drawn(0..9, -5, Some(90), 3), "━━╸");
+        assert_eq!(drawn(5..5, 5, None, 3), "");
     }
 }

@@ -14,8 +14,8 @@ use wardroom_api::{BoxStream, Listener, Net};
 use wardroom_ca::{ExpectPeer, NodeTls};
 
 use super::address::{self, Interface};
-use super::manifest::Manifest;
-use crate::publish;
+use crate::files::manifest::Manifest;
+use crate::publish::publish;
 
 /// Pause between two checks of this machine's addresses.
 const LOOK: Duration = Duration::from_secs(30);

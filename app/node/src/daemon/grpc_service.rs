@@ -12,11 +12,11 @@ use wardroom_api::v1::daemon_server::{Daemon, DaemonServer};
 use wardroom_manager::actor_of;
 use wardroom_manager::state::command::Actor;
 
-use super::node_status::NodeStatus;
-use super::requests::{DaemonRequest, Restore};
 use super::self_test::{self, Connections};
 use crate::initial_state::system;
+use crate::node_status::NodeStatus;
 use crate::refusal::{Reply, ask};
+use crate::requests::{DaemonRequest, Restore};
 
 /// The largest accepted backup, in bytes. A backup is read into memory completely.
 const BACKUP_BYTES_MAX: usize = 1 << 30;
@@ -54,7 +54,7 @@ impl Daemon for DaemonService {
     }
 
     async fn init(&self, request: Request<v1::InitRequest>) -> Result<Response<v1::InitResponse>, Status> {
-        let actor = asking(&request);
+        let actor = caller(&request);
         self.order(|reply| DaemonRequest::Init(request.into_inner(), actor, reply)).await
     }
 
@@ -63,7 +63,7 @@ impl Daemon for DaemonService {
     }
 
     async fn leave(&self, request: Request<v1::LeaveRequest>) -> Result<Response<v1::LeaveResponse>, Status> {
-        let actor = asking(&request);
+        let actor = caller(&request);
         self.order(|reply| DaemonRequest::Leave(request.into_inner(), actor, reply)).await
     }
 
@@ -71,7 +71,7 @@ impl Daemon for DaemonService {
         &self,
         request: Request<Streaming<v1::RestoreRequest>>,
     ) -> Result<Response<v1::RestoreResponse>, Status> {
-        let actor = asking(&request);
+        let actor = caller(&request);
         let restore = collect(request.into_inner()).await?;
         self.order(|reply| DaemonRequest::Restore(restore, actor, reply)).await
     }
@@ -92,7 +92,7 @@ impl Daemon for DaemonService {
 }
 
 /// Returns the user who sent the request, or the system if there is none.
-fn asking<T>(request: &Request<T>) -> Actor {
+fn caller<T>(request: &Request<T>) -> Actor {
     actor_of(request).unwrap_or_else(system)
 }
 

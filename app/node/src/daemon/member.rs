@@ -2,26 +2,30 @@
 //! to the supervisor.
 
 use std::future::pending;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use wardroom_agent::{Agent, Instructions};
+use wardroom_api::Backoff;
 use wardroom_api::v1;
 use wardroom_ca::{NodeTls, Role};
 use wardroom_manager::Manager;
 use wardroom_manager::state::State;
-use wardroom_manager::state::ids::NodeId;
+use wardroom_manager::state::model::ids::NodeId;
 
-use super::manifest::{Manifest, NodeRole};
-use super::node_status::MembershipState;
-use super::requests::{EventSender, NodeEvent};
+use super::advertised_address;
 use super::start_node::DaemonEnvironment;
-use super::{advertised_address, messages};
-use crate::key_store::OpenManagerKeys;
+use crate::files::key_store::OpenManagerKeys;
+use crate::files::manifest::{Manifest, NodeRole};
+use crate::messages;
+use crate::node_status::MembershipState;
 use crate::refusal::Reply;
 use crate::renewal_time::{point_ms, random_percent, sleep_during};
+use crate::requests::{EventSender, NodeEvent};
+use crate::server::group_users;
 
 /// A manager that has not become a voter within this time requests a new certificate, because the answer contains its
 /// desired role.
@@ -32,15 +36,20 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Delays the next attempt at what has failed. Each failure doubles the pause.
-#[derive(Default)]
-pub struct Backoff {
-    pause: Duration,
+pub struct Retry {
+    backoff: Backoff,
     not_before: Option<Instant>,
     /// Why the last attempt has failed, and what to do.
-    pub trouble: Option<String>,
+    pub last_error: Option<String>,
 }
 
-impl Backoff {
+impl Default for Retry {
+    fn default() -> Self {
+        Self { backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX), not_before: None, last_error: None }
+    }
+}
+
+impl Retry {
     pub fn is_due(&self) -> bool {
         self.not_before.is_none_or(|at| at <= Instant::now())
     }
@@ -58,9 +67,9 @@ impl Backoff {
     }
 
     pub fn failed(&mut self) -> Duration {
-        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        self.not_before = Some(Instant::now() + self.pause);
-        self.pause
+        let pause = self.backoff.fail();
+        self.not_before = Some(Instant::now() + pause);
+        pause
     }
 }
 
@@ -81,11 +90,11 @@ pub struct Member {
     pub is_served: bool,
     pub votes: bool,
     /// Whether a request to a manager is still unanswered.
-    pub is_asking: bool,
-    pub renewing: Backoff,
+    pub is_waiting_for_manager: bool,
+    pub renewing: Retry,
     /// Failed attempts to start the manager.
-    pub starting: Backoff,
-    pub agent_starting: Backoff,
+    pub starting: Retry,
+    pub agent_starting: Retry,
     /// The `join` request that waits until the node is active.
     pub waiting: Option<(v1::JoinResponse, Reply<v1::JoinResponse>)>,
     pub events: EventSender,
@@ -105,10 +114,10 @@ impl Member {
             agent: None,
             is_served: false,
             votes: false,
-            is_asking: false,
-            renewing: Backoff::default(),
-            starting: Backoff::default(),
-            agent_starting: Backoff::default(),
+            is_waiting_for_manager: false,
+            renewing: Retry::default(),
+            starting: Retry::default(),
+            agent_starting: Retry::default(),
             waiting: None,
             events,
             watchers: JoinSet::new(),
@@ -120,14 +129,14 @@ impl Member {
         self.tls.identity().role
     }
 
-    pub fn standing(&self, now_ms: i64) -> MembershipState {
+    pub fn membership(&self, now_ms: i64) -> MembershipState {
         if self.tls.facts().not_after_ms <= now_ms {
             return MembershipState::Error(format!(
                 "{} Or run `wardroom swarm join` here with a token: the node then keeps its id.",
                 messages::EXPIRED
             ));
         }
-        match (&self.starting.trouble, &self.agent_starting.trouble) {
+        match (&self.starting.last_error, &self.agent_starting.last_error) {
             (Some(why), _) | (None, Some(why)) => return MembershipState::Error(why.clone()),
             (None, None) => {}
         }
@@ -148,35 +157,38 @@ impl Member {
         recorded.is_some_and(|address| address != self.manifest.advertise)
     }
 
-    pub fn told(&self) -> Instructions {
-        let told = self.agent.as_ref().map(Agent::instructions);
-        told.map(|told| told.borrow().clone()).unwrap_or_default()
+    pub fn instructions(&self) -> Instructions {
+        let receiver = self.agent.as_ref().map(Agent::instructions);
+        receiver.map(|receiver| receiver.borrow().clone()).unwrap_or_default()
     }
 
     /// Sends an event for every new instruction to the agent, and when a manager serves it.
     pub fn watch_agent(&mut self, agent: Agent) {
-        let (mut told, mut served_by, tell) = (agent.instructions(), agent.served_by(), self.events.clone());
+        let mut instructions = agent.instructions();
+        let mut served_by = agent.served_by();
+        let events = self.events.clone();
         self.agent = Some(agent);
         self.watchers.spawn(async move {
-            while told.changed().await.is_ok() {
-                tell.tell(NodeEvent::Told);
+            while instructions.changed().await.is_ok() {
+                events.send(NodeEvent::Instructions);
             }
         });
-        let tell = self.events.clone();
+        let events = self.events.clone();
         self.watchers.spawn(async move {
             if served_by.wait_for(Option::is_some).await.is_ok() {
-                tell.tell(NodeEvent::Served);
+                events.send(NodeEvent::Served);
             }
         });
     }
 
     /// A node key that was on the disk in clear has to be replaced once it is encrypted.
     pub fn take_keys(&mut self, keys: OpenManagerKeys) {
-        let (mut exposed, tell) = (keys.exposed(), self.events.clone());
+        let mut exposed = keys.exposed();
+        let events = self.events.clone();
         self.keys = Some(keys);
         self.watchers.spawn(async move {
             while exposed.wait_for(|was| *was).await.is_ok() {
-                tell.tell(NodeEvent::Due);
+                events.send(NodeEvent::Due);
                 if exposed.wait_for(|was| !*was).await.is_err() {
                     return;
                 }
@@ -184,26 +196,28 @@ impl Member {
         });
     }
 
-    pub fn watch_manager(&mut self, manager: Manager, environment: &DaemonEnvironment) {
-        let (mut status, failure) = (manager.status(), manager.failure());
+    pub fn watch_manager(&mut self, manager: Manager, store: PathBuf, environment: &DaemonEnvironment) {
+        self.watchers.spawn(group_users::write_marker(manager.replica().clone(), store));
+        let mut status = manager.status();
+        let failure = manager.failure();
         self.watchers.spawn(advertised_address::watch(
-            manager.troubles(),
+            manager.problems(),
             environment.net.clone(),
             self.tls.clone(),
             self.manifest.clone(),
             environment.hostname.clone(),
         ));
         self.manager = Some(manager);
-        let tell = self.events.clone();
+        let events = self.events.clone();
         self.watchers.spawn(async move {
             if tokio::time::timeout(NEWCOMER, status.wait_for(votes)).await.is_err() {
-                tell.tell(NodeEvent::Due);
+                events.send(NodeEvent::Due);
             }
             if status.wait_for(votes).await.is_ok() {
-                tell.tell(NodeEvent::Votes);
+                events.send(NodeEvent::Votes);
             }
         });
-        self.watchers.spawn(tell_failure(failure, self.events.clone()));
+        self.watchers.spawn(report_failure(failure, self.events.clone()));
     }
 
     /// Without its timer, the certificate counts as due for renewal.
@@ -219,46 +233,48 @@ impl Member {
         let due_ms = point_ms(&self.tls.facts(), random_percent(&*environment.random));
         // Only a manager can replace a certificate that is not valid yet, because the others refuse it.
         let from_ms = if self.role() == Role::Manager { self.tls.facts().not_before_ms } else { i64::MIN };
-        let (clock, tell) = (environment.clock.clone(), self.events.clone());
+        let clock = environment.clock.clone();
+        let events = self.events.clone();
         self.timer = Some(self.watchers.spawn(async move {
             sleep_during(&*clock, from_ms..due_ms).await;
-            tell.tell(NodeEvent::Due);
+            events.send(NodeEvent::Due);
         }));
     }
 
     /// Sends a request to the managers in the background. Only one request may be open at a time.
     pub fn ask(&mut self, question: impl Future<Output = NodeEvent> + Send + 'static) {
-        self.is_asking = true;
-        let tell = self.events.clone();
-        self.watchers.spawn(async move { tell.tell(question.await) });
+        self.is_waiting_for_manager = true;
+        let events = self.events.clone();
+        self.watchers.spawn(async move { events.send(question.await) });
     }
 
-    pub fn retry_later(&mut self, failed: impl FnOnce(&mut Self) -> &mut Backoff) {
-        let (pause, tell) = (failed(self).failed(), self.events.clone());
+    pub fn retry_later(&mut self, failed: impl FnOnce(&mut Self) -> &mut Retry) {
+        let pause = failed(self).failed();
+        let events = self.events.clone();
         self.watchers.spawn(async move {
             tokio::time::sleep(pause).await;
-            tell.tell(NodeEvent::Retry);
+            events.send(NodeEvent::Retry);
         });
     }
 
-    /// Answers `reply` when the node is active, or after `patience` with Docker's timeout message.
-    pub fn wait(&mut self, answer: v1::JoinResponse, reply: Reply<v1::JoinResponse>, patience: Duration) {
+    /// Answers `reply` when the node is active, or after `timeout` with Docker's timeout message.
+    pub fn wait(&mut self, answer: v1::JoinResponse, reply: Reply<v1::JoinResponse>, timeout: Duration) {
         self.waiting = Some((answer, reply));
-        let tell = self.events.clone();
+        let events = self.events.clone();
         self.watchers.spawn(async move {
-            tokio::time::sleep(patience).await;
-            tell.tell(NodeEvent::Patience);
+            tokio::time::sleep(timeout).await;
+            events.send(NodeEvent::JoinTimedOut);
         });
     }
 }
 
-async fn tell_failure(mut failure: watch::Receiver<Option<String>>, tell: EventSender) {
+async fn report_failure(mut failure: watch::Receiver<Option<String>>, events: EventSender) {
     let reason = match failure.wait_for(Option::is_some).await {
         Ok(reason) => reason.clone().unwrap_or_default(),
         // The manager was stopped and has not failed.
         Err(_closed) => return,
     };
-    tell.tell(NodeEvent::Failed(reason));
+    events.send(NodeEvent::Failed(reason));
 }
 
 #[cfg(test)]
@@ -267,14 +283,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_fails_is_tried_later_and_later() {
-        let mut trial = Backoff::default();
-        assert!(trial.is_due());
-        let pauses: Vec<u64> = (0..8).map(|_| trial.failed().as_secs()).collect();
+        let mut retry = Retry::default();
+        assert!(retry.is_due());
+        let pauses: Vec<u64> = (0..8).map(|_| retry.failed().as_secs()).collect();
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
-        assert!(!trial.is_due());
+        assert!(!retry.is_due());
         tokio::time::advance(PAUSE_MAX).await;
-        assert!(trial.is_due());
-        trial.succeeded();
-        assert_eq!(trial.failed(), PAUSE_MIN);
+        assert!(retry.is_due());
+        retry.succeeded();
+        assert_eq!(retry.failed(), PAUSE_MIN);
     }
 }

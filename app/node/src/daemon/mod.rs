@@ -1,14 +1,13 @@
-//! Runs one node, with a manager, an agent or both. For `wardroom daemon` it is the node of this machine, which can also
-//! run without a cluster until it creates or joins one. An embedded cluster runs several of them. Requests on the socket
-//! and instructions from the managers change a node while it runs.
+//! Runs one node, with a manager, an agent or both. For `wardroom daemon` it is the node of this machine, which can
+//! also run without a cluster until it creates or joins one. An embedded cluster runs several of them. Requests on the
+//! socket and instructions from the managers change a node while it runs.
 //!
 //! ```text
-//! run ─> socket ─> control_router ─> the manager's Control API, or an error with the reason why there is none
+//! run ─> server ─> the manager's Control API, or an error with the reason why there is none
 //!            └───> grpc_service ─> requests ─┐
-//! agent, manager, clock ───> events ─────────┴─> supervisor ─> resume, init, join, leave, force_new_cluster, restore
-//!                                                    ├───────> lock (locks and unlocks the manager)
-//!                                                    └───────> reconcile ─> renew, promotion, removal
-//! state_dir (directory, lock) · manifest (unfinished step) · start_node (manager and agent)
+//! agent, manager, clock ───> events ─────────┴─> supervisor ─> changes: init, join, leave, lock, renew and so on
+//!                                                    └───────> reconcile: promotion, demotion, removal
+//! state_dir (directory, lock) · start_node (manager and agent)
 //! ```
 //!
 //! A change that must not stay half done is written to the manifest before it begins, so that the next start finishes
@@ -16,21 +15,11 @@
 
 mod address;
 mod advertised_address;
-mod force_new_cluster;
+mod changes;
 mod grpc_service;
-mod init;
-mod join;
-mod leave;
-mod lock;
-pub(crate) mod manifest;
 mod member;
-pub(crate) mod messages;
-pub(crate) mod node_status;
 mod panics;
 mod reconcile;
-mod renew;
-pub(crate) mod requests;
-mod resume;
 mod run;
 mod self_test;
 pub(crate) mod start_node;

@@ -1,5 +1,5 @@
-//! Ends the daemon after a panic in any task or thread. The runtime would go on without that task, and the node would look
-//! healthy without doing all of its work.
+//! Ends the daemon after a panic in any task or thread. The runtime would go on without that task, and the node would
+//! look healthy without doing all of its work.
 
 use std::time::Duration;
 

@@ -3,18 +3,19 @@
 
 use wardroom_agent::{Instructions, manager_client};
 use wardroom_ca::{KeyRequest, NodeFiles, NodeTls, Role};
+use wardroom_manager::issuer;
 use wardroom_manager::{FetchError, Manager, Seams, fetch_keys};
 use wardroom_report::Report;
 
-use super::manifest::{NodeRole, Phase};
+use super::changes::resume::start_agent;
 use super::member::{Member, votes};
-use super::requests::NodeEvent;
-use super::resume::start_agent;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::{Node, Supervisor, stop_agent};
+use crate::files::manifest::{NodeRole, Phase};
 use crate::refusal::Refusal;
-use crate::{explain, issuer};
+use crate::reports::explain;
+use crate::requests::NodeEvent;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NeededAction {
@@ -40,19 +41,19 @@ pub struct CertificateState {
 /// Ignores instructions that the certificate already fulfils, because they are outdated. A manager is demoted before it
 /// can be removed. Therefore a manager that is still a voter with a leader was not removed by its own cluster, and must
 /// not delete its data.
-pub fn wish(shown: CertificateState, told: &Instructions) -> NeededAction {
-    if let Some(words) = &told.removed {
+pub fn needed_action(shown: CertificateState, instructions: &Instructions) -> NeededAction {
+    if let Some(words) = &instructions.removed {
         return if shown.is_led { NeededAction::Doubt } else { NeededAction::Gone(words.clone()) };
     }
-    let has_other_role = told.desired_role.is_some_and(|desired| desired != shown.role);
-    let has_old_root = told.renew && !shown.is_of_newest_root;
+    let has_other_role = instructions.desired_role.is_some_and(|desired| desired != shown.role);
+    let has_old_root = instructions.renew && !shown.is_of_newest_root;
     if has_other_role || has_old_root || shown.is_due { NeededAction::Renew } else { NeededAction::Nothing }
 }
 
 /// The managers' addresses without duplicates. Those from the session come first, because they begin with the leader.
-pub fn managers_to_ask(told: &[String], known: &[String]) -> Vec<String> {
+pub fn managers_to_ask(announced: &[String], known: &[String]) -> Vec<String> {
     let mut addresses: Vec<String> = Vec::new();
-    for address in told.iter().chain(known).filter(|address| !address.is_empty()) {
+    for address in announced.iter().chain(known).filter(|address| !address.is_empty()) {
         if !addresses.contains(address) {
             addresses.push(address.clone());
         }
@@ -64,18 +65,19 @@ impl Supervisor {
     /// Saves the managers' addresses and the trusted roots. Roots are durable before they are used.
     pub fn apply_instructions(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
-        let told = member.told();
+        let instructions = member.instructions();
         // Their order only tells which one leads, which changes too often to be saved.
         let known = &member.manifest.managers;
-        let is_same = told.managers.len() == known.len() && told.managers.iter().all(|told| known.contains(told));
-        if !told.managers.is_empty() && !is_same {
-            member.manifest.managers.clone_from(&told.managers);
+        let is_same = instructions.managers.len() == known.len()
+            && instructions.managers.iter().all(|address| known.contains(address));
+        if !instructions.managers.is_empty() && !is_same {
+            member.manifest.managers.clone_from(&instructions.managers);
             if let Err(error) = member.manifest.write(self.home.dir()) {
                 tracing::warn!(%error, "cannot save the managers' addresses; the next start uses the previous ones");
             }
         }
-        if !told.roots_pem.is_empty() && told.roots_pem != member.roots_pem {
-            let trusted = trust(member, &self.home.identity(), told.roots_pem);
+        if !instructions.roots_pem.is_empty() && instructions.roots_pem != member.roots_pem {
+            let trusted = trust(member, &self.home.identity(), instructions.roots_pem);
             if let Err(report) = trusted {
                 tracing::error!(%report, "cannot install the cluster's new roots; the previous ones stay trusted");
             }
@@ -85,8 +87,8 @@ impl Supervisor {
     /// Takes the next steps, or sends a request to the managers. Their answer leads to another call.
     pub async fn reconcile(&mut self) {
         let Node::Member(member) = &self.node else { return };
-        let wish = wish(shown(member), &member.told());
-        match &wish {
+        let action = needed_action(shown(member), &member.instructions());
+        match &action {
             NeededAction::Gone(words) => return self.handle_removal(words).await,
             NeededAction::Doubt => return self.restart_agent().await,
             NeededAction::Nothing | NeededAction::Renew => {}
@@ -98,7 +100,7 @@ impl Supervisor {
         if member.agent.is_none() && member.agent_starting.is_due() {
             start_agent(&self.environment, member);
         }
-        if wish == NeededAction::Renew && !member.is_asking && member.renewing.is_due() {
+        if action == NeededAction::Renew && !member.is_waiting_for_manager && member.renewing.is_due() {
             ask_for_certificate(member, &self.environment);
         }
     }
@@ -106,7 +108,7 @@ impl Supervisor {
     /// Starts the manager if it has its keys. Otherwise requests the cluster's keys.
     async fn start_manager(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
-        if !member.starting.is_due() || member.is_asking {
+        if !member.starting.is_due() || member.is_waiting_for_manager {
             return;
         }
         let Some(keys) = member.keys.clone() else {
@@ -133,7 +135,7 @@ impl Supervisor {
         if let Some(note) = self.unlocked.take() {
             manager.note(note);
         }
-        member.watch_manager(manager, &self.environment);
+        member.watch_manager(manager, self.home.store(), &self.environment);
         self.replace_refused_certificate();
     }
 
@@ -142,15 +144,17 @@ impl Supervisor {
     pub fn replace_refused_certificate(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
         let Some(manager) = &member.manager else { return };
-        let (facts, now_ms) = (member.tls.facts(), self.environment.clock.now_ms());
-        let (node_id, random) = (&member.manifest.node_id, &*self.environment.random);
+        let facts = member.tls.facts();
+        let now_ms = self.environment.clock.now_ms();
+        let node_id = &member.manifest.node_id;
+        let random = &*self.environment.random;
         let shown = match issuer::replacement(manager, node_id, member.role(), Some(&facts), now_ms, random) {
             Ok(None) => return,
             // With a clock that is years behind, the new certificate may not fit its root. It must not be saved then.
             Ok(Some((files, _))) => {
                 self.environment.tls(&files).and_then(|_| show(member, &self.home, &files, NodeRole::Manager))
             }
-            Err(report) => Err(report),
+            Err(error) => Err(explain(&error)),
         };
         match shown {
             Ok(()) => {
@@ -165,7 +169,7 @@ impl Supervisor {
     /// `files` is the new identity of a worker that is being promoted.
     pub fn keys_received(&mut self, files: Option<Box<NodeFiles>>, answer: Result<wardroom_keys::Keyring, FetchError>) {
         let Node::Member(member) = &mut self.node else { return };
-        member.is_asking = false;
+        member.is_waiting_for_manager = false;
         let made = answer
             .map_err(|error| explain(&error))
             .and_then(|keyring| self.environment.create_keys(&self.home, keyring));
@@ -250,7 +254,7 @@ pub fn show(member: &mut Member, home: &StateDir, files: &NodeFiles, role: NodeR
 
 fn did_not_start(member: &mut Member, report: Report) {
     tracing::error!(%report, "the manager of this node could not be started; retrying");
-    member.starting.trouble = Some(Refusal::from(report).text);
+    member.starting.last_error = Some(Refusal::from(report).text);
     member.retry_later(|member| &mut member.starting);
 }
 
@@ -262,7 +266,8 @@ fn ask_for_certificate(member: &mut Member, environment: &DaemonEnvironment) {
         // The state does not keep the address of a worker, but needs it when the worker is promoted again.
         address: member.manifest.advertise.clone(),
     };
-    let (environment, tls) = (environment.clone(), member.tls.clone());
+    let environment = environment.clone();
+    let tls = member.tls.clone();
     let addresses = addresses(member);
     member.ask(async move {
         let answer = manager_client::call(&*environment.net, &tls, &addresses, &message).await;
@@ -277,7 +282,9 @@ pub fn ask_for_keys(
     files: Option<Box<NodeFiles>>,
     seams: Result<Seams, Report>,
 ) -> Result<(), Report> {
-    let (seams, manifest, addresses) = (seams?, member.manifest.clone(), addresses(member));
+    let seams = seams?;
+    let manifest = member.manifest.clone();
+    let addresses = addresses(member);
     tracing::info!(node = manifest.node_id, "asking for the cluster's keys");
     member.ask(async move {
         let answer = fetch_keys(&seams, &tls, &manifest.cluster_id, &manifest.node_id, &addresses).await;
@@ -289,7 +296,7 @@ pub fn ask_for_keys(
 /// Returns the managers' addresses. The node's own manager comes last, because it may be the one that does not run.
 pub fn addresses(member: &Member) -> Vec<String> {
     let own = &member.manifest.advertise;
-    let mut addresses = managers_to_ask(&member.told().managers, &member.manifest.managers);
+    let mut addresses = managers_to_ask(&member.instructions().managers, &member.manifest.managers);
     addresses.retain(|address| address != own);
     if member.manager.is_some() {
         addresses.push(own.clone());
@@ -303,23 +310,27 @@ mod tests {
 
     #[test]
     fn a_certificate_is_requested_for_a_new_role_a_new_root_or_by_age() {
-        let told = Instructions::default();
+        let instructions = Instructions::default();
         let worker = CertificateState { role: Role::Worker, is_of_newest_root: true, is_due: false, is_led: false };
         let due = CertificateState { is_due: true, ..worker };
-        assert_eq!(wish(worker, &told), NeededAction::Nothing);
-        assert_eq!(wish(due, &told), NeededAction::Renew);
-        let promoted = Instructions { desired_role: Some(Role::Manager), ..told.clone() };
+        assert_eq!(needed_action(worker, &instructions), NeededAction::Nothing);
+        assert_eq!(needed_action(due, &instructions), NeededAction::Renew);
+        let promoted = Instructions { desired_role: Some(Role::Manager), ..instructions.clone() };
         let manager = CertificateState { role: Role::Manager, ..worker };
-        assert_eq!(wish(worker, &promoted), NeededAction::Renew);
-        assert_eq!(wish(manager, &promoted), NeededAction::Nothing, "the node has this role already");
-        let rotated = Instructions { renew: true, ..told.clone() };
+        assert_eq!(needed_action(worker, &promoted), NeededAction::Renew);
+        assert_eq!(needed_action(manager, &promoted), NeededAction::Nothing, "the node has this role already");
+        let rotated = Instructions { renew: true, ..instructions.clone() };
         let old = CertificateState { is_of_newest_root: false, ..worker };
-        assert_eq!(wish(old, &rotated), NeededAction::Renew);
-        assert_eq!(wish(worker, &rotated), NeededAction::Nothing, "the certificate is of the new root already");
+        assert_eq!(needed_action(old, &rotated), NeededAction::Renew);
+        assert_eq!(
+            needed_action(worker, &rotated),
+            NeededAction::Nothing,
+            "the certificate is of the new root already"
+        );
         let removed = Instructions { removed: Some("bye".into()), ..promoted };
-        assert_eq!(wish(due, &removed), NeededAction::Gone("bye".into()));
+        assert_eq!(needed_action(due, &removed), NeededAction::Gone("bye".into()));
         let led = CertificateState { is_led: true, ..manager };
-        assert_eq!(wish(led, &removed), NeededAction::Doubt);
+        assert_eq!(needed_action(led, &removed), NeededAction::Doubt);
     }
 
     #[test]

@@ -14,8 +14,9 @@ use super::self_test;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::Supervisor;
-use crate::local_server::{self, LocalServer};
-use crate::{logging, socket, unlocking};
+use crate::server::local_server::{self, LocalServer};
+use crate::server::socket;
+use crate::{logging, unlocking};
 
 #[derive(Debug)]
 pub struct DaemonOptions {
@@ -68,7 +69,7 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
         let read_only = socket::bind_unused(&local_server::read_only_socket(&path), readers).await?;
         docker_sockets.extend([(full, Access::Full), (read_only, Access::ReadOnly)]);
     }
-    let service_paths = local_server::beside(&path, "files");
+    let service_paths = local_server::sibling_path(&path, "files");
     environment.facts = self_test::at_start(service_paths.clone()).await;
     environment.facts.insert(SERVICE_PATHS_FACT.to_owned(), service_paths.display().to_string());
     environment.service_paths = Some(service_paths);
@@ -84,17 +85,17 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
         biased;
         () = asked => {
             tracing::info!("received a signal, stopping the daemon");
-            tell_systemd(NotifyState::Stopping);
+            notify_systemd(NotifyState::Stopping);
             node.stop().await
         }
         place = panicked => Err(panics::stop_after(&place, node).await),
         begun = async {
             node.begun().await?;
             locks.try_credential(unlocking::credential()).await;
-            tell_systemd(NotifyState::Ready);
+            notify_systemd(NotifyState::Ready);
             while status.changed().await.is_ok() {
                 let line = status.borrow_and_update().line();
-                tell_systemd(NotifyState::Status(&line));
+                notify_systemd(NotifyState::Status(&line));
             }
             Err(node.failed().await)
         } => begun,
@@ -104,8 +105,8 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
 }
 
 /// Does nothing without systemd.
-fn tell_systemd(news: NotifyState<'_>) {
-    if let Err(error) = sd_notify::notify(&[news]) {
+fn notify_systemd(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
         tracing::debug!(%error, "systemd could not be notified");
     }
 }

@@ -1,4 +1,5 @@
-//! Tests this machine from inside the daemon, under the restrictions of its unit: at the start, and for `wardroom doctor`.
+//! Tests this machine from inside the daemon, under the restrictions of its unit: at the start, and for `wardroom
+//! doctor`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,8 +15,8 @@ use wardroom_api::{Net, v1};
 use wardroom_ca::{ExpectPeer, NodeTls};
 
 use super::advertised_address::{self, LoopbackNet};
-use super::manifest::Manifest;
 use super::start_node::OWN_EXECUTABLE;
+use crate::files::manifest::Manifest;
 
 /// How long a manager may take to answer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

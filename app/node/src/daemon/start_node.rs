@@ -14,13 +14,13 @@ use wardroom_manager::{Manager, ManagerConfig, Seams, StartError, Timing};
 use wardroom_report::Report;
 
 use super::advertised_address::LoopbackNet;
-use super::manifest::{Manifest, NodeRole};
 use super::reconcile::managers_to_ask;
 use super::state_dir::{StateDir, cannot_use};
-use crate::embedded::faults::Faults;
-use crate::explain_with;
+use crate::faults::Faults;
+use crate::files::key_store::OpenManagerKeys;
+use crate::files::manifest::{Manifest, NodeRole};
 use crate::hooks::FolderHooks;
-use crate::key_store::OpenManagerKeys;
+use crate::reports::explain_with;
 use crate::unlocking::Locks;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -43,6 +43,8 @@ pub struct DaemonEnvironment {
     pub facts: BTreeMap<String, String>,
     pub timing: Timing,
     pub faults: Faults,
+    /// Whether the node shares its process with the others of a demo or a local cluster.
+    pub is_embedded: bool,
     pub locks: Locks,
 }
 
@@ -64,6 +66,7 @@ impl DaemonEnvironment {
             facts: BTreeMap::new(),
             timing: Timing::fast(),
             faults: Faults::default(),
+            is_embedded: false,
         })
     }
 
@@ -90,6 +93,7 @@ impl DaemonEnvironment {
             advertise: manifest.advertise.clone(),
             timing: self.timing,
             kept_entries: KEPT_ENTRIES,
+            is_embedded: self.is_embedded,
         }
     }
 

@@ -7,22 +7,22 @@
 //! manager/         a manager's keyring, encrypted log and snapshots
 //! ```
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use wardroom_ca::durable_file::{overwrite, remove, sync_folder_of};
 use wardroom_ca::{CertificateFacts, Identity, KeyRequest, KeyStorage, NodeFiles};
 use wardroom_keys::Random;
 use wardroom_report::private_file::{self, LOST_AND_FOUND};
 use wardroom_report::{Exit, Report};
 
-use super::manifest::{MANIFEST, Manifest};
-use crate::dir_lock::{self, LOCK, Lock, LockOutcome};
-use crate::embedded::manifest as embedded;
-use crate::key_store::{KEYRING, OpenManagerKeys};
-use crate::{explain, explain_with, hooks};
+use crate::files::delete::shred;
+use crate::files::dir_lock::{self, LOCK, Lock, LockOutcome};
+use crate::files::key_store::{KEYRING, OpenManagerKeys};
+use crate::files::manifest::{CLUSTER_MANIFEST, MANIFEST, Manifest};
+use crate::hooks;
+use crate::reports::{explain, explain_with};
 
 pub const IDENTITY: &str = "identity";
 pub const STORE: &str = "manager";
@@ -168,7 +168,7 @@ fn make(folder: &Path) -> io::Result<()> {
 
 /// Refuses a directory that has no manifest, but files that no node would create.
 fn check_contents(dir: &Path) -> Result<(), Report> {
-    if dir.join(embedded::MANIFEST).exists() {
+    if dir.join(CLUSTER_MANIFEST).exists() {
         return Err(Report::new(
             Exit::Conflict,
             format!("{} contains an embedded cluster of `wardroom` or `wardroom demo`", dir.display()),
@@ -216,38 +216,6 @@ pub fn cannot_use(dir: &Path, error: &io::Error) -> Report {
     dir_lock::cannot_use(dir, error, "--state-dir")
 }
 
-/// Deletes a file if it exists. Durable on return.
-pub fn forget(path: &Path) -> io::Result<()> {
-    remove(path)?;
-    sync_folder_of(path)
-}
-
-/// Deletes a folder with its contents, and overwrites each file first. Durable on return. Does nothing if the folder
-/// does not exist.
-///
-/// Overwriting may not reach the old blocks on disks that relocate them. Therefore secret data is encrypted, and its
-/// keys are deleted first.
-pub fn shred(folder: &Path) -> io::Result<()> {
-    match fs::symlink_metadata(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error),
-        Ok(found) if !found.is_dir() => {
-            // Links are not followed, and special files have no content.
-            if found.is_file() {
-                overwrite(&OpenOptions::new().write(true).open(folder)?)?;
-            }
-            return forget(folder);
-        }
-        Ok(_) => {}
-    }
-    for entry in fs::read_dir(folder)? {
-        shred(&entry?.path())?;
-    }
-    File::open(folder)?.sync_all()?;
-    fs::remove_dir(folder)?;
-    sync_folder_of(folder)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
@@ -255,8 +223,8 @@ mod tests {
     use wardroom_ca::durable_file::replace;
     use wardroom_keys::SeededRandom;
 
-    use super::super::manifest::{NodeRole, Phase};
     use super::*;
+    use crate::files::manifest::{NodeRole, Phase};
 
     fn opened(dir: &Path) -> StateDir {
         StateDir::open(&dir.join("state")).unwrap()
@@ -296,7 +264,7 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path().join("state");
         DirBuilder::new().mode(0o700).create(&dir).unwrap();
-        for (name, word) in [(embedded::MANIFEST, "embedded"), ("letter.txt", "letter.txt")] {
+        for (name, word) in [(CLUSTER_MANIFEST, "embedded"), ("letter.txt", "letter.txt")] {
             fs::write(dir.join(name), "dear").unwrap();
             let report = StateDir::open(&dir).err().unwrap();
             assert!(report.message.contains(word), "{}", report.message);
@@ -341,8 +309,8 @@ mod tests {
         }
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-        forget(&path).unwrap();
-        forget(&path).unwrap();
+        crate::files::delete::delete_file(&path).unwrap();
+        crate::files::delete::delete_file(&path).unwrap();
         assert!(!path.exists());
     }
 
@@ -358,7 +326,8 @@ mod tests {
     #[test]
     fn a_folder_is_deleted_with_its_contents_but_not_the_targets_of_links() {
         let dir = tempfile::tempdir().unwrap();
-        let (folder, outside) = (dir.path().join("raft"), dir.path().join("outside"));
+        let folder = dir.path().join("raft");
+        let outside = dir.path().join("outside");
         fs::create_dir_all(folder.join("deep")).unwrap();
         fs::write(folder.join("deep/segment"), vec![7; 100_000]).unwrap();
         fs::write(&outside, "stays").unwrap();
@@ -372,7 +341,8 @@ mod tests {
     #[test]
     fn a_file_is_overwritten_before_it_is_deleted() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, other_name) = (dir.path().join("key"), dir.path().join("other"));
+        let path = dir.path().join("key");
+        let other_name = dir.path().join("other");
         fs::write(&path, "secret").unwrap();
         // A second link keeps the bytes readable.
         fs::hard_link(&path, &other_name).unwrap();

@@ -1,5 +1,5 @@
-//! Owns a node, and makes one change to it at a time. Changes are requested by an administrator, by the managers or by a
-//! timer. Separate watcher tasks wait for other nodes, so that the supervisor is not blocked.
+//! Owns a node, and makes one change to it at a time. Changes are requested by an administrator, by the managers or by
+//! a timer. Separate watcher tasks wait for other nodes, so that the supervisor is not blocked.
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -9,20 +9,22 @@ use tonic::service::Routes;
 use wardroom_manager::LockEvent;
 use wardroom_report::Report;
 
-use super::manifest::Manifest;
-use super::member::{Backoff, Member};
-use super::messages;
-use super::node_status::{MembershipState, NodeStatus};
+use super::member::{Member, Retry};
 use super::reconcile::addresses;
-use super::requests::{DaemonRequest, EventSender, NodeEvent};
 use super::self_test::Connections;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
-use crate::control_router::ControlRouter;
-use crate::key_store::OpenManagerKeys;
+use crate::files::key_store::OpenManagerKeys;
+use crate::files::manifest::Manifest;
+use crate::messages;
+use crate::node_status::{MembershipState, NodeStatus};
+use crate::publish::publish;
 use crate::refusal::{Refusal, Reply, ask};
+use crate::requests::{DaemonRequest, EventSender, NodeEvent};
+use crate::server::control_router::ControlRouter;
+use crate::server::group_users;
 use crate::unlocking::{self, Listed};
-use crate::{chain, publish};
+use wardroom_agent::manager_client::chain;
 
 const ORDERS: usize = 16;
 /// The state of a node until its directory was read.
@@ -49,7 +51,7 @@ pub struct Supervisor {
     pub node: Node,
     pub router: ControlRouter,
     /// Failed attempts to erase a removed node.
-    pub erasing: Backoff,
+    pub erasing: Retry,
     /// The node's new advertise address, if the administrator has set one.
     pub advertise: Option<String>,
     /// The audit record of the unlock, until the manager runs and can write it.
@@ -62,23 +64,23 @@ pub struct Supervisor {
     /// Takes the requests that [`Self::serve`] handles.
     orders: mpsc::Sender<DaemonRequest>,
     ordered: mpsc::Receiver<DaemonRequest>,
-    news: mpsc::UnboundedReceiver<(u64, NodeEvent)>,
-    tell: mpsc::UnboundedSender<(u64, NodeEvent)>,
+    event_receiver: mpsc::UnboundedReceiver<(u64, NodeEvent)>,
+    events: mpsc::UnboundedSender<(u64, NodeEvent)>,
     numbers: u64,
 }
 
 impl Supervisor {
     pub fn new(environment: DaemonEnvironment, home: StateDir) -> Self {
         let machine = NodeStatus::inactive(&environment.hostname, home.dir());
-        let local = watch::Sender::new(NodeStatus { standing: STARTING, ..machine });
+        let local = watch::Sender::new(NodeStatus { membership: STARTING, ..machine });
         let (orders, ordered) = mpsc::channel(ORDERS);
-        let (tell, news) = mpsc::unbounded_channel();
+        let (events, event_receiver) = mpsc::unbounded_channel();
         Self {
-            router: ControlRouter::new(local.subscribe(), NodeStatus::is_passing, messages::no_manager),
+            router: ControlRouter::new(local.subscribe(), NodeStatus::is_transient, messages::no_manager),
             environment,
             home,
             node: Node::None,
-            erasing: Backoff::default(),
+            erasing: Retry::default(),
             advertise: None,
             unlocked: None,
             stop: CancellationToken::new(),
@@ -86,8 +88,8 @@ impl Supervisor {
             connections: watch::Sender::new(None),
             orders,
             ordered,
-            news,
-            tell,
+            event_receiver,
+            events,
             numbers: 0,
         }
     }
@@ -107,11 +109,13 @@ impl Supervisor {
             self.environment.service_paths.clone(),
         ));
         let own = own.add_service(unlocking::service(locks, self.router.clone(), self.requests(), close));
-        self.router.clone().behind(own)
+        self.router.clone().behind(group_users::guarded(own, self.router.clone(), &self.home.store()))
     }
 
     pub fn start(self) -> RunningNode {
-        let (status, orders, stop) = (self.local.subscribe(), self.requests(), self.stop.clone());
+        let status = self.local.subscribe();
+        let orders = self.requests();
+        let stop = self.stop.clone();
         RunningNode { status, orders, stop, running: tokio::spawn(self.run()) }
     }
 
@@ -131,7 +135,7 @@ impl Supervisor {
                 biased;
                 () = stop.cancelled() => return Ok(()),
                 () = self.erasing.due() => self.erase_removed(),
-                Some((number, news)) = self.news.recv() => self.handle_event(number, news).await?,
+                Some((number, event)) = self.event_receiver.recv() => self.handle_event(number, event).await?,
                 Some(order) = self.ordered.recv() => Box::pin(self.handle_request(order)).await,
             }
             self.publish();
@@ -140,7 +144,7 @@ impl Supervisor {
 
     pub fn member(&mut self, manifest: Manifest, tls: wardroom_ca::NodeTls, keys: Option<OpenManagerKeys>) -> Member {
         self.numbers += 1;
-        let events = EventSender { number: self.numbers, news: self.tell.clone() };
+        let events = EventSender { number: self.numbers, channel: self.events.clone() };
         let mut member = Member::new(manifest, tls, events);
         member.watch_certificate(&self.environment);
         if let Some(keys) = keys {
@@ -152,7 +156,7 @@ impl Supervisor {
     /// Publishes the new state of the node before the reply, so that the caller can query it at once.
     async fn handle_request(&mut self, order: DaemonRequest) {
         let step = order.step();
-        self.local.send_modify(|local| local.standing = MembershipState::Changing(step));
+        self.local.send_modify(|local| local.membership = MembershipState::Changing(step));
         match order {
             DaemonRequest::Init(request, actor, reply) => {
                 let outcome = Box::pin(self.init(request, &actor)).await;
@@ -186,15 +190,15 @@ impl Supervisor {
     }
 
     /// Handles an event of the current node. Fails only if the process has to be restarted.
-    async fn handle_event(&mut self, number: u64, news: NodeEvent) -> Result<(), Report> {
+    async fn handle_event(&mut self, number: u64, event: NodeEvent) -> Result<(), Report> {
         let Node::Member(member) = &mut self.node else {
             return Ok(());
         };
         if member.events.number != number {
             return Ok(());
         }
-        match news {
-            NodeEvent::Told => self.apply_instructions(),
+        match event {
+            NodeEvent::Instructions => self.apply_instructions(),
             NodeEvent::Served => member.is_served = true,
             NodeEvent::Votes => {
                 member.votes = true;
@@ -206,14 +210,14 @@ impl Supervisor {
             }
             NodeEvent::Failed(reason) => {
                 return Err(Report::failure(format!("the manager has stopped: {reason}")).hint(format!(
-                    "if the disk of {} is full, make room and start the daemon again; otherwise see \
-                     `wardroom help recovery`",
+                    "keep {}, and follow `wardroom help recovery`; after a full disk, it is enough to make room and \
+                     start the daemon again",
                     self.home.dir().display()
                 )));
             }
             NodeEvent::Due => member.stop_timer(),
             NodeEvent::Retry => {}
-            NodeEvent::Patience => {
+            NodeEvent::JoinTimedOut => {
                 if let Some((_, reply)) = member.waiting.take() {
                     let _ = reply.send(Err(Refusal::new(Code::DeadlineExceeded, messages::JOIN_TIMED_OUT)));
                 }
@@ -232,7 +236,7 @@ impl Supervisor {
             Node::None => machine,
             Node::Member(member) => {
                 let ends = member.tls.facts().not_after_ms;
-                machine.of(&member.manifest, member.standing(now_ms), ends)
+                machine.of(&member.manifest, member.membership(now_ms), ends)
             }
             Node::Locked { manifest, certificate_ends_ms, .. } => {
                 machine.of(manifest, MembershipState::Locked, *certificate_ends_ms)
@@ -245,11 +249,11 @@ impl Supervisor {
             manifest: member.manifest.clone(),
             managers: addresses(member),
         }));
-        let standing = local.standing.clone();
+        let membership = local.membership.clone();
         self.environment.locks.set_cluster(&local.facts.cluster_id);
         publish(&self.local, local);
         if let Node::Member(member) = &mut self.node {
-            answer_waiting(member, &standing);
+            answer_waiting(member, &membership);
         }
     }
 
@@ -310,8 +314,8 @@ pub async fn stop_agent(member: &mut Member) {
 }
 
 /// Answers a waiting `join` request once the node is active, or with the reason why it cannot run.
-fn answer_waiting(member: &mut Member, standing: &MembershipState) {
-    let answer = match standing {
+fn answer_waiting(member: &mut Member, membership: &MembershipState) {
+    let answer = match membership {
         MembershipState::Active => Ok(()),
         MembershipState::Error(why) => Err(Refusal::state(why.clone())),
         _ => return,
@@ -331,7 +335,7 @@ pub struct RunningNode {
 impl RunningNode {
     /// Waits until the node has resumed what its state directory describes. After an error it has ended.
     pub async fn begun(&mut self) -> Result<(), Report> {
-        let begun = self.status.wait_for(|status| status.standing != STARTING).await.is_ok();
+        let begun = self.status.wait_for(|status| status.membership != STARTING).await.is_ok();
         if begun { Ok(()) } else { Err(self.failed().await) }
     }
 

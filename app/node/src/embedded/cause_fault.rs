@@ -13,13 +13,13 @@ use wardroom_report::sanitize::sanitize;
 
 use super::cluster_node::ClusterNode;
 use super::embedded_cluster::{Cluster, ClusterRequest};
-use super::faults::Link;
-use crate::control_router::ControlRouter;
+use crate::faults::Link;
 use crate::initial_state::system;
 use crate::refusal::{Refusal, ask};
+use crate::server::control_router::ControlRouter;
 
-/// How long the managers may take to accept a write after a fault. Shorter than the default deadline of a call. The test
-/// sets its own deadline, because an election takes long on a machine that runs many tests.
+/// How long the managers may take to accept a write after a fault. Shorter than the default deadline of a call. The
+/// test sets its own deadline, because an election takes long on a machine that runs many tests.
 const RECOVERY: Duration = Duration::from_secs(if cfg!(test) { 50 } else { 8 });
 /// Pause between two writes that measure a gap.
 const BETWEEN: Duration = Duration::from_millis(2);
@@ -129,7 +129,8 @@ fn leading_term(node: &ClusterNode) -> Option<u64> {
 
 /// Refuses a fault that the node has already, or that it cannot have now.
 fn check(node: &ClusterNode, fault: Fault) -> Result<(), Refusal> {
-    let (is_full, is_manager) = (is_disk_full(node), node.router.manager().is_some());
+    let is_full = is_disk_full(node);
+    let is_manager = node.router.manager().is_some();
     let (state, possible): (&str, &[Fault]) = match (&node.running, node.environment.faults.link()) {
         (None, _) => ("does not run", &[Fault::Start]),
         (Some(_), Link::Frozen) => ("is frozen", &[Fault::Stop, Fault::Thaw]),
@@ -154,12 +155,13 @@ fn word(fault: Fault) -> String {
     fault.as_str_name().trim_start_matches("FAULT_").to_lowercase().replace('_', "-")
 }
 
-/// Carries out `fault`, and returns the longest time without an accepted write, from the last one before it to the first
-/// one after it. `None` if none is accepted in time.
+/// Carries out `fault`, and returns the longest time without an accepted write, from the last one before it to the
+/// first one after it. `None` if none is accepted in time.
 async fn longest_gap<T>(router: &ControlRouter, fault: impl Future<Output = T>) -> (T, Option<Duration>) {
     // The managers may refuse all writes already.
     let _ = timeout(RECOVERY, write(router)).await;
-    let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
+    let mut last = Instant::now();
+    let mut longest = Duration::ZERO;
     tokio::pin!(fault);
     let outcome = loop {
         tokio::select! {
@@ -182,7 +184,8 @@ async fn write(router: &ControlRouter) {
         let leader = router.leader().await;
         let command = leader.replica().read(|state| {
             let node = state.nodes().values().next()?;
-            let (hostname, version) = (node.hostname.clone(), node.version.clone());
+            let hostname = node.hostname.clone();
+            let version = node.version.clone();
             Some(Command::DescribeNode { node: node.id.clone(), hostname, version })
         });
         let Some(command) = command else { return };

@@ -13,12 +13,13 @@ use wardroom_report::Report;
 use wardroom_report::private_file::LOST_AND_FOUND;
 
 use super::create_cluster::{self, EARLIER_MARK, NewCluster, cannot_write};
-use super::manifest::{MANIFEST, Manifest};
+use super::manifest::Manifest;
 use super::temp_dir::EPHEMERAL;
-use crate::daemon::manifest::MANIFEST as NODE_MANIFEST;
 use crate::daemon::state_dir::{IDENTITY, STORE};
-use crate::dir_lock::{self, LOCK, Lock, LockOutcome};
-use crate::key_store::KEYRING;
+use crate::files::dir_lock::{self, LOCK, Lock, LockOutcome};
+use crate::files::key_store::KEYRING;
+use crate::files::manifest::CLUSTER_MANIFEST;
+use crate::files::manifest::MANIFEST as NODE_MANIFEST;
 
 /// The longest path that a unix socket can have.
 const SOCKET_PATH_BYTES: usize = 107;
@@ -150,7 +151,7 @@ fn check_free(dir: &Path) -> Result<(), Report> {
         return Ok(());
     }
     // The last one is a temporary file that was to become the manifest.
-    let known = [LOCK, EPHEMERAL, LOST_AND_FOUND, &format!("{MANIFEST}.new")];
+    let known = [LOCK, EPHEMERAL, LOST_AND_FOUND, &format!("{CLUSTER_MANIFEST}.new")];
     match dir_lock::unknown_file(dir, &known).map_err(|error| cannot_write(dir, &error))? {
         None => Ok(()),
         Some(name) => Err(Report::failure(format!("{} contains no cluster, but other files ({name})", dir.display()))
@@ -160,7 +161,7 @@ fn check_free(dir: &Path) -> Result<(), Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::print_stderr)] // a failed unwrap is a failed test; a skip is printed
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
     use wardroom_keys::SeededRandom;
 
@@ -219,9 +220,10 @@ mod tests {
                 fs::write(scratch.path().join(node).join(file), "").unwrap();
             }
         }
-        let text = r#"{"format": 2, "cluster_id": "c1", "name": "local", "workers": [{"node_id": "n2", "hostname": "worker-1"}],
+        let text = r#"{"format": 2, "cluster_id": "c1", "name": "local",
+            "workers": [{"node_id": "n2", "hostname": "worker-1"}],
             "managers": [{"node_id": "n1", "hostname": "manager-1", "raft_id": 1, "address": "127.0.0.1:21000"}]}"#;
-        fs::write(scratch.path().join(MANIFEST), text).unwrap();
+        fs::write(scratch.path().join(CLUSTER_MANIFEST), text).unwrap();
         fs::create_dir(scratch.path().join(EARLIER_MARK)).unwrap();
         for round in 0..2 {
             let Opened::Mine(cluster_dir) = open_with_one_manager(scratch.path()).unwrap() else {
@@ -282,8 +284,7 @@ mod tests {
         for (options, hint) in [("size=16k", "make room"), ("size=4k", "make room"), ("ro", "mount it writable")] {
             let scratch = tempfile::tempdir().unwrap();
             let Some(mounted) = Mounted::with(scratch.path(), options) else {
-                eprintln!("\n*** SKIPPED {NAME}: this root may not mount ***\n");
-                return;
+                return harness::skip::skipped(NAME, "mount", "a root that may mount");
             };
             for dir in [scratch.path().to_owned(), scratch.path().join("a/b")] {
                 let report = open_with_one_manager(&dir).err().unwrap();

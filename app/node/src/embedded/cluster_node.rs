@@ -11,14 +11,14 @@ use wardroom_report::Report;
 
 use super::cluster_dir::ClusterDir;
 use super::embedded_cluster::DemoOptions;
-use super::faults::Faults;
-use crate::control_router::ControlRouter;
-use crate::daemon::manifest::{Manifest, NodeRole, Phase};
-use crate::daemon::node_status::MembershipState;
 use crate::daemon::start_node::DaemonEnvironment;
 use crate::daemon::state_dir::StateDir;
 use crate::daemon::supervisor::{RunningNode, Supervisor};
+use crate::faults::Faults;
+use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::hooks;
+use crate::node_status::MembershipState;
+use crate::server::control_router::ControlRouter;
 use crate::unlocking::Locks;
 
 pub struct ClusterNode {
@@ -44,6 +44,7 @@ impl ClusterNode {
         Self {
             dir: cluster.dir.join(hostname),
             environment: DaemonEnvironment {
+                is_embedded: true,
                 clock: Arc::clone(clock),
                 random: match seed {
                     Some(seed) => Arc::new(SeededRandom::new(seed).derive(hostname)),
@@ -91,7 +92,7 @@ impl ClusterNode {
             self.running = None;
             return Err(report);
         }
-        let MembershipState::Error(why) = running.status.borrow().standing.clone() else { return Ok(()) };
+        let MembershipState::Error(why) = running.status.borrow().membership.clone() else { return Ok(()) };
         self.stop().await;
         Err(Report::failure(format!("{} does not start: {why}", self.hostname())))
     }

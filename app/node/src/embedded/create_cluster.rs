@@ -1,5 +1,5 @@
-//! Creates an embedded cluster on disk: root, keys and node identities. The cluster is unfinished until its managers have
-//! committed the first change. If a start is interrupted before that, the next start deletes what it has written.
+//! Creates an embedded cluster on disk: root, keys and node identities. The cluster is unfinished until its managers
+//! have committed the first change. If a start is interrupted before that, the next start deletes what it has written.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -9,22 +9,24 @@ use std::path::Path;
 
 use wardroom_ca::{Clock, FilesError, IssueError, KeyStorage, Role, Root, SystemClock, durable_file};
 use wardroom_keys::{Keyring, Random, SealingRoot};
+use wardroom_manager::issuer::Issuer;
 use wardroom_manager::state::command::Command;
-use wardroom_manager::state::node::Node;
+use wardroom_manager::state::model::node::Node;
 use wardroom_report::Report;
 
-use super::manifest::{MANIFEST, Manifest, NodeEntry};
+use super::manifest::{Manifest, NodeEntry};
 use crate::daemon::state_dir::{IDENTITY, STORE};
-use crate::dir_lock::cannot_use;
+use crate::files::dir_lock::cannot_use;
+use crate::files::key_store::KEYRING;
+use crate::files::manifest::CLUSTER_MANIFEST;
 use crate::initial_state::{id, new_cluster, new_node};
-use crate::issuer::Issuer;
-use crate::key_store::KEYRING;
 
 /// Earlier releases had this folder while they created a cluster, because they wrote the manifest last.
 pub const EARLIER_MARK: &str = "founding";
 /// Below the range from which the kernel assigns ports to outgoing connections, so that the ports stay free.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-const LOOPBACK: &str = "127.0.0.1";
+/// The addresses from 127.0.0.2 on. Among so many, another cluster hardly ever takes the port of a node that is down.
+const HOSTS: std::ops::Range<u8> = 2..255;
 
 pub struct NewCluster {
     pub name: String,
@@ -32,8 +34,8 @@ pub struct NewCluster {
     pub workers: u8,
 }
 
-/// Creates the files of a cluster in an empty directory. Returns its manifest and its first change. On failure everything
-/// that was created is deleted.
+/// Creates the files of a cluster in an empty directory. Returns its manifest and its first change. On failure
+/// everything that was created is deleted.
 pub fn create_cluster(dir: &Path, wanted: &NewCluster, random: &dyn Random) -> Result<(Manifest, Command), Report> {
     let cannot = |error: io::Error| cannot_write(dir, &error);
     sweep(dir).map_err(cannot)?;
@@ -56,7 +58,8 @@ fn make(
     let io = |error: io::Error| cannot_write(dir, &error);
     let refused = |error: IssueError| Report::failure(format!("cannot create the cluster's certificates: {error}"));
     let root = Root::create(&manifest.cluster_id, &SystemClock, random).map_err(refused)?;
-    let (sealing_root, now_ms) = (SealingRoot::generate(random), SystemClock.now_ms());
+    let sealing_root = SealingRoot::generate(random);
+    let now_ms = SystemClock.now_ms();
     let (cluster, _token) = new_cluster(&root, &sealing_root, &wanted.name, now_ms, random);
     let issuer = Issuer::new(root, &cluster);
     let managers = (1..=wanted.managers).map(|number| (Role::Manager, number));
@@ -71,12 +74,13 @@ fn make(
             address: free_address(random, &manifest.nodes().collect::<Vec<_>>())?,
         };
         let node = dir.join(&entry.hostname);
-        let (identity, store) = (node.join(IDENTITY), node.join(STORE));
+        let identity = node.join(IDENTITY);
+        let store = node.join(STORE);
         [&node, &identity, &store].into_iter().try_for_each(|path| folder(path)).map_err(io)?;
         let (files, certificate) = issuer.issue(&entry.node_id, role, now_ms, random).map_err(refused)?;
         files.save(&identity, &KeyStorage::Clear).map_err(|error| match error {
             FilesError::Write { source, .. } => cannot_write(&node, &source),
-            other => crate::explain(&other),
+            other => crate::reports::explain(&other),
         })?;
         if is_manager {
             let keyring = Keyring::create(random, &manifest.cluster_id, &entry.node_id, &sealing_root, now_ms);
@@ -93,17 +97,18 @@ fn make(
 }
 
 /// Returns a loopback address at which no program listens, and that none of these nodes has.
-pub fn free_address(random: &dyn Random, nodes: &[&NodeEntry]) -> Result<String, Report> {
+pub(super) fn free_address(random: &dyn Random, nodes: &[&NodeEntry]) -> Result<String, Report> {
     const TRIES: usize = 200;
     for _ in 0..TRIES {
-        let span = u64::from(PORTS.end - PORTS.start);
-        let offset = u16::try_from(random.next_u64() % span).expect("the span of the ports fits");
-        let address = format!("{LOOPBACK}:{}", PORTS.start + offset);
+        let [host, low, high, ..] = random.next_u64().to_le_bytes();
+        let host = HOSTS.start + host % (HOSTS.end - HOSTS.start);
+        let port = PORTS.start + u16::from_le_bytes([low, high]) % (PORTS.end - PORTS.start);
+        let address = format!("127.0.0.{host}:{port}");
         if nodes.iter().all(|entry| entry.address != address) && TcpListener::bind(&address).is_ok() {
             return Ok(address);
         }
     }
-    Err(Report::failure(format!("no free port on {LOOPBACK} between {} and {}", PORTS.start, PORTS.end))
+    Err(Report::failure(format!("no free port on loopback between {} and {}", PORTS.start, PORTS.end))
         .hint("see what listens there with `ss -ltn`"))
 }
 
@@ -118,7 +123,7 @@ fn sweep(dir: &Path) -> io::Result<()> {
         }
     }
     let _ = fs::remove_dir(dir.join(EARLIER_MARK));
-    durable_file::remove(&dir.join(MANIFEST))
+    durable_file::remove(&dir.join(CLUSTER_MANIFEST))
 }
 
 /// Creates a folder for its owner only. Fails if it exists, because it could belong to another user.

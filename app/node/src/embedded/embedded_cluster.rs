@@ -28,16 +28,17 @@ use super::cluster_dir::ClusterDir;
 use super::cluster_node::ClusterNode;
 use super::create_cluster::cannot_write;
 use super::{cause_fault, node_care};
-use crate::control_router::ControlRouter;
-use crate::daemon::manifest::NodeRole;
-use crate::daemon::messages;
-use crate::daemon::node_status::MembershipState;
-use crate::daemon::requests::DaemonRequest;
+use crate::files::manifest::NodeRole;
 use crate::initial_state::system;
-use crate::local_server::{self, LocalServer, Queue};
+use crate::messages;
+use crate::node_status::MembershipState;
 use crate::refusal::{Refusal, Reply};
+use crate::reports::explain;
+use crate::requests::DaemonRequest;
+use crate::server::control_router::ControlRouter;
+use crate::server::local_server::{self, LocalServer, Queue};
+use crate::server::socket;
 use crate::unlocking::{self, Locks};
-use crate::{explain, socket};
 
 /// How long the managers may take to elect a leader.
 const ELECTION: Duration = Duration::from_secs(15);
@@ -131,7 +132,8 @@ async fn start_at(
         cluster.end().await;
         return Err(report);
     }
-    let (stop, (failed, failure)) = (CancellationToken::new(), oneshot::channel());
+    let stop = CancellationToken::new();
+    let (failed, failure) = oneshot::channel();
     let stopped = stop.clone();
     let running = tokio::spawn(async move {
         let outcome = cluster.run(&stopped).await;
@@ -223,7 +225,7 @@ impl Cluster {
         self.start_nodes(NodeRole::Worker).await?;
         let workers = self.nodes.iter_mut().filter(|node| node.role() == Some(NodeRole::Worker));
         join_all(workers.filter_map(|node| node.running.as_mut()).map(|running| async move {
-            let served = running.status.wait_for(|status| status.standing == MembershipState::Active);
+            let served = running.status.wait_for(|status| status.membership == MembershipState::Active);
             let _ = tokio::time::timeout(WORKERS, served).await;
         }))
         .await;
@@ -259,7 +261,8 @@ impl Cluster {
         local_server::check_engine(&path)?;
         let Some((connections, routes)) = self.closed.take() else { return Ok(()) };
         let bind = |path: &Path| socket::bind(path, None).map_err(|error| cannot_write(&self.dir.dir, &error));
-        let (socket, docker_socket) = (bind(&path)?, bind(&local_server::docker_socket(&path))?);
+        let socket = bind(&path)?;
+        let docker_socket = bind(&local_server::docker_socket(&path))?;
         let mut server = LocalServer::start(connections, routes);
         server.open(socket, vec![(docker_socket, Access::Full)]);
         self.server = Some(server);
@@ -289,17 +292,18 @@ impl Cluster {
         Ok(())
     }
 
-    pub(super) fn is_most_of_managers(&self, is_so: impl Fn(&ClusterNode) -> bool) -> bool {
-        let (so, others): (Vec<_>, Vec<_>) =
-            self.nodes.iter().filter(|node| node.role() == Some(NodeRole::Manager)).partition(|node| is_so(node));
-        so.len() > others.len()
+    pub(super) fn is_most_of_managers(&self, matches: impl Fn(&ClusterNode) -> bool) -> bool {
+        let (matching, others): (Vec<_>, Vec<_>) =
+            self.nodes.iter().filter(|node| node.role() == Some(NodeRole::Manager)).partition(|node| matches(node));
+        matching.len() > others.len()
     }
 
     /// Handles the end of a node that nobody has stopped. Fails if too many managers have failed.
     fn node_failed(&mut self, place: usize, report: &Report) -> Result<(), Report> {
         let node = &mut self.nodes[place];
         tracing::error!(node = node.hostname(), reason = report.message, "a node has stopped");
-        (node.running, node.has_failed) = (None, true);
+        node.running = None;
+        node.has_failed = true;
         if !self.is_most_of_managers(|node| node.has_failed) {
             return Ok(());
         }

@@ -4,16 +4,15 @@
 use wardroom_api::Client;
 use wardroom_ca::{CertificateFacts, KeyStorage, ManualClock, NodeFiles, Role};
 use wardroom_keys::OsRandom;
-use wardroom_manager::state::ids::NodeId;
+use wardroom_manager::issuer::Issuer;
+use wardroom_manager::state::model::ids::NodeId;
 
 use super::fixture::{list, open, started_at};
 use super::*;
-use crate::daemon::manifest::Manifest as NodeManifest;
 use crate::daemon::state_dir::IDENTITY;
-use crate::embedded::demo_samples;
 use crate::embedded::in_process_client;
 use crate::embedded::manifest::{Manifest, NodeEntry};
-use crate::issuer::Issuer;
+use crate::files::manifest::Manifest as NodeManifest;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
@@ -21,17 +20,6 @@ const DAY_MS: i64 = 24 * 3600 * 1000;
 async fn started(dir: &Path) -> (Embedded, Client) {
     let (client, streams) = in_process_client::open("embedded".to_owned());
     (start(open(dir, 1, 0), DemoOptions::default(), streams).await.unwrap(), client)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn samples_are_created_once() {
-    let scratch = tempfile::tempdir().unwrap();
-    let (cluster, client) = started(scratch.path()).await;
-    demo_samples::create_samples(&client).await.unwrap();
-    let made = list::<v1::Secret>(&client).await.len();
-    demo_samples::create_samples(&client).await.unwrap();
-    assert_eq!((made, list::<v1::Secret>(&client).await.len()), (6, 6));
-    cluster.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,7 +137,12 @@ async fn a_promotion_that_an_earlier_release_has_not_finished_is_finished() {
     let (cluster, _client) = started_at(scratch.path(), false, clock.clone()).await;
     cluster
         .state_is("the worker is a manager", |state| {
-            state.nodes().values().filter(|node| node.role == wardroom_manager::state::node::Role::Manager).count() == 4
+            state
+                .nodes()
+                .values()
+                .filter(|node| node.role == wardroom_manager::state::model::node::Role::Manager)
+                .count()
+                == 4
         })
         .await;
     cluster.shutdown().await;

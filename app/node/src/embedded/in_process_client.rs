@@ -6,14 +6,17 @@ use wardroom_api::Client;
 use wardroom_api::channel::ConnectFailure;
 use wardroom_manager::LocalConnection;
 
-use crate::local_server::{self, Queue};
+use crate::server::local_server::{self, Queue};
 
-/// Returns a client, and the connections that the cluster serves. `address` is how other programs reach the same cluster.
+/// Returns a client, and the connections that the cluster serves. `address` is how other programs reach the same
+/// cluster.
 pub fn open(address: String) -> (Client, Queue) {
     let connections = local_server::queue();
-    let (sender, name) = (connections.0.clone(), address.clone());
+    let sender = connections.0.clone();
+    let name = address.clone();
     let connector = move || {
-        let (sender, address) = (sender.clone(), name.clone());
+        let sender = sender.clone();
+        let address = name.clone();
         async move {
             let pair = UnixStream::pair().and_then(|(near, far)| Ok((near, LocalConnection::unix(far, None)?)));
             let cause = match pair {

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use wardroom_api::{Client, v1};
 use wardroom_keys::{KeyringFile, OsRandom, UnlockKey};
-use wardroom_manager::Manager;
 use wardroom_manager::state::State;
+use wardroom_manager::{Manager, StatusEntry};
 
-use crate::daemon::messages;
 use crate::embedded::embedded_cluster::Embedded;
 use crate::embedded::embedded_cluster::fixture::{DEADLINE, list, started};
-use crate::key_store::KEYRING;
+use crate::files::key_store::KEYRING;
+use crate::messages;
 
 /// Turns autolock on. Returns the unlock key once all managers' disks need it.
 async fn lock(cluster: &Embedded, client: &Client, dir: &Path) -> Vec<u8> {
@@ -41,7 +41,7 @@ async fn set_role(client: &Client, hostname: &str, role: v1::Role) {
     client.call(message).await.unwrap();
 }
 
-/// Waits until exactly these nodes are managers, and all of them vote and run here.
+/// Waits until exactly these nodes are managers, and all of them vote, run here and hear each other.
 async fn managers_are(cluster: &Embedded, hostnames: &[&str]) {
     let settles = async {
         loop {
@@ -60,7 +60,13 @@ async fn managers_are(cluster: &Embedded, hostnames: &[&str]) {
                     names
                 })
             });
-            if running == hostnames && listed.is_some_and(|listed| listed == hostnames) {
+            let hears_all = |manager: &Manager| {
+                let table = manager.managers().subscribe();
+                let table = table.borrow();
+                table.since(0).filter(|(_, entry)| matches!(entry, StatusEntry::Status(_))).count() >= hostnames.len()
+            };
+            let are_connected = managers.iter().filter(|manager| votes(manager)).all(hears_all);
+            if are_connected && running == hostnames && listed.is_some_and(|listed| listed == hostnames) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,5 +1,5 @@
-//! Reads and writes `cluster.json`, which lists the nodes of an embedded cluster as they were created. What a node is now
-//! is in its own manifest.
+//! Reads and writes `cluster.json`, which lists the nodes of an embedded cluster as they were created. What a node is
+//! now is in its own manifest.
 
 use std::io;
 use std::path::Path;
@@ -7,13 +7,12 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use wardroom_report::Report;
 
-use crate::daemon::manifest::{Manifest as NodeManifest, NodeRole, Phase};
-use crate::json_file::{JsonFile, is_plain};
+use crate::files::json_file::{ContentError, JsonFile, is_plain};
+use crate::files::manifest::{CLUSTER_MANIFEST, Manifest as NodeManifest, NodeRole, Phase};
 
-pub const MANIFEST: &str = "cluster.json";
 /// Since format 3, the folder of a node is the state directory of a daemon.
 const FILE: JsonFile = JsonFile {
-    name: MANIFEST,
+    name: CLUSTER_MANIFEST,
     format: 3,
     if_unreadable: "run this as the user who created the cluster",
     if_newer: "use the wardroom that wrote it or a newer one, or choose another directory with --dir",
@@ -55,13 +54,13 @@ impl Manifest {
     }
 
     /// Checks the names, because they are parts of paths, and the Raft ids.
-    fn check(&self) -> Result<(), &'static str> {
+    fn check(&self) -> Result<(), ContentError> {
         let are_plain = self.nodes().all(|entry| is_plain(&entry.hostname) && is_plain(&entry.node_id));
         let has_managers = !self.managers.is_empty() && self.managers.iter().all(|entry| entry.raft_id > 0);
         if self.is_unfinished() || (is_plain(&self.cluster_id) && are_plain && has_managers) {
             Ok(())
         } else {
-            Err("it does not describe a cluster")
+            Err(ContentError::NotACluster)
         }
     }
 
@@ -145,7 +144,7 @@ mod tests {
         let text = r#"{"format": 2, "cluster_id": "c1", "name": "local",
             "managers": [{"node_id": "n2", "hostname": "worker-1", "raft_id": 7, "address": "127.0.0.1:21000"}],
             "workers": [{"node_id": "n2", "hostname": "worker-1"}, {"node_id": "n3", "hostname": "worker-2"}]}"#;
-        fs::write(dir.path().join(MANIFEST), text).unwrap();
+        fs::write(dir.path().join(CLUSTER_MANIFEST), text).unwrap();
         let mut manifest = Manifest::read(dir.path()).unwrap().unwrap();
         assert!(!manifest.is_current());
         manifest.upgrade(|known| Ok(format!("127.0.0.1:{}", 22000 + known.workers.len()))).unwrap();

@@ -7,18 +7,18 @@ use std::time::Duration;
 use tokio::time::sleep;
 use wardroom_ca::{KeyStorage, NodeFiles, Role as Certified};
 use wardroom_manager::Manager;
+use wardroom_manager::issuer;
 use wardroom_manager::state::State;
 use wardroom_manager::state::command::Command;
-use wardroom_manager::state::ids::NodeId;
-use wardroom_manager::state::node::{Node, Role};
+use wardroom_manager::state::model::ids::NodeId;
+use wardroom_manager::state::model::node::{Node, Role};
 use wardroom_report::Report;
 
 use super::cluster_node::ClusterNode;
-use crate::control_router::ControlRouter;
 use crate::daemon::state_dir::IDENTITY;
-use crate::explain;
 use crate::initial_state::system;
-use crate::issuer;
+use crate::reports::explain;
+use crate::server::control_router::ControlRouter;
 use crate::unlocking::Locks;
 
 const AGAIN: Duration = Duration::from_secs(5);
@@ -45,16 +45,17 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> I
     }
 }
 
-/// Replaces the certificate of a stopped worker, if the managers would refuse it, for example because it has expired, or
-/// if it is a manager's.
+/// Replaces the certificate of a stopped worker, if the managers would refuse it, for example because it has expired,
+/// or if it is a manager's.
 pub async fn replace_refused_certificate(leader: &Manager, worker: &ClusterNode) -> Result<(), Report> {
     let identity = worker.dir.join(IDENTITY);
     let (shown, facts) = NodeFiles::identity(&identity).map_err(|error| explain(&error))?;
-    let (clock, random) = (&*worker.environment.clock, &*worker.environment.random);
+    let clock = &*worker.environment.clock;
+    let random = &*worker.environment.random;
     // An earlier release saved the certificate of a promoted worker before it listed the node as a manager.
     let facts = Some(facts).filter(|_| shown.role == Certified::Worker);
-    let made = issuer::replacement(leader, &shown.node_id, Certified::Worker, facts.as_ref(), clock.now_ms(), random)?;
-    let Some((files, certificate)) = made else { return Ok(()) };
+    let made = issuer::replacement(leader, &shown.node_id, Certified::Worker, facts.as_ref(), clock.now_ms(), random);
+    let Some((files, certificate)) = made.map_err(|error| explain(&error))? else { return Ok(()) };
     files.save(&identity, &KeyStorage::Clear).map_err(|error| explain(&error))?;
     let node = NodeId::new(&shown.node_id);
     if !leader.replica().read(|state| state.nodes().contains_key(&node)) {

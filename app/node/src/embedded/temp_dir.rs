@@ -11,7 +11,7 @@ use wardroom_ca::durable_file;
 use wardroom_report::Report;
 
 use super::create_cluster::cannot_write;
-use crate::dir_lock::{self, Lock, LockOutcome};
+use crate::files::dir_lock::{self, Lock, LockOutcome};
 
 /// Number of random characters in the name. Short, because the path of a socket has a limited length.
 const SUFFIX: usize = 8;
@@ -128,7 +128,9 @@ mod tests {
     fn only_the_directories_of_killed_demos_are_removed() {
         let parent = tempfile::tempdir().unwrap();
         let create = |keep| TempClusterDir::create_in(parent.path(), keep).unwrap();
-        let (dead, kept, retained) = (killed(create(false)), killed(create(true)), killed(create(false)));
+        let dead = killed(create(false));
+        let kept = killed(create(true));
+        let retained = killed(create(false));
         retain(&retained).unwrap();
         let live = create(false);
         let foreign = parent.path().join("wardroom-letters");

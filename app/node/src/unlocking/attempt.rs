@@ -1,25 +1,26 @@
-//! Checks unlock keys and shares against the keyrings of locked managers. Tells malformed keys from wrong ones, collects
-//! shares, and limits the rate of wrong keys. The caller passes the time, and opens the keyrings.
+//! Checks unlock keys and shares against the keyrings of locked managers. Tells malformed keys from wrong ones,
+//! collects shares, and limits the rate of wrong keys. The caller passes the time, and opens the keyrings.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tonic::Code;
+use wardroom_api::Backoff;
 use wardroom_api::v1;
 use wardroom_keys::{KeyringError, KeyringFile, SecretBytes, Share, UnlockKey, hex};
 
 use super::shares::{Collected, Shares};
-use crate::daemon::messages;
-use crate::daemon::requests::DaemonRequest;
+use crate::messages;
 use crate::refusal::Refusal;
+use crate::requests::DaemonRequest;
 
 /// Docker's message for a well-formed but wrong key.
 pub const WRONG: &str = "swarm could not be unlocked: invalid key provided";
 const SHARE: &str = "SWMSHARE-";
 /// Number of wrong keys without a pause. The next one causes the shortest pause, and each further one doubles it.
 const FREE: u32 = 2;
-const PAUSE_MIN_MS: i64 = 1_000;
-const PAUSE_MAX_MS: i64 = 60_000;
+const PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 pub struct LockedKeyring {
     pub hostname: String,
@@ -61,8 +62,8 @@ impl UnlockAttempts {
         }
     }
 
-    /// Returns the key if it unlocks at least one manager, or `None` after a share if more are needed. While attempts are
-    /// refused, the text is not even parsed.
+    /// Returns the key if it unlocks at least one manager, or `None` after a share if more are needed. While attempts
+    /// are refused, the text is not even parsed.
     pub(super) fn attempt(&mut self, text: &SecretBytes, now_ms: i64) -> Result<Option<RightKey>, Refusal> {
         if self.keyrings.is_empty() {
             let is_part = !self.cluster_id.is_empty();
@@ -186,12 +187,9 @@ impl Throttle {
     /// Returns how long attempts are still refused, or 0. If the clock was set back, that is never longer than one
     /// pause.
     pub(super) fn left_ms(&self, now_ms: i64) -> u64 {
-        let pause_ms = match self.wrong.checked_sub(FREE + 1) {
-            None => 0,
-            Some(doublings) => PAUSE_MIN_MS.saturating_mul(1 << doublings.min(16)).min(PAUSE_MAX_MS),
-        };
-        let passed_ms = now_ms.saturating_sub(self.last_ms).max(0);
-        u64::try_from(pause_ms.saturating_sub(passed_ms)).unwrap_or(0)
+        let pause = self.wrong.checked_sub(FREE + 1).map_or(Duration::ZERO, |earlier| PAUSES.pause_after(earlier));
+        let passed = Duration::from_millis(u64::try_from(now_ms.saturating_sub(self.last_ms)).unwrap_or(0));
+        u64::try_from(pause.saturating_sub(passed).as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Adjusts to a clock that was set back: if the last wrong key is in the future, it counts as entered now.

@@ -29,11 +29,11 @@ use attempt::RightKey;
 pub use attempt::{LockedKeyring, UnlockAttempts};
 pub use systemd_credential::credential;
 
-use crate::control_router::ControlRouter;
-use crate::daemon::requests::DaemonRequest;
 use crate::initial_state::system;
 use crate::refusal::{Refusal, Reply, ask};
 use crate::renewal_time::sleep_during;
+use crate::requests::DaemonRequest;
+use crate::server::control_router::ControlRouter;
 
 /// How long a manager tries to record that it is being locked. After that its keys are deleted anyway.
 const LAST_WORD: Duration = Duration::from_secs(1);
@@ -71,9 +71,9 @@ impl Locks {
     /// Notes to which cluster this process belongs. Empty without one.
     pub fn set_cluster(&self, id: &str) {
         self.attempts.send_if_modified(|attempts| {
-            let is_news = attempts.cluster_id != id;
+            let is_changed = attempts.cluster_id != id;
             id.clone_into(&mut attempts.cluster_id);
-            is_news
+            is_changed
         });
     }
 
@@ -111,8 +111,8 @@ impl Locks {
         Ok(())
     }
 
-    /// Starts every manager that this key unlocks. Each then records that in the audit chain, because it could not while
-    /// it was locked. The first one also records the wrong keys, which were entered once for all of them.
+    /// Starts every manager that this key unlocks. Each then records that in the audit chain, because it could not
+    /// while it was locked. The first one also records the wrong keys, which were entered once for all of them.
     pub async fn open(&self, key: UnlockKey, by: Actor, how: &str, wrong: u32) -> Result<(), Refusal> {
         let nodes: Vec<_> = self.attempts.borrow().opened_by(&key).map(|keyring| keyring.node.clone()).collect();
         let key = Arc::new(key);
@@ -122,7 +122,9 @@ impl Locks {
             several => format!(", after {several} wrong keys"),
         };
         let opening = nodes.iter().map(|node| {
-            let (key, by, how) = (Arc::clone(&key), by.clone(), format!("{how}{}", std::mem::take(&mut after)));
+            let key = Arc::clone(&key);
+            let by = by.clone();
+            let how = format!("{how}{}", std::mem::take(&mut after));
             ask(node, |reply| DaemonRequest::Open(key, by, how, reply))
         });
         join_all(opening).await.into_iter().collect()
@@ -184,13 +186,25 @@ struct Service<O> {
     close: fn(Actor, Reply<()>) -> O,
 }
 
+impl<O> Service<O> {
+    /// A process that is starting does not know yet whether its manager is locked.
+    async fn await_start(&self) {
+        let facts = self.locks.facts(&self.router);
+        if !facts.locked && facts.cluster_id.is_empty() {
+            self.router.settled().await;
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl<O: Send + 'static> Lock for Service<O> {
     async fn get_lock(&self, _: Request<v1::GetLockRequest>) -> Result<Response<v1::LockFacts>, Status> {
+        self.await_start().await;
         Ok(Response::new(self.locks.facts(&self.router)))
     }
 
     async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Result<Response<v1::LockFacts>, Status> {
+        self.await_start().await;
         let by = actor_of(&request).unwrap_or_else(system);
         let key = SecretBytes::new(request.into_inner().key.unwrap_or_default().take());
         let tried = self.locks.unlock(&key, by.clone(), "").await;

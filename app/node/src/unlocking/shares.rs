@@ -5,7 +5,7 @@ use wardroom_keys::{Share, ShareCollection, UnlockKey};
 use crate::refusal::Refusal;
 
 /// Time after which an incomplete set of shares is deleted.
-const PATIENCE_MS: i64 = 15 * 60 * 1000;
+const SHARES_KEPT_MS: i64 = 15 * 60 * 1000;
 /// Number of sets that are collected in parallel, because a key may have been split more than once.
 const SETS_MAX: usize = 4;
 
@@ -21,7 +21,7 @@ struct Set {
 
 impl Set {
     fn end_ms(&self) -> i64 {
-        self.last_ms.saturating_add(PATIENCE_MS)
+        self.last_ms.saturating_add(SHARES_KEPT_MS)
     }
 }
 

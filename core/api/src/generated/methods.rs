@@ -8,21 +8,30 @@ pub const METHODS: &[&str] = &[
     "/wardroom.v1.Ca/Depart",
     "/wardroom.v1.Ca/Renew",
     "/wardroom.v1.Control/AddOperator",
+    "/wardroom.v1.Control/AddReceiver",
     "/wardroom.v1.Control/Backup",
+    "/wardroom.v1.Control/CheckDeployment",
+    "/wardroom.v1.Control/ConfirmErasure",
     "/wardroom.v1.Control/CreateSecret",
     "/wardroom.v1.Control/CreateService",
+    "/wardroom.v1.Control/CreateTeam",
     "/wardroom.v1.Control/EnterTask",
     "/wardroom.v1.Control/GetJoinToken",
     "/wardroom.v1.Control/GetUnlockKey",
     "/wardroom.v1.Control/KeepUnlockKey",
     "/wardroom.v1.Control/List",
     "/wardroom.v1.Control/Logs",
+    "/wardroom.v1.Control/MuteFinding",
     "/wardroom.v1.Control/PruneVersions",
     "/wardroom.v1.Control/ReadConfig",
+    "/wardroom.v1.Control/RecordBackup",
     "/wardroom.v1.Control/RemoveNode",
     "/wardroom.v1.Control/RemoveOperator",
+    "/wardroom.v1.Control/RemoveReceiver",
     "/wardroom.v1.Control/RemoveSecret",
     "/wardroom.v1.Control/RemoveService",
+    "/wardroom.v1.Control/RemoveTeam",
+    "/wardroom.v1.Control/ReportForwarding",
     "/wardroom.v1.Control/RevokeSecret",
     "/wardroom.v1.Control/RollbackService",
     "/wardroom.v1.Control/RotateDek",
@@ -31,16 +40,22 @@ pub const METHODS: &[&str] = &[
     "/wardroom.v1.Control/RotateSecret",
     "/wardroom.v1.Control/RotateUnlockKey",
     "/wardroom.v1.Control/Scan",
+    "/wardroom.v1.Control/ScheduleBackups",
     "/wardroom.v1.Control/Status",
     "/wardroom.v1.Control/SteerRotation",
     "/wardroom.v1.Control/StepDown",
+    "/wardroom.v1.Control/TestReceiver",
     "/wardroom.v1.Control/TestSource",
     "/wardroom.v1.Control/UpdateCluster",
     "/wardroom.v1.Control/UpdateGrants",
+    "/wardroom.v1.Control/UpdateMonitoring",
     "/wardroom.v1.Control/UpdateNode",
+    "/wardroom.v1.Control/UpdateOperator",
     "/wardroom.v1.Control/UpdateSecret",
     "/wardroom.v1.Control/UpdateService",
+    "/wardroom.v1.Control/UpdateTeam",
     "/wardroom.v1.Control/Watch",
+    "/wardroom.v1.Control/WriteOffCopies",
     "/wardroom.v1.Daemon/Info",
     "/wardroom.v1.Daemon/Init",
     "/wardroom.v1.Daemon/Join",
@@ -73,19 +88,28 @@ methods! {
     "/wardroom.v1.Ca/Depart": DepartRequest -> DepartResponse;
     "/wardroom.v1.Ca/Renew": RenewRequest -> RenewResponse;
     "/wardroom.v1.Control/AddOperator": AddOperatorRequest -> AddOperatorResponse;
+    "/wardroom.v1.Control/AddReceiver": AddReceiverRequest -> AddReceiverResponse;
+    "/wardroom.v1.Control/CheckDeployment": CheckDeploymentRequest -> CheckDeploymentResponse;
+    "/wardroom.v1.Control/ConfirmErasure": ConfirmErasureRequest -> ConfirmErasureResponse;
     "/wardroom.v1.Control/CreateSecret": CreateSecretRequest -> CreateSecretResponse;
     "/wardroom.v1.Control/CreateService": CreateServiceRequest -> CreateServiceResponse;
+    "/wardroom.v1.Control/CreateTeam": CreateTeamRequest -> CreateTeamResponse;
     "/wardroom.v1.Control/EnterTask": EnterTaskRequest -> EnterTaskResponse;
     "/wardroom.v1.Control/GetJoinToken": GetJoinTokenRequest -> JoinTokenResponse;
     "/wardroom.v1.Control/GetUnlockKey": GetUnlockKeyRequest -> GetUnlockKeyResponse;
     "/wardroom.v1.Control/KeepUnlockKey": KeepUnlockKeyRequest -> KeepUnlockKeyResponse;
     "/wardroom.v1.Control/List": ListRequest -> ListResponse;
+    "/wardroom.v1.Control/MuteFinding": MuteFindingRequest -> MuteFindingResponse;
     "/wardroom.v1.Control/PruneVersions": PruneVersionsRequest -> PruneVersionsResponse, plan_only, plan_basis;
     "/wardroom.v1.Control/ReadConfig": ReadConfigRequest -> ReadConfigResponse;
+    "/wardroom.v1.Control/RecordBackup": RecordBackupRequest -> RecordBackupResponse;
     "/wardroom.v1.Control/RemoveNode": RemoveNodeRequest -> RemoveNodeResponse, plan_only, plan_basis;
     "/wardroom.v1.Control/RemoveOperator": RemoveOperatorRequest -> RemoveOperatorResponse;
+    "/wardroom.v1.Control/RemoveReceiver": RemoveReceiverRequest -> RemoveReceiverResponse;
     "/wardroom.v1.Control/RemoveSecret": RemoveSecretRequest -> RemoveSecretResponse;
     "/wardroom.v1.Control/RemoveService": RemoveServiceRequest -> RemoveServiceResponse;
+    "/wardroom.v1.Control/RemoveTeam": RemoveTeamRequest -> RemoveTeamResponse;
+    "/wardroom.v1.Control/ReportForwarding": ReportForwardingRequest -> ReportForwardingResponse;
     "/wardroom.v1.Control/RevokeSecret": RevokeSecretRequest -> RevokeSecretResponse, plan_only, plan_basis;
     "/wardroom.v1.Control/RollbackService": RollbackServiceRequest -> RollbackServiceResponse, plan_only, plan_basis;
     "/wardroom.v1.Control/RotateDek": RotateDekRequest -> RotateDekResponse, plan_only, plan_basis;
@@ -94,15 +118,21 @@ methods! {
     "/wardroom.v1.Control/RotateSecret": RotateSecretRequest -> RotateSecretResponse, plan_only, plan_basis;
     "/wardroom.v1.Control/RotateUnlockKey": RotateUnlockKeyRequest -> RotateUnlockKeyResponse, plan_only, plan_basis;
     "/wardroom.v1.Control/Scan": ScanRequest -> ScanResponse;
+    "/wardroom.v1.Control/ScheduleBackups": ScheduleBackupsRequest -> ScheduleBackupsResponse;
     "/wardroom.v1.Control/Status": StatusRequest -> StatusResponse;
     "/wardroom.v1.Control/SteerRotation": SteerRotationRequest -> SteerRotationResponse;
     "/wardroom.v1.Control/StepDown": StepDownRequest -> StepDownResponse;
+    "/wardroom.v1.Control/TestReceiver": TestReceiverRequest -> TestReceiverResponse;
     "/wardroom.v1.Control/TestSource": TestSourceRequest -> TestSourceResponse;
     "/wardroom.v1.Control/UpdateCluster": UpdateClusterRequest -> UpdateClusterResponse, plan_only, plan_basis;
     "/wardroom.v1.Control/UpdateGrants": UpdateGrantsRequest -> UpdateGrantsResponse, plan_only, plan_basis;
+    "/wardroom.v1.Control/UpdateMonitoring": UpdateMonitoringRequest -> UpdateMonitoringResponse;
     "/wardroom.v1.Control/UpdateNode": UpdateNodeRequest -> UpdateNodeResponse, plan_only, plan_basis;
+    "/wardroom.v1.Control/UpdateOperator": UpdateOperatorRequest -> UpdateOperatorResponse;
     "/wardroom.v1.Control/UpdateSecret": UpdateSecretRequest -> UpdateSecretResponse;
     "/wardroom.v1.Control/UpdateService": UpdateServiceRequest -> UpdateServiceResponse, plan_only, plan_basis;
+    "/wardroom.v1.Control/UpdateTeam": UpdateTeamRequest -> UpdateTeamResponse;
+    "/wardroom.v1.Control/WriteOffCopies": WriteOffCopiesRequest -> WriteOffCopiesResponse, plan_only, plan_basis;
     "/wardroom.v1.Daemon/Info": InfoRequest -> InfoResponse;
     "/wardroom.v1.Daemon/Init": InitRequest -> InitResponse;
     "/wardroom.v1.Daemon/Join": JoinRequest -> JoinResponse;
@@ -125,6 +155,8 @@ methods! {
 plaintext! {
     AddOperatorRequest: ;
     AddOperatorResponse: token;
+    AddReceiverRequest: address key;
+    AddReceiverResponse: ;
     AdmitRequest: token identity;
     AdmitResponse: ;
     AppendRequest: ;
@@ -133,11 +165,17 @@ plaintext! {
     AssignmentsRequest: ;
     BackupChunk: ;
     BackupRequest: passphrase;
+    CheckDeploymentRequest: ;
+    CheckDeploymentResponse: ;
     CloseRequest: ;
+    ConfirmErasureRequest: ;
+    ConfirmErasureResponse: ;
     CreateSecretRequest: value;
     CreateSecretResponse: ;
     CreateServiceRequest: registry_login;
     CreateServiceResponse: ;
+    CreateTeamRequest: ;
+    CreateTeamResponse: ;
     DepartRequest: ;
     DepartResponse: ;
     ElectRequest: ;
@@ -177,6 +215,8 @@ plaintext! {
     LogRequestsRequest: ;
     LogsRequest: ;
     ManagerStatus: ;
+    MuteFindingRequest: ;
+    MuteFindingResponse: ;
     NoteRequest: ;
     NoteResponse: ;
     ProposeRequest: ;
@@ -186,16 +226,24 @@ plaintext! {
     PublishLogsResponse: ;
     ReadConfigRequest: ;
     ReadConfigResponse: ;
+    RecordBackupRequest: ;
+    RecordBackupResponse: ;
     RemoveNodeRequest: ;
     RemoveNodeResponse: ;
     RemoveOperatorRequest: ;
     RemoveOperatorResponse: ;
+    RemoveReceiverRequest: ;
+    RemoveReceiverResponse: ;
     RemoveSecretRequest: ;
     RemoveSecretResponse: ;
     RemoveServiceRequest: ;
     RemoveServiceResponse: ;
+    RemoveTeamRequest: ;
+    RemoveTeamResponse: ;
     RenewRequest: ;
     RenewResponse: ;
+    ReportForwardingRequest: ;
+    ReportForwardingResponse: ;
     ReportRequest: ;
     ReportResponse: ;
     RestoreRequest: ;
@@ -215,6 +263,8 @@ plaintext! {
     RotateUnlockKeyResponse: ;
     ScanRequest: ;
     ScanResponse: ;
+    ScheduleBackupsRequest: ;
+    ScheduleBackupsResponse: ;
     SelfTestRequest: ;
     SelfTestResponse: ;
     SessionMessage: ;
@@ -227,6 +277,8 @@ plaintext! {
     SteerRotationResponse: ;
     StepDownRequest: ;
     StepDownResponse: ;
+    TestReceiverRequest: ;
+    TestReceiverResponse: ;
     TestSourceRequest: definition;
     TestSourceResponse: ;
     UnlockRequest: key;
@@ -234,23 +286,34 @@ plaintext! {
     UpdateClusterResponse: ;
     UpdateGrantsRequest: ;
     UpdateGrantsResponse: ;
+    UpdateMonitoringRequest: ;
+    UpdateMonitoringResponse: ;
     UpdateNodeRequest: ;
     UpdateNodeResponse: ;
+    UpdateOperatorRequest: ;
+    UpdateOperatorResponse: ;
     UpdateSecretRequest: ;
     UpdateSecretResponse: ;
     UpdateServiceRequest: registry_login;
     UpdateServiceResponse: ;
+    UpdateTeamRequest: ;
+    UpdateTeamResponse: ;
     VoteRequest: ;
     VoteResponse: ;
     WatchMessage: ;
     WatchRequest: ;
+    WriteOffCopiesRequest: ;
+    WriteOffCopiesResponse: ;
 }
 
 written! {
     AddOperatorResponse: id;
+    AddReceiverResponse: ;
     AdmitResponse: ;
+    ConfirmErasureResponse: ;
     CreateSecretResponse: id;
     CreateServiceResponse: id;
+    CreateTeamResponse: ;
     DepartResponse: ;
     EnterTaskResponse: ;
     GetUnlockKeyResponse: epoch;
@@ -258,14 +321,19 @@ written! {
     KeepUnlockKeyResponse: order;
     LendSecretsResponse: ;
     ListResponse: ;
+    MuteFindingResponse: ;
     NoteResponse: ;
     ProposeResponse: ;
     PruneVersionsResponse: destroyed plan;
+    RecordBackupResponse: ;
     RemoveNodeResponse: id plan;
     RemoveOperatorResponse: id;
+    RemoveReceiverResponse: ;
     RemoveSecretResponse: id;
     RemoveServiceResponse: id;
+    RemoveTeamResponse: ;
     RenewResponse: ;
+    ReportForwardingResponse: ;
     ReportResponse: ;
     RevokeSecretResponse: order plan;
     RollbackServiceResponse: id plan;
@@ -274,12 +342,18 @@ written! {
     RotateSecretResponse: rotation_id plan;
     RotateUnlockKeyResponse: epoch plan;
     ScanResponse: ;
+    ScheduleBackupsResponse: ;
     StatusResponse: leader;
     SteerRotationResponse: rotation_id;
     StepDownResponse: leader gap_ms;
+    TestReceiverResponse: ;
     UpdateClusterResponse: plan;
     UpdateGrantsResponse: plan;
+    UpdateMonitoringResponse: ;
     UpdateNodeResponse: id plan;
+    UpdateOperatorResponse: id;
     UpdateSecretResponse: id;
     UpdateServiceResponse: id plan;
+    UpdateTeamResponse: ;
+    WriteOffCopiesResponse: plan;
 }

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wardroom_api::v1::ServiceSpec;
+use wardroom_engine::settings::POLICIES;
 
-use super::request::{is_silent, service};
+use super::request::{is_unset, service};
 use crate::service_spec::{AS_SENT, plain, write};
-use crate::settings::POLICIES;
 
 /// The managers' limit for all labels of a service. Parts that do not fit are not stored.
 const LABELS_BYTES: usize = 64 * 1024;
@@ -18,7 +18,7 @@ const LABELS_BYTES: usize = 64 * 1024;
 pub(super) fn keep(spec: &mut ServiceSpec, sent: &Value) {
     spec.labels.remove(AS_SENT);
     let mut parts = BTreeMap::new();
-    differences(&without_silent_fields(sent), &without_silent_fields(&plain(spec)), "", &mut parts);
+    differences(&without_unset_fields(sent), &without_unset_fields(&plain(spec)), "", &mut parts);
     let text = serde_json::to_string(&parts).unwrap_or_default();
     let labels: usize = spec.labels.iter().map(|(name, value)| name.len() + value.len()).sum();
     if !parts.is_empty() && labels + AS_SENT.len() + text.len() <= LABELS_BYTES {
@@ -49,8 +49,8 @@ pub(super) fn spec(spec: &ServiceSpec, defaults: bool) -> Value {
     written
 }
 
-/// The spec with the stored parts. Leaves out a part that has another meaning than the spec, because the service has been
-/// changed since.
+/// The spec with the stored parts. Leaves out a part that has another meaning than the spec, because the service has
+/// been changed since.
 fn restored(spec: &ServiceSpec) -> Value {
     let written = plain(spec);
     let parts = spec.labels.get(AS_SENT).and_then(|text| serde_json::from_str::<BTreeMap<String, Value>>(text).ok());
@@ -61,7 +61,8 @@ fn restored(spec: &ServiceSpec) -> Value {
         spec.run.iter_mut().flat_map(|run| &mut run.ports).for_each(|port| port.on_host = false);
         plain(&spec)
     };
-    let (now, mut restored) = (meaning(&written), written.clone());
+    let now = meaning(&written);
+    let mut restored = written.clone();
     for (path, part) in parts {
         let mut changed = written.clone();
         put(&mut changed, &path, part.clone());
@@ -93,14 +94,14 @@ fn differences(sent: &Value, own: &Value, path: &str, parts: &mut BTreeMap<Strin
     }
 }
 
-fn without_silent_fields(value: &Value) -> Value {
+fn without_unset_fields(value: &Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .iter()
-            .filter(|(_, value)| !is_silent(value))
-            .map(|(field, value)| (field.clone(), without_silent_fields(value)))
+            .filter(|(_, value)| !is_unset(value))
+            .map(|(field, value)| (field.clone(), without_unset_fields(value)))
             .collect(),
-        Value::Array(values) => values.iter().map(without_silent_fields).collect(),
+        Value::Array(values) => values.iter().map(without_unset_fields).collect(),
         other => other.clone(),
     }
 }
@@ -115,6 +116,7 @@ mod tests {
 
     /// A request that uses what wardroom's own spec does not contain.
     fn sent() -> Value {
+        let file = |name: &str| json!({ "Name": name, "UID": "0", "GID": "0", "Mode": 292 });
         json!({
             "Name": "web", "Labels": { "a": "b" }, "Mode": { "Replicated": { "Replicas": 1 } },
             "TaskTemplate": {
@@ -123,16 +125,19 @@ mod tests {
                     "Healthcheck": { "Test": ["CMD", "up"], "Interval": 5_000_000_000_u64 },
                     "Mounts": [{ "Type": "volume", "Source": "v", "Target": "/d" }],
                     "Secrets": [
-                        { "SecretID": "s2", "SecretName": "pw", "File": { "Name": "pw", "UID": "0", "GID": "0", "Mode": 292 } },
-                        { "SecretID": "s1", "SecretName": "db", "File": { "Name": "/run/secrets/db", "UID": "0", "GID": "0", "Mode": 292 } },
+                        { "SecretID": "s2", "SecretName": "pw", "File": file("pw") },
+                        { "SecretID": "s1", "SecretName": "db", "File": file("/run/secrets/db") },
                     ],
-                    "Configs": [{ "ConfigID": "c", "ConfigName": "c", "File": { "Name": "rel.conf", "UID": "0", "GID": "0", "Mode": 292 } }],
+                    "Configs": [{ "ConfigID": "c", "ConfigName": "c", "File": file("rel.conf") }],
                 },
                 "RestartPolicy": { "Condition": "any" },
                 "Placement": { "Constraints": ["node.role == worker", "node.Labels.zone != x"] },
                 "ForceUpdate": 0, "Runtime": "container",
             },
-            "UpdateConfig": { "Parallelism": 2, "Monitor": 1_500_000, "FailureAction": "pause", "MaxFailureRatio": 0.2, "Order": "start-first", "Delay": 0 },
+            "UpdateConfig": {
+                "Parallelism": 2, "Monitor": 1_500_000, "FailureAction": "pause", "MaxFailureRatio": 0.2,
+                "Order": "start-first", "Delay": 0,
+            },
             "RollbackConfig": { "Parallelism": 1, "MaxFailureRatio": 0, "Order": "stop-first" },
             "EndpointSpec": { "Mode": "dnsrr", "Ports": [
                 { "Name": "web", "Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host" },

@@ -11,19 +11,91 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue, UPGRADE};
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use wardroom_api::Client;
 use wardroom_api::v1;
+use wardroom_engine::json::WithRaw;
+use wardroom_engine::objects::{Labels, Summary};
+use wardroom_engine::{Engine, EngineError, filters};
 
-use super::routes::{Answer, all, body, ok};
+use super::routes::{ApiResult, all, body, ok};
 use super::{ApiRequest, Body, ErrorResponse, logs, of};
-use crate::engine::{self, Engine, EngineError, filters};
-use crate::from_docker::{items, text};
-use crate::versions::id_of;
+use crate::names::id_of;
 
 const TASK: &str = "com.docker.swarm.task.id";
 /// How long a list of tasks waits for the engine.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A container in the engine's list.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ListedContainer {
+    id: String,
+    labels: Labels,
+    ports: Vec<PortMapping>,
+    network_settings: NetworkSettings,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct PortMapping {
+    #[serde(rename = "Type")]
+    protocol: String,
+    private_port: u32,
+    /// `None` for a port that is not published.
+    public_port: Option<u32>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct NetworkSettings {
+    networks: BTreeMap<String, Endpoint>,
+}
+
+/// A container's addresses on one network. They are empty where it has none.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Endpoint {
+    #[serde(rename = "IPAddress")]
+    ipv4_address: String,
+    #[serde(rename = "IPPrefixLen")]
+    ipv4_prefix_length: u32,
+    #[serde(rename = "GlobalIPv6Address")]
+    ipv6_address: String,
+    #[serde(rename = "GlobalIPv6PrefixLen")]
+    ipv6_prefix_length: u32,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct InspectedContainer {
+    config: ContainerConfig,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ContainerConfig {
+    labels: Labels,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct ExecRequest {
+    cmd: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct InspectedExec {
+    #[serde(rename = "ContainerID")]
+    container_id: String,
+}
+
+/// Empty for a container that belongs to no task.
+fn task_id(labels: &Labels) -> String {
+    labels.get(TASK).cloned().unwrap_or_default()
+}
 
 /// Where a task runs, in the format of Docker's tasks.
 pub(super) struct Container {
@@ -34,19 +106,21 @@ pub(super) struct Container {
 }
 
 impl Container {
-    fn parse(raw: &Value) -> Self {
-        let joined = raw["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
-        let networks = joined.map(|(name, joined)| {
-            let addresses = [("IPAddress", "IPPrefixLen"), ("GlobalIPv6Address", "GlobalIPv6PrefixLen")];
-            let addresses = addresses.map(|(address, length)| (text(&joined[address]), &joined[length]));
+    fn of(listed: ListedContainer) -> Self {
+        let networks = listed.network_settings.networks.iter().filter_map(|(name, endpoint)| {
+            let addresses = [
+                (&endpoint.ipv4_address, endpoint.ipv4_prefix_length),
+                (&endpoint.ipv6_address, endpoint.ipv6_prefix_length),
+            ];
             let addresses = addresses.iter().filter(|(address, _)| !address.is_empty());
             let addresses: Vec<String> = addresses.map(|(address, length)| format!("{address}/{length}")).collect();
-            json!({ "Network": { "ID": id_of(name), "Spec": { "Name": name } }, "Addresses": addresses })
+            let network = json!({ "ID": id_of(name), "Spec": { "Name": name } });
+            (!addresses.is_empty()).then(|| json!({ "Network": network, "Addresses": addresses }))
         });
         let mut ports = Vec::new();
-        for port in items(&raw["Ports"]).filter(|port| port["PublicPort"].is_u64()) {
+        for port in listed.ports.iter().filter(|port| port.public_port.is_some()) {
             let port = json!({
-                "Protocol": port["Type"], "TargetPort": port["PrivatePort"], "PublishedPort": port["PublicPort"],
+                "Protocol": port.protocol, "TargetPort": port.private_port, "PublishedPort": port.public_port,
                 "PublishMode": "host",
             });
             // The engine lists a port for IPv4 and for IPv6.
@@ -54,8 +128,7 @@ impl Container {
                 ports.push(port);
             }
         }
-        let has_address = |network: &Value| network["Addresses"].get(0).is_some();
-        Self { id: text(&raw["Id"]), networks: networks.filter(has_address).collect(), ports }
+        Self { id: listed.id, networks: networks.collect(), ports }
     }
 }
 
@@ -63,38 +136,44 @@ impl Container {
 pub(super) async fn of_tasks(engine: Option<&Engine>) -> BTreeMap<String, Container> {
     let Some(engine) = engine else { return BTreeMap::new() };
     let running = format!("/containers/json?{}", filters(&[("label", &[TASK])]));
-    let found = match tokio::time::timeout(ENGINE_TIMEOUT, engine.get(&running)).await {
+    let found: Vec<ListedContainer> = match tokio::time::timeout(ENGINE_TIMEOUT, engine.read(&running)).await {
         Ok(Ok(found)) => found,
         Ok(Err(error)) => {
-            tracing::debug!(error = error.message, "the addresses of tasks are unknown");
-            Value::Null
+            tracing::debug!(error = error.to_string(), "the addresses of tasks are unknown");
+            Vec::new()
         }
-        Err(_elapsed) => Value::Null,
+        Err(_elapsed) => Vec::new(),
     };
-    items(&found).map(|raw| (text(&raw["Labels"][TASK]), Container::parse(raw))).collect()
+    found.into_iter().map(|listed| (task_id(&listed.labels), Container::of(listed))).collect()
 }
 
 impl From<EngineError> for ErrorResponse {
-    fn from(EngineError { status, message }: EngineError) -> Self {
-        Self(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), message)
+    fn from(error: EngineError) -> Self {
+        let status = error.status().and_then(|status| StatusCode::from_u16(status).ok());
+        Self(status.unwrap_or(StatusCode::BAD_GATEWAY), error.to_string())
     }
 }
 
-pub(super) async fn answer(asked: &ApiRequest, upgrade: Option<OnUpgrade>, client: &Client, engine: &Engine) -> Answer {
-    let path: Vec<&str> = asked.path.iter().map(String::as_str).collect();
-    let mut sent = asked.body.to_vec();
-    match (&asked.method, path.as_slice()) {
+pub(super) async fn handle(
+    request: &ApiRequest,
+    upgrade: Option<OnUpgrade>,
+    client: &Client,
+    engine: &Engine,
+) -> ApiResult {
+    let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
+    let mut sent = request.body.to_vec();
+    match (&request.method, path.as_slice()) {
         // Allows the images' metadata, but not their contents.
         (&Method::GET, ["images", .., "json"]) => {}
         (&Method::GET, ["containers", "json"]) => {
-            let all = engine.get(&asked.uri).await?;
+            let all: Vec<WithRaw<Summary>> = engine.read(&request.uri).await?;
             let tasks = tasks(client).await?;
-            let is_ours = |container: &&Value| tasks.contains(&text(&container["Labels"][TASK]));
-            return ok(&items(&all).filter(is_ours).cloned().collect());
+            let ours = all.into_iter().filter(|container| tasks.contains(&task_id(&container.labels)));
+            return ok(&ours.map(|container| container.raw).collect());
         }
         (&Method::GET, ["containers", id, "logs"]) => {
             let task = task_of(id, client, engine).await?;
-            return logs::of_task(asked, &task, client).await;
+            return logs::of_task(request, &task, client).await;
         }
         (&Method::GET, ["containers", id, "json" | "top" | "stats"])
         | (&Method::POST, ["containers", id, "resize" | "wait"]) => {
@@ -102,17 +181,17 @@ pub(super) async fn answer(asked: &ApiRequest, upgrade: Option<OnUpgrade>, clien
         }
         (&Method::POST, ["containers", id, "exec"]) => {
             let task_id = task_of(id, client, engine).await?;
-            let told = body(asked)?;
+            let exec = WithRaw::<ExecRequest>::new(body(request)?);
             // Only the program is recorded, because its arguments may contain a password.
-            let program = text(&told["Cmd"][0]);
+            let program = exec.cmd.first().cloned().unwrap_or_default();
             // Sends the parsed body, because the engine would also read a `cmd` field that was not recorded.
-            sent = told.to_string().into_bytes();
+            sent = exec.raw.to_string().into_bytes();
             let message = v1::EnterTaskRequest { task_id, program };
             client.call(message).await?;
         }
         (&Method::GET, ["exec", id, "json"]) | (&Method::POST, ["exec", id, "start" | "resize"]) => {
-            let known = engine.get(&format!("/exec/{id}/json")).await?;
-            task_of(&text(&known["ContainerID"]), client, engine).await?;
+            let known: InspectedExec = engine.read(&format!("/exec/{id}/json")).await?;
+            task_of(&known.container_id, client, engine).await?;
         }
         _ => {
             let text =
@@ -120,17 +199,18 @@ pub(super) async fn answer(asked: &ApiRequest, upgrade: Option<OnUpgrade>, clien
             return Err(ErrorResponse(StatusCode::FORBIDDEN, text.to_owned()));
         }
     }
-    let headers = upgrade.as_ref().map(|_| engine::upgrade()).unwrap_or_default();
-    let mut answer = engine.pass(asked.method.clone(), &asked.uri, headers, sent).await?;
-    let status = answer.status();
-    let kind = answer.headers().get(CONTENT_TYPE).cloned();
+    let headers = upgrade.as_ref().map(|_| wardroom_engine::upgrade()).unwrap_or_default();
+    let mut upstream = engine.pass(request.method.clone(), &request.uri, headers, sent).await?;
+    let status = upstream.status();
+    let kind = upstream.headers().get(CONTENT_TYPE).cloned();
     let mut response = match upgrade {
         Some(upgrade) if status == StatusCode::SWITCHING_PROTOCOLS => {
-            let engines = hyper::upgrade::on(&mut answer);
+            let engines = hyper::upgrade::on(&mut upstream);
             tokio::spawn(async move {
-                if let (Ok(near), Ok(far)) = tokio::join!(upgrade, engines) {
-                    let (mut near, mut far) = (TokioIo::new(near), TokioIo::new(far));
-                    let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+                if let (Ok(client_side), Ok(engine_side)) = tokio::join!(upgrade, engines) {
+                    let mut client_side = TokioIo::new(client_side);
+                    let mut engine_side = TokioIo::new(engine_side);
+                    let _ = tokio::io::copy_bidirectional(&mut client_side, &mut engine_side).await;
                 }
             });
             let mut response = of(StatusCode::SWITCHING_PROTOCOLS, &Value::Null);
@@ -139,7 +219,7 @@ pub(super) async fn answer(asked: &ApiRequest, upgrade: Option<OnUpgrade>, clien
             response
         }
         _ => {
-            let mut response = Response::new(streamed(answer.into_body()));
+            let mut response = Response::new(streamed(upstream.into_body()));
             *response.status_mut() = status;
             response
         }
@@ -155,14 +235,15 @@ fn streamed(body: Incoming) -> Body {
     StreamBody::new(data.map(|data| data.map(Frame::data).map_err(std::io::Error::other))).boxed_unsync()
 }
 
+/// The containers of other teams are left out, because the engine shows their commands and variables.
 async fn tasks(client: &Client) -> Result<Vec<String>, ErrorResponse> {
-    Ok(all::<v1::Task>(client).await?.into_iter().map(|task| task.id).collect())
+    Ok(all::<v1::Task>(client).await?.into_iter().filter(|task| !task.hidden).map(|task| task.id).collect())
 }
 
 /// The task of a container. Other containers of this engine are reported as missing.
 async fn task_of(container: &str, client: &Client, engine: &Engine) -> Result<String, ErrorResponse> {
-    let known = engine.get(&format!("/containers/{container}/json")).await?;
-    let task = text(&known["Config"]["Labels"][TASK]);
+    let known: InspectedContainer = engine.read(&format!("/containers/{container}/json")).await?;
+    let task = task_id(&known.config.labels);
     if tasks(client).await?.contains(&task) {
         return Ok(task);
     }
@@ -171,11 +252,13 @@ async fn task_of(container: &str, client: &Client, engine: &Engine) -> Result<St
 
 #[cfg(test)]
 mod tests {
+    use wardroom_engine::json::read;
+
     use super::*;
 
     #[test]
     fn only_known_addresses_and_open_ports_are_listed() {
-        let container = Container::parse(&json!({
+        let container = Container::of(read(&json!({
             "Id": "c1",
             "NetworkSettings": { "Networks": {
                 "app_default": { "IPAddress": "172.18.0.2", "IPPrefixLen": 16, "GlobalIPv6Address": "" },
@@ -186,7 +269,7 @@ mod tests {
                 { "IP": "::", "PrivatePort": 80, "PublicPort": 8080, "Type": "tcp" },
                 { "PrivatePort": 443, "Type": "tcp" },
             ],
-        }));
+        })));
         let network = json!({ "ID": id_of("app_default"), "Spec": { "Name": "app_default" } });
         assert_eq!(container.networks, [json!({ "Network": network, "Addresses": ["172.18.0.2/16"] })]);
         let port = json!({ "Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host" });

@@ -17,19 +17,19 @@ use wardroom_api::{Client, FeedEvent, SOURCE, WatchFeed, Word};
 
 use super::ApiRequest;
 use super::request::Filters;
-use super::routes::Answer;
-use crate::from_docker::CONFIG;
-use crate::versions::id_of;
+use super::routes::ApiResult;
+use crate::names::{CONFIG, id_of};
 
 const TYPES: [&str; 5] = ["service", "secret", "config", "node", NETWORK];
 const NETWORK: &str = "network";
 /// Filters on types that this cluster has no events of.
-const OTHER: [&str; 9] = ["container", "daemon", "event", "image", "label", "plugin", "scope", "type", "volume"];
+const OTHER_FILTERS: [&str; 9] =
+    ["container", "daemon", "event", "image", "label", "plugin", "scope", "type", "volume"];
 
-pub(super) async fn answer(asked: &ApiRequest, client: &Client) -> Answer {
-    let known: Vec<&str> = TYPES.into_iter().chain(OTHER).collect();
-    let filters = Filters::parse(asked.query("filters"), &known)?;
-    let end = until(asked.query("until"), Timestamp::now().as_millisecond()).map(|rest| Instant::now() + rest);
+pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
+    let known: Vec<&str> = TYPES.into_iter().chain(OTHER_FILTERS).collect();
+    let filters = Filters::parse(request.query("filters"), &known)?;
+    let end = until(request.query("until"), Timestamp::now().as_millisecond()).map(|rest| Instant::now() + rest);
     let mut feed = WatchFeed::new(client.clone(), &[Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster], false);
     let mut objects = Objects::default();
     // Answers after the first snapshot, so that the client misses no change that follows.
@@ -74,7 +74,7 @@ fn until(query: &str, now_ms: i64) -> Option<Duration> {
 
 /// What Docker's events say about an object.
 #[derive(Clone, Debug, PartialEq)]
-struct Shown {
+struct Actor {
     kind: &'static str,
     name: String,
     version: u64,
@@ -82,7 +82,7 @@ struct Shown {
     settings: BTreeMap<&'static str, String>,
 }
 
-impl Shown {
+impl Actor {
     /// What clients see of an object, by id. The cluster contains its networks.
     fn of(object: &Object) -> BTreeMap<String, Self> {
         let Some(object::Kind::Cluster(cluster)) = &object.kind else { return Self::one(object).into_iter().collect() };
@@ -95,7 +95,7 @@ impl Shown {
 
     /// `None` for an object that clients do not see.
     fn one(object: &Object) -> Option<(String, Self)> {
-        let (id, kind, name, version, settings) = match object.kind.as_ref()? {
+        match object.kind.as_ref()? {
             object::Kind::Service(service) => {
                 let spec = service.spec.as_ref().filter(|spec| !spec.one_off)?;
                 let image = spec.run.as_ref().map(|run| run.image.clone()).unwrap_or_default();
@@ -106,12 +106,14 @@ impl Shown {
                 if let Some(status) = &service.update_status {
                     settings.insert("updatestate", status.state().word().to_owned());
                 }
-                (&service.id, "service", spec.name.as_str(), service.version_index, settings)
+                let shown = Self { kind: "service", name: spec.name.clone(), version: service.version_index, settings };
+                Some((service.id.clone(), shown))
             }
             object::Kind::Secret(secret) if secret.current > 0 && !secret.name.starts_with(SOURCE) => {
                 let config = secret.name.strip_prefix(CONFIG);
                 let kind = if config.is_some() { "config" } else { "secret" };
-                (&secret.id, kind, config.unwrap_or(&secret.name), secret.version_index, BTreeMap::new())
+                let name = config.unwrap_or(&secret.name).to_owned();
+                Some((secret.id.clone(), Self { kind, name, version: secret.version_index, settings: BTreeMap::new() }))
             }
             object::Kind::Node(node) => {
                 let settings = [
@@ -119,19 +121,19 @@ impl Shown {
                     ("role", node.role().word()),
                     ("state", node.state().word()),
                 ];
-                let settings = settings.map(|(name, value)| (name, value.to_owned()));
-                (&node.id, "node", node.hostname.as_str(), node.version_index, settings.into())
+                let settings = settings.map(|(name, value)| (name, value.to_owned())).into();
+                let shown = Self { kind: "node", name: node.hostname.clone(), version: node.version_index, settings };
+                Some((node.id.clone(), shown))
             }
-            _ => return None,
-        };
-        Some((id.clone(), Self { kind, name: name.to_owned(), version, settings }))
+            _ => None,
+        }
     }
 }
 
 /// The objects that clients see, by id.
 #[derive(Default)]
 struct Objects {
-    shown: BTreeMap<String, Shown>,
+    shown: BTreeMap<String, Actor>,
     /// Whether the first snapshot has arrived.
     is_complete: bool,
 }
@@ -141,7 +143,7 @@ impl Objects {
     fn apply(&mut self, message: WatchMessage) -> Vec<Event> {
         match message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => {
-                let events = self.replace(|_, _| true, snapshot.objects.iter().flat_map(Shown::of).collect());
+                let events = self.replace(|_, _| true, snapshot.objects.iter().flat_map(Actor::of).collect());
                 if std::mem::replace(&mut self.is_complete, true) { events } else { Vec::new() }
             }
             Some(watch_message::Body::Changes(changes)) => {
@@ -157,18 +159,18 @@ impl Objects {
             change::Action::Put(object) => {
                 let key = object.key().unwrap_or_default();
                 let is_cluster = key.kind() == Kind::Cluster;
-                let is_part = |id: &str, shown: &Shown| if is_cluster { shown.kind == NETWORK } else { id == key.id };
-                self.replace(is_part, Shown::of(&object))
+                let is_part = |id: &str, shown: &Actor| if is_cluster { shown.kind == NETWORK } else { id == key.id };
+                self.replace(is_part, Actor::of(&object))
             }
             change::Action::Removed(key) => self.replace(|id, _| id == key.id, BTreeMap::new()),
         }
     }
 
     /// Replaces the objects for which `is_old` is true, and returns an event for each difference.
-    fn replace(&mut self, is_old: impl Fn(&str, &Shown) -> bool, new: BTreeMap<String, Shown>) -> Vec<Event> {
+    fn replace(&mut self, is_old: impl Fn(&str, &Actor) -> bool, new: BTreeMap<String, Actor>) -> Vec<Event> {
         let old = self.shown.iter().filter(|(id, shown)| is_old(id, shown)).map(|(id, _)| id.clone());
         let old: Vec<String> = old.collect();
-        let old: BTreeMap<String, Shown> = old.iter().filter_map(|id| self.shown.remove_entry(id)).collect();
+        let old: BTreeMap<String, Actor> = old.iter().filter_map(|id| self.shown.remove_entry(id)).collect();
         let ids: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
         let events = ids.into_iter().filter_map(|id| Event::between(id, old.get(id), new.get(id))).collect();
         self.shown.extend(new);
@@ -186,7 +188,7 @@ struct Event {
 
 impl Event {
     /// `None` if clients see no difference.
-    fn between(id: &str, old: Option<&Shown>, new: Option<&Shown>) -> Option<Self> {
+    fn between(id: &str, old: Option<&Actor>, new: Option<&Actor>) -> Option<Self> {
         let shown = new.or(old).filter(|_| old != new)?;
         let mut attributes = BTreeMap::from([("name".to_owned(), shown.name.clone())]);
         let action = match (old, new) {
@@ -219,7 +221,8 @@ impl Event {
     fn written(&self, now: Timestamp) -> Value {
         json!({
             "Type": self.kind, "Action": self.action, "Actor": { "ID": self.id, "Attributes": self.attributes },
-            "scope": "swarm", "time": now.as_second(), "timeNano": i64::try_from(now.as_nanosecond()).unwrap_or(i64::MAX),
+            "scope": "swarm", "time": now.as_second(),
+            "timeNano": i64::try_from(now.as_nanosecond()).unwrap_or(i64::MAX),
         })
     }
 }
@@ -255,7 +258,7 @@ mod tests {
         Secret { id: name.into(), name: name.into(), current, ..Secret::default() }.into()
     }
 
-    fn words(events: &[Event]) -> Vec<String> {
+    fn summaries(events: &[Event]) -> Vec<String> {
         events.iter().map(|event| format!("{} {} {:?}", event.kind, event.action, event.attributes)).collect()
     }
 
@@ -275,7 +278,7 @@ mod tests {
             change::Action::Removed(key),
         ]));
         assert_eq!(
-            words(&events),
+            summaries(&events),
             [
                 r#"service update {"name": "web", "replicas.new": "3", "replicas.old": "1"}"#,
                 r#"config create {"name": "site"}"#,
@@ -297,7 +300,7 @@ mod tests {
         objects.apply(snapshot(vec![service(1, 1), cluster(&["a"])]));
         let events = objects
             .apply(changes(vec![change::Action::Put(cluster(&["a", "b"])), change::Action::Put(cluster(&["b"]))]));
-        assert_eq!(words(&events), [r#"network create {"name": "b"}"#, r#"network remove {"name": "a"}"#]);
+        assert_eq!(summaries(&events), [r#"network create {"name": "b"}"#, r#"network remove {"name": "a"}"#]);
     }
 
     #[test]
@@ -315,7 +318,7 @@ mod tests {
         objects.apply(snapshot(Vec::new()));
         let event = objects.apply(changes(vec![change::Action::Put(service(1, 1))])).remove(0);
         let matches = |query: &str| {
-            let known: Vec<&str> = TYPES.into_iter().chain(OTHER).collect();
+            let known: Vec<&str> = TYPES.into_iter().chain(OTHER_FILTERS).collect();
             event.matches(&Filters::parse(query, &known).ok().unwrap())
         };
         for query in ["", r#"{"type":["service"],"event":["create"]}"#, r#"{"service":{"we":true},"scope":["swarm"]}"#]

@@ -10,32 +10,39 @@ use jiff::Timestamp;
 use wardroom_api::v1;
 use wardroom_api::{Client, LogFeed};
 
-use super::routes::{Answer, one};
+use super::routes::{ApiResult, one};
 use super::{ApiRequest, ErrorResponse};
 
 /// Streams the output of one task until it has ended.
-pub(super) async fn of_task(asked: &ApiRequest, reference: &str, client: &Client) -> Answer {
+pub(super) async fn of_task(request: &ApiRequest, reference: &str, client: &Client) -> ApiResult {
     let task = one::<v1::Task>(client, reference).await?;
     let service = one::<v1::Service>(client, &task.service_id).await?;
-    read(asked, task.id, true, &service, client).await
+    read(request, task.id, true, &service, client).await
 }
 
-pub(super) async fn of_service(asked: &ApiRequest, service: &v1::Service, client: &Client) -> Answer {
-    read(asked, service.id.clone(), false, service, client).await
+pub(super) async fn of_service(request: &ApiRequest, service: &v1::Service, client: &Client) -> ApiResult {
+    read(request, service.id.clone(), false, service, client).await
 }
 
 /// `reference` is the service or one of its tasks. Docker's clients expect plain lines from a terminal, and frames
 /// otherwise: the stream, the length, and the line with the requested details before it.
-async fn read(asked: &ApiRequest, reference: String, is_task: bool, service: &v1::Service, client: &Client) -> Answer {
-    let (stdout, stderr) = (asked.is_set("stdout"), asked.is_set("stderr"));
+async fn read(
+    request: &ApiRequest,
+    reference: String,
+    is_task: bool,
+    service: &v1::Service,
+    client: &Client,
+) -> ApiResult {
+    let stdout = request.is_set("stdout");
+    let stderr = request.is_set("stderr");
     if !stdout && !stderr {
         return Err(ErrorResponse::bad("Bad parameters: you must choose at least one stream"));
     }
-    let since = asked.query("since").parse::<f64>().unwrap_or(0.0);
+    let since = request.query("since").parse::<f64>().unwrap_or(0.0);
     let message = v1::LogsRequest {
         references: vec![reference],
-        follow: asked.is_set("follow"),
-        tail: asked.query("tail").parse().ok(),
+        follow: request.is_set("follow"),
+        tail: request.query("tail").parse().ok(),
         #[expect(clippy::cast_possible_truncation, reason = "seconds since 1970, in milliseconds")]
         since_ms: (since * 1_000.0) as i64,
         ends: is_task,
@@ -43,20 +50,20 @@ async fn read(asked: &ApiRequest, reference: String, is_task: bool, service: &v1
     let feed = LogFeed::open(client.clone(), message).await?;
     let run = service.spec.as_ref().and_then(|spec| spec.run.as_ref());
     let is_terminal = run.and_then(|run| run.options.as_ref()).is_some_and(|options| options.tty);
-    let shape = Shape {
-        times: asked.is_set("timestamps"),
-        details: asked.is_set("details").then(|| service.id.clone()),
+    let format = LineFormat {
+        times: request.is_set("timestamps"),
+        details: request.is_set("details").then(|| service.id.clone()),
         is_terminal,
     };
-    let kind = content_type(is_terminal, asked.version);
-    let frames = stream::unfold(Some((feed, shape)), move |reading| async move {
-        let (mut feed, shape) = reading?;
+    let kind = content_type(is_terminal, request.version);
+    let frames = stream::unfold(Some((feed, format)), move |reading| async move {
+        let (mut feed, format) = reading?;
         loop {
             match feed.line().await? {
                 Ok(line) if line.ended => return None,
                 Ok(line) if if line.error { stderr } else { stdout } => {
-                    let frame = Frame::data(shape.written(&line));
-                    return Some((Ok(frame), Some((feed, shape))));
+                    let frame = Frame::data(format.written(&line));
+                    return Some((Ok(frame), Some((feed, format))));
                 }
                 Ok(_) => {}
                 // Ends the stream with an error, because a normal end would mean that there are no more lines.
@@ -78,14 +85,14 @@ fn content_type(is_terminal: bool, version: u32) -> &'static str {
     }
 }
 
-struct Shape {
+struct LineFormat {
     times: bool,
     /// The service's id, if each line begins with the ids.
     details: Option<String>,
     is_terminal: bool,
 }
 
-impl Shape {
+impl LineFormat {
     fn written(&self, line: &v1::LogLine) -> Bytes {
         let mut text = Vec::new();
         if self.times {
@@ -103,8 +110,8 @@ impl Shape {
             return text.into();
         }
         let length = u32::try_from(text.len()).unwrap_or(u32::MAX).to_be_bytes();
-        let head = [if line.error { 2 } else { 1 }, 0, 0, 0];
-        [&head[..], &length, &text].concat().into()
+        let header = [if line.error { 2 } else { 1 }, 0, 0, 0];
+        [&header[..], &length, &text].concat().into()
     }
 }
 
@@ -127,15 +134,15 @@ mod tests {
             text: b"up".to_vec(),
             ..Default::default()
         };
-        let shape = |is_terminal, details: Option<&str>| Shape {
+        let format = |is_terminal, details: Option<&str>| LineFormat {
             times: false,
             details: details.map(str::to_owned),
             is_terminal,
         };
-        assert_eq!(shape(true, None).written(&line), "up\n");
-        assert_eq!(shape(false, None).written(&line), "\x02\0\0\0\0\0\0\x03up\n");
+        assert_eq!(format(true, None).written(&line), "up\n");
+        assert_eq!(format(false, None).written(&line), "\x02\0\0\0\0\0\0\x03up\n");
         assert_eq!(
-            shape(true, Some("s")).written(&line),
+            format(true, Some("s")).written(&line),
             "com.docker.swarm.node.id=n,com.docker.swarm.service.id=s,com.docker.swarm.task.id=t up\n"
         );
     }

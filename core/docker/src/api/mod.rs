@@ -1,5 +1,8 @@
 //! Serves the swarm routes of Docker's Engine API for a wardroom cluster. Its clients have the same rights as other
 //! clients of the cluster.
+//!
+//! `routes` passes each request to the file of its noun. `request` reads what clients send, and `response` writes what
+//! they get.
 
 mod as_sent;
 mod containers;
@@ -11,9 +14,12 @@ mod request;
 mod response;
 mod routes;
 mod secrets;
+mod spec_version;
 mod swarm;
 
 use std::convert::Infallible;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -22,14 +28,13 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, UPGRADE};
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use wardroom_api::v1::{Service, ServiceSpec};
 use wardroom_api::{BoxStream, CallError, CallKind, Client};
+use wardroom_engine::Engine;
 use zeroize::Zeroizing;
-
-use crate::engine::Engine;
 
 /// The API version that is announced. Clients with older versions down to `OLDEST` are accepted.
 const VERSION: &str = "1.47";
@@ -38,7 +43,10 @@ const OLDEST: &str = "1.24";
 const NO_MANAGER: &str = "This node is not a swarm manager";
 const LOGIN: &str = "x-registry-auth";
 /// A config has up to 1,000 KiB in Docker, and base64 adds a third.
-const LONGEST: usize = 1_536 * 1024;
+const BODY_BYTES_MAX: usize = 1_536 * 1024;
+/// How long a connection may wait for the whole head of its next request, and then for the whole body. A response has
+/// no time limit, because logs and events go on.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Fails where a stream breaks off, so that the client does not take that for the end.
 pub(crate) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
@@ -62,6 +70,7 @@ pub fn service_spec(spec: &ServiceSpec) -> Value {
     as_sent::spec(spec, true)
 }
 
+/// The status and the message with which a request is refused.
 pub(crate) struct ErrorResponse(pub(crate) StatusCode, pub(crate) String);
 
 impl ErrorResponse {
@@ -121,11 +130,11 @@ impl ApiRequest {
         matches!(self.query(name), "1" | "t" | "T" | "true" | "True" | "TRUE")
     }
 
-    /// Refuses a change if the object, as clients see it, has changed since this client has read it.
-    pub(crate) fn check_version(&self, noun: &str, object: &Value) -> Result<(), ErrorResponse> {
+    /// Refuses a change unless the client has read the object at one of these versions.
+    pub(crate) fn check_version(&self, noun: &str, current: &RangeInclusive<u64>) -> Result<(), ErrorResponse> {
         let read: Result<u64, _> = self.query("version").parse();
         match read {
-            Ok(read) if object["Version"]["Index"] == read => Ok(()),
+            Ok(read) if current.contains(&read) => Ok(()),
             Ok(_) => Err(CallError::Conflict(String::new()).into()),
             Err(_) => Err(ErrorResponse::bad(format!("invalid {noun} version: a number is expected"))),
         }
@@ -134,16 +143,20 @@ impl ApiRequest {
 
 /// Serves one connection until it is closed. `engine` is this node's, if it has one.
 pub fn answer(stream: BoxStream, client: Client, engine: Option<Engine>, access: Access) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let service = service_fn(|request| {
-            let (client, engine) = (client.clone(), engine.clone());
-            async move { Ok::<_, Infallible>(respond(request, &client, engine.as_ref(), access).await) }
-        });
-        let http = hyper::server::conn::http1::Builder::new();
-        if let Err(error) = http.serve_connection(TokioIo::new(stream), service).with_upgrades().await {
-            tracing::debug!(%error, "a client of Docker's API has disconnected");
-        }
-    })
+    Box::pin(serve(stream, client, engine.map(Engine::with_container_api), access, REQUEST_TIMEOUT))
+}
+
+async fn serve(stream: BoxStream, client: Client, engine: Option<Engine>, access: Access, timeout: Duration) {
+    let service = service_fn(|request| {
+        let client = client.clone();
+        let engine = engine.clone();
+        async move { Ok::<_, Infallible>(respond(request, &client, engine.as_ref(), access, timeout).await) }
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(timeout);
+    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).with_upgrades().await {
+        tracing::debug!(%error, "a client of Docker's API has disconnected");
+    }
 }
 
 async fn respond(
@@ -151,27 +164,33 @@ async fn respond(
     client: &Client,
     engine: Option<&Engine>,
     access: Access,
+    timeout: Duration,
 ) -> Response<Body> {
     let is_head = request.method() == Method::HEAD;
     let is_about = |noun| request.uri().path().split('/').any(|part| part == noun);
     let has_login = request.headers().contains_key(LOGIN);
     let carries_secret = has_login || is_about("secrets") && request.method() == Method::POST || is_about("swarm");
     let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
-    let answer = match read(request).await {
-        Ok(asked) if access == Access::ReadOnly => read_only::answer(&asked, client, engine).await,
-        Ok(asked) => match (asked.path.first().map(String::as_str), engine) {
+    let received = tokio::time::timeout(timeout, read(request)).await.unwrap_or_else(|_elapsed| {
+        let text = format!("the request was not complete after {} seconds", timeout.as_secs());
+        Err(ErrorResponse(StatusCode::REQUEST_TIMEOUT, text))
+    });
+    let result = match received {
+        Ok(request) if access == Access::ReadOnly => read_only::handle(&request, client, engine).await,
+        Ok(request) => match (request.path.first().map(String::as_str), engine) {
             (Some("containers" | "exec" | "images"), Some(engine)) => {
-                containers::answer(&asked, upgrade, client, engine).await
+                containers::handle(&request, upgrade, client, engine).await
             }
-            _ => routes::answer(&asked, client, engine).await,
+            _ => routes::handle(&request, client, engine).await,
         },
-        Err(no) => Err(no),
+        Err(error) => Err(error),
     };
-    let mut answer = answer.unwrap_or_else(|ErrorResponse(status, message)| of(status, &json!({ "message": message })));
+    let mut response =
+        result.unwrap_or_else(|ErrorResponse(status, message)| of(status, &json!({ "message": message })));
     if is_head {
-        *answer.body_mut() = whole(Bytes::new());
+        *response.body_mut() = whole(Bytes::new());
     }
-    let headers = answer.headers_mut();
+    let headers = response.headers_mut();
     if carries_secret {
         // Closes the connection, so that buffers with the secret's bytes are freed.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -181,7 +200,7 @@ async fn respond(
     {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
-    answer
+    response
 }
 
 async fn read(request: Request<Incoming>) -> Result<ApiRequest, ErrorResponse> {
@@ -210,8 +229,9 @@ async fn read(request: Request<Incoming>) -> Result<ApiRequest, ErrorResponse> {
     }
     let query = parts.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
     let login = parts.headers.get(LOGIN).and_then(|login| login.to_str().ok());
-    let (query, login) = (query.map(|(key, value)| (decoded(key), decoded(value))).collect(), login.map(str::to_owned));
-    let body = Limited::new(body, LONGEST).collect().await;
+    let query = query.map(|(key, value)| (decoded(key), decoded(value))).collect();
+    let login = login.map(str::to_owned);
+    let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
     let body = body
         .map_err(|_| ErrorResponse(StatusCode::PAYLOAD_TOO_LARGE, "the request is larger than 1.5 MiB".to_owned()))?;
     Ok(ApiRequest {
@@ -244,7 +264,30 @@ pub(crate) fn of(status: StatusCode, body: &Value) -> Response<Body> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
+
+    #[tokio::test]
+    async fn idle_connections_and_incomplete_requests_are_closed() {
+        for (sent, expected) in [
+            ("", ""),
+            ("GET /_ping HTTP/1.1\r\nHost:", ""),
+            ("GET /_ping HTTP/1.1\r\n\r\n", "HTTP/1.1 200"),
+            ("POST /services/create HTTP/1.1\r\nContent-Length: 9\r\n\r\n{", "HTTP/1.1 408"),
+        ] {
+            let (mut near, far) = tokio::io::duplex(4_096);
+            near.write_all(sent.as_bytes()).await.unwrap();
+            let (client, _incoming) = Client::in_memory("test".to_owned());
+            let served = serve(Box::new(far), client, None, Access::Full, Duration::from_millis(50));
+            tokio::time::timeout(Duration::from_secs(20), served).await.expect(sent);
+            let mut response = String::new();
+            near.read_to_string(&mut response).await.unwrap();
+            assert!(response.starts_with(expected), "{sent}: {response}");
+        }
+    }
 
     #[test]
     fn only_a_node_without_a_manager_is_unavailable() {

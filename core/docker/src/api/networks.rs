@@ -5,34 +5,53 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use hyper::{Method, StatusCode};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use wardroom_api::Client;
 use wardroom_api::v1::{self, ClusterNetwork, NetworkUse, RunSpec, Service, Subnet};
+use wardroom_engine::json;
+use wardroom_engine::settings::{self, NETWORK, NETWORK_USE, SUBNET};
 
 use super::request::Filters;
-use super::routes::{Answer, all, body, find, ok};
+use super::routes::{ApiResult, all, body, find, ok};
 use super::{ApiRequest, ErrorResponse, of, response};
-use crate::from_docker::{items, labels, text};
-use crate::plan::STACK;
-use crate::settings::{self, NETWORK, NETWORK_USE, SUBNET};
-use crate::versions::id_of;
+use crate::names::{STACK, id_of};
+use crate::objects;
 
-const OF_EVERY_ENGINE: [&str; 3] = ["bridge", "host", "none"];
+const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
 
 /// The ids of listed networks that belong to services. To remove a stack, a client lists its networks, removes the
 /// services and then each network, which has gone with the services by then.
-static OF_SERVICES: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static LISTED_IDS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Networks by name; `None` for one of the engines' own.
-type Known = BTreeMap<String, Option<ClusterNetwork>>;
+type KnownNetworks = BTreeMap<String, Option<ClusterNetwork>>;
 
-async fn known(client: &Client) -> Result<Known, ErrorResponse> {
+/// The request that creates a network. The table [`NETWORK`] has its other fields.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct CreateRequest {
+    name: String,
+    driver: String,
+    attachable: bool,
+    #[serde(rename = "IPAM")]
+    ipam: Ipam,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Ipam {
+    /// The subnets, with the fields of [`SUBNET`].
+    config: Vec<Value>,
+}
+
+async fn known(client: &Client) -> Result<KnownNetworks, ErrorResponse> {
     let cluster: v1::Cluster = all(client).await?.pop().unwrap_or_default();
     Ok(networks(all(client).await?, cluster.networks))
 }
 
-fn networks(services: Vec<Service>, created: Vec<ClusterNetwork>) -> Known {
-    let mut known: Known = OF_EVERY_ENGINE.map(|name| (name.to_owned(), None)).into();
+fn networks(services: Vec<Service>, created: Vec<ClusterNetwork>) -> KnownNetworks {
+    let mut known: KnownNetworks = PREDEFINED.map(|name| (name.to_owned(), None)).into();
     for spec in services.into_iter().filter_map(|service| service.spec) {
         let run = spec.run.unwrap_or_default();
         for name in run.networks {
@@ -54,29 +73,28 @@ fn networks(services: Vec<Service>, created: Vec<ClusterNetwork>) -> Known {
     known
 }
 
-pub(super) async fn answer(asked: &ApiRequest, rest: &[&str], client: &Client) -> Answer {
+pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResult {
     let known = known(client).await?;
     let one = |reference: &str| {
         let names: Vec<(String, String)> = known.keys().map(|name| (id_of(name), name.clone())).collect();
         let (id, name) = find(names, reference, "network", |(id, name)| [id, name])?;
-        super::routes::check_reference(asked, reference, "network", [&id, &name]).map(|()| name)
+        super::routes::check_reference(request, reference, "network", [&id, &name]).map(|()| name)
     };
-    let of_services = || OF_SERVICES.lock().unwrap_or_else(PoisonError::into_inner);
-    match (&asked.method, rest) {
+    let listed_ids = || LISTED_IDS.lock().unwrap_or_else(PoisonError::into_inner);
+    match (&request.method, rest) {
         (&Method::GET, []) => {
-            let filters = Filters::parse(asked.query("filters"), &["id", "name", "label", "driver", "scope", "type"])?;
-            let listed = known.iter().map(|(name, network)| written(name, network.as_ref()));
-            let listed: Vec<Value> = listed.filter(|network| is_meant(network, &filters)).collect();
-            of_services()
-                .extend(listed.iter().filter(|network| network["Scope"] == "swarm").map(|one| text(&one["Id"])));
-            ok(&listed.into())
+            let filters =
+                Filters::parse(request.query("filters"), &["id", "name", "label", "driver", "scope", "type"])?;
+            let listed = known.iter().filter(|(name, network)| is_meant(name, network.as_ref(), &filters));
+            listed_ids().extend(listed.clone().filter(|(_, network)| network.is_some()).map(|(name, _)| id_of(name)));
+            ok(&listed.map(|(name, network)| written(name, network.as_ref())).collect())
         }
         (&Method::GET, [reference]) => {
             let name = one(reference)?;
             ok(&written(&name, known[&name].as_ref()))
         }
         (&Method::POST, ["create"]) => {
-            let network = read(&body(asked)?);
+            let network = read(&body(request)?);
             let name = network.name.clone();
             if name.is_empty() {
                 return Err(ErrorResponse::bad("a network needs a name"));
@@ -93,10 +111,10 @@ pub(super) async fn answer(asked: &ApiRequest, rest: &[&str], client: &Client) -
             let removed = || Ok(of(StatusCode::NO_CONTENT, &Value::Null));
             let name = match one(reference) {
                 Ok(name) => name,
-                Err(_) if of_services().remove(*reference) => return removed(),
+                Err(_) if listed_ids().remove(*reference) => return removed(),
                 Err(missing) => return Err(missing),
             };
-            if OF_EVERY_ENGINE.contains(&name.as_str()) {
+            if PREDEFINED.contains(&name.as_str()) {
                 let text = format!("{name} is a pre-defined network and cannot be removed");
                 return Err(ErrorResponse(StatusCode::FORBIDDEN, text));
             }
@@ -108,7 +126,7 @@ pub(super) async fn answer(asked: &ApiRequest, rest: &[&str], client: &Client) -
                 let service = service.spec.as_ref().map_or("", |spec| &spec.name);
                 return Err(ErrorResponse::bad(format!("network {name} is in use by service {service}")));
             }
-            of_services().remove(&id_of(&name));
+            listed_ids().remove(&id_of(&name));
             let message = v1::UpdateClusterRequest { network_rm: vec![name], ..Default::default() };
             client.call(message).await?;
             removed()
@@ -117,53 +135,54 @@ pub(super) async fn answer(asked: &ApiRequest, rest: &[&str], client: &Client) -
     }
 }
 
-fn is_meant(network: &Value, filters: &Filters) -> bool {
-    let (id, name) = (text(&network["Id"]), text(&network["Name"]));
-    let kind = if OF_EVERY_ENGINE.contains(&name.as_str()) { "builtin" } else { "custom" };
-    filters.any("id", |wanted| id.starts_with(wanted))
+fn driver<'a>(name: &str, known: Option<&'a ClusterNetwork>) -> &'a str {
+    match (name, known) {
+        ("host", _) => "host",
+        ("none", _) => "null",
+        (_, Some(known)) if !known.driver.is_empty() => &known.driver,
+        _ => "bridge",
+    }
+}
+
+fn scope(known: Option<&ClusterNetwork>) -> &'static str {
+    if known.is_some() { "swarm" } else { "local" }
+}
+
+fn is_meant(name: &str, known: Option<&ClusterNetwork>, filters: &Filters) -> bool {
+    let kind = if PREDEFINED.contains(&name) { "builtin" } else { "custom" };
+    let settings = known.and_then(|known| known.network.as_ref());
+    filters.any("id", |wanted| id_of(name).starts_with(wanted))
         && filters.any("name", |wanted| name.contains(wanted))
-        && filters.any("driver", |wanted| network["Driver"] == wanted)
-        && filters.any("scope", |wanted| network["Scope"] == wanted)
+        && filters.any("driver", |wanted| wanted == driver(name, known))
+        && filters.any("scope", |wanted| wanted == scope(known))
         && filters.any("type", |wanted| wanted == kind)
-        && filters.labels("label", &labels(&network["Labels"]))
+        && filters.labels("label", &settings.map(|settings| settings.labels.clone()).unwrap_or_default())
 }
 
 fn read(body: &Value) -> ClusterNetwork {
-    let driver = text(&body["Driver"]);
+    let CreateRequest { name, driver, attachable, ipam } = json::read(body);
     let mut network = v1::Network::default();
     settings::read(NETWORK, body, &mut network);
     // Networks do not span machines here. On one engine, a bridge does the same as an overlay.
     if matches!(driver.as_str(), "overlay" | "bridge") {
         network.driver.clear();
     }
-    let subnets = items(&body["IPAM"]["Config"]).map(|raw| {
+    let subnets = ipam.config.iter().map(|raw| {
         let mut subnet = Subnet::default();
         settings::read(SUBNET, raw, &mut subnet);
         subnet
     });
     network.subnets = subnets.collect();
-    ClusterNetwork {
-        name: text(&body["Name"]),
-        network: Some(network),
-        driver,
-        attachable: body["Attachable"] == true,
-        created_at_ms: 0,
-    }
+    ClusterNetwork { name, network: Some(network), driver, attachable, created_at_ms: 0 }
 }
 
 fn written(name: &str, known: Option<&ClusterNetwork>) -> Value {
-    let ClusterNetwork { network, driver, attachable, created_at_ms, .. } = known.cloned().unwrap_or_default();
+    let ClusterNetwork { network, attachable, created_at_ms, .. } = known.cloned().unwrap_or_default();
     let network = network.unwrap_or_default();
     let subnets = network.subnets.iter().map(|subnet| settings::object(SUBNET, subnet));
-    let driver = match name {
-        "host" => "host",
-        "none" => "null",
-        _ if driver.is_empty() => "bridge",
-        _ => &driver,
-    };
     let mut written = json!({
         "Name": name, "Id": id_of(name),
-        "Scope": if known.is_some() { "swarm" } else { "local" }, "Driver": driver, "EnableIPv6": network.ipv6,
+        "Scope": scope(known), "Driver": driver(name, known), "EnableIPv6": network.ipv6,
         "Internal": network.internal, "Attachable": attachable, "Ingress": false, "ConfigOnly": false,
         "IPAM": { "Driver": "default", "Config": subnets.collect::<Vec<_>>() },
         "Containers": {}, "Options": network.driver_options, "Labels": network.labels,
@@ -175,24 +194,23 @@ fn written(name: &str, known: Option<&ClusterNetwork>) -> Value {
 }
 
 /// Adds a service to the networks of Docker's spec, by id or by name. The managers add the settings of each network.
-pub(super) async fn join(run: &mut RunSpec, spec: &Value, client: &Client) -> Result<(), ErrorResponse> {
-    let lists = [&spec["TaskTemplate"]["Networks"], &spec["Networks"]];
-    let told: Vec<&Value> = lists.into_iter().find_map(Value::as_array).into_iter().flatten().collect();
+pub(super) async fn join(run: &mut RunSpec, spec: &objects::ServiceSpec, client: &Client) -> Result<(), ErrorResponse> {
+    let sent = spec.networks();
     let before = run.options.as_mut().map(|options| std::mem::take(&mut options.networks)).unwrap_or_default();
     run.networks.clear();
-    if told.is_empty() {
+    if sent.is_empty() {
         return Ok(());
     }
     let known = known(client).await?;
     let mut uses = Vec::new();
-    for network in told {
-        let target = text(&network["Target"]);
-        let found = known.keys().find(|name| **name == target || id_of(name) == target);
-        let name = found.ok_or_else(|| ErrorResponse::missing("network", &target))?;
+    for network in sent {
+        let target = &network.target;
+        let found = known.keys().find(|name| *name == target || id_of(name) == *target);
+        let name = found.ok_or_else(|| ErrorResponse::missing("network", target))?;
         let old = before.iter().find(|old| old.name == *name).cloned();
         let mut own = NetworkUse { name: name.clone(), ..old.unwrap_or_default() };
         settings::clear(NETWORK_USE, &mut own);
-        settings::read(NETWORK_USE, network, &mut own);
+        settings::read(NETWORK_USE, &network.raw, &mut own);
         run.networks.push(name.clone());
         uses.push(own);
     }
@@ -210,11 +228,11 @@ mod tests {
 
     use super::*;
 
-    fn names(known: &Known, query: &str) -> Vec<String> {
+    fn names(known: &KnownNetworks, query: &str) -> Vec<String> {
         let filters = Filters::parse(query, &["driver", "scope", "type", "label"]).ok();
-        let listed = known.iter().map(|(name, network)| written(name, network.as_ref()));
-        let listed = listed.filter(|network| filters.as_ref().is_some_and(|filters| is_meant(network, filters)));
-        listed.map(|network| text(&network["Name"])).collect()
+        let filters = filters.expect("the query is valid");
+        let listed = known.iter().filter(|(name, network)| is_meant(name, network.as_ref(), &filters));
+        listed.map(|(name, _)| name.clone()).collect()
     }
 
     #[test]

@@ -1,15 +1,16 @@
 //! Decides what the read-only socket answers: what proxies and monitoring need to find tasks, and nothing else.
 //!
-//! Both lists name what is allowed, so that a new route or a new setting of containers is hidden until it is added here.
+//! Both lists name what is allowed, so that a new route or a new setting of containers is hidden until it is added
+//! here.
 
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 use wardroom_api::Client;
+use wardroom_engine::Engine;
 
-use super::routes::{self, Answer, ok};
+use super::routes::{self, ApiResult, ok};
 use super::{ApiRequest, ErrorResponse};
-use crate::engine::Engine;
 
 /// Variables, commands, health checks and the options of mounts are left out, because people put passwords there.
 const CONTAINER_FIELDS: [&str; 2] = ["Image", "Labels"];
@@ -18,13 +19,13 @@ const TEMPLATE_FIELDS: [&str; 5] = ["ContainerSpec", "Networks", "Placement", "R
 const HIDDEN_FIELDS: [(&str, &str); 4] =
     [("", "PreviousSpec"), ("/UpdateStatus", "Message"), ("/Status", "Err"), ("/Status", "Message")];
 
-pub(super) async fn answer(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> Answer {
+pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> ApiResult {
     let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
     if !is_allowed(&request.method, &path) {
         let text = "this socket is read-only: it shows services, tasks, nodes, networks and events, and nothing else";
         return Err(ErrorResponse(StatusCode::FORBIDDEN, text.to_owned()));
     }
-    let response = routes::answer(request, client, engine).await?;
+    let response = routes::handle(request, client, engine).await?;
     let template = match path[0] {
         "services" => "/Spec/TaskTemplate",
         "tasks" => "/Spec",
@@ -50,15 +51,15 @@ fn is_allowed(method: &Method, path: &[&str]) -> bool {
 
 /// `template` is the place of the task's settings in a service or a task.
 fn redact(object: &mut Value, template: &str) {
-    let mut retain = |place: &str, keep: &dyn Fn(&str) -> bool| {
-        if let Some(Value::Object(fields)) = object.pointer_mut(place) {
+    let mut retain = |pointer: &str, keep: &dyn Fn(&str) -> bool| {
+        if let Some(Value::Object(fields)) = object.pointer_mut(pointer) {
             fields.retain(|name, _| keep(name));
         }
     };
     retain(template, &|name| TEMPLATE_FIELDS.contains(&name));
     retain(&format!("{template}/ContainerSpec"), &|name| CONTAINER_FIELDS.contains(&name));
-    for (place, hidden) in HIDDEN_FIELDS {
-        retain(place, &|name| name != hidden);
+    for (pointer, hidden) in HIDDEN_FIELDS {
+        retain(pointer, &|name| name != hidden);
     }
 }
 

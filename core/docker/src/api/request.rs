@@ -4,22 +4,40 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use wardroom_api::v1::{Grant, Port, ServiceSpec};
+use wardroom_engine::json;
+use wardroom_engine::settings::{self, MOUNT, NETWORK_USE, SETTINGS};
 
 use super::ErrorResponse;
-use crate::from_docker::{CONFIG, text};
+use crate::names::CONFIG;
+use crate::objects::Reference;
 use crate::service_spec;
-use crate::settings::{self, MOUNT, NETWORK_USE, SETTINGS};
 
 /// The supported field names that are in no table of settings, separated by spaces.
-const FIELDS: &str = "Name Labels Data Templating Cmd Mounts Consistency Secrets Configs SecretID SecretName ConfigID ConfigName File UID \
-    GID Mode ForceUpdate Replicated Replicas Global GlobalJob ReplicatedJob TotalCompletions MaxConcurrent EndpointSpec Ports Protocol \
-    TargetPort PublishedPort PublishMode Role Availability Soft Hard Runtime Isolation Networks Target";
+const FIELDS: &str = "Name Labels Data Templating Cmd Mounts Consistency Secrets Configs SecretID SecretName ConfigID \
+    ConfigName File UID GID Mode ForceUpdate Replicated Replicas Global GlobalJob ReplicatedJob TotalCompletions \
+    MaxConcurrent EndpointSpec Ports Protocol TargetPort PublishedPort PublishMode Role Availability Soft Hard Runtime \
+    Isolation Networks Target";
 /// Below these fields, all names are the user's.
-const FREE: [&str; 4] = ["Labels", "Sysctls", "Options", "DriverOpts"];
-/// Fields that are supported elsewhere in a spec, but not below these.
-const NOT_BELOW: [(&str, &str, &str); 2] = [
-    ("Reservations", "NanoCPUs", "processors cannot be reserved on this cluster; limit them instead"),
-    ("TmpfsOptions", "Options", "a tmpfs has a size and a mode on this cluster, and no other options"),
+const FREE_FORM_FIELDS: [&str; 4] = ["Labels", "Sysctls", "Options", "DriverOpts"];
+
+/// A field that is supported elsewhere in a spec, but not below `parent`.
+struct RefusedField {
+    parent: &'static str,
+    name: &'static str,
+    reason: &'static str,
+}
+
+const REFUSED_FIELDS: [RefusedField; 2] = [
+    RefusedField {
+        parent: "Reservations",
+        name: "NanoCPUs",
+        reason: "processors cannot be reserved on this cluster; limit them instead",
+    },
+    RefusedField {
+        parent: "TmpfsOptions",
+        name: "Options",
+        reason: "a tmpfs has a size and a mode on this cluster, and no other options",
+    },
 ];
 
 fn known(key: &str) -> Option<&'static str> {
@@ -38,17 +56,17 @@ pub(super) fn check(spec: &Value) -> Result<(), ErrorResponse> {
         _ => return Ok(()),
     };
     for (key, value) in fields {
-        let not_below = |(above, field, _): &&(&str, &str, &str)| above == key && !is_silent(&value[*field]);
+        let is_set = |refused: &&RefusedField| refused.parent == key && !is_unset(&value[refused.name]);
         if key == "Type" && !["", "bind", "volume", "tmpfs"].contains(&value.as_str().unwrap_or_default()) {
             return Err(ErrorResponse::bad(format!("mounts of type {value} are not supported by this cluster")));
         }
-        if let Some((_, _, why)) = NOT_BELOW.iter().find(not_below) {
-            return Err(ErrorResponse::bad(*why));
+        if let Some(refused) = REFUSED_FIELDS.iter().find(is_set) {
+            return Err(ErrorResponse::bad(refused.reason));
         }
-        if known(key).is_none() && !is_silent(value) {
+        if known(key).is_none() && !is_unset(value) {
             return Err(unsupported(key));
         }
-        if !FREE.contains(&key.as_str()) {
+        if !FREE_FORM_FIELDS.contains(&key.as_str()) {
             check(value)?;
         }
     }
@@ -60,14 +78,14 @@ pub(super) fn unsupported(field: &str) -> ErrorResponse {
 }
 
 /// Whether a field has no effect. Docker's command line also sends fields that the user has not set.
-pub(super) fn is_silent(value: &Value) -> bool {
+pub(super) fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(is) => !is,
         Value::Number(number) => number.as_f64() == Some(0.0),
         Value::String(text) => text.is_empty(),
         Value::Array(list) => list.is_empty(),
-        Value::Object(fields) => fields.values().all(is_silent),
+        Value::Object(fields) => fields.values().all(is_unset),
     }
 }
 
@@ -78,7 +96,7 @@ pub(super) fn canonical(value: Value) -> Value {
             .into_iter()
             .map(|(key, value)| {
                 let key = known(&key).map_or(key, str::to_owned);
-                let value = if FREE.contains(&key.as_str()) { value } else { canonical(value) };
+                let value = if FREE_FORM_FIELDS.contains(&key.as_str()) { value } else { canonical(value) };
                 (key, value)
             })
             .collect(),
@@ -104,8 +122,8 @@ impl Filters {
             }
             let values = match values {
                 Value::Object(values) => values.into_iter().map(|(value, _)| value).collect(),
-                Value::Array(values) => values.iter().map(text).collect(),
-                other => vec![text(&other)],
+                Value::Array(values) => values.iter().map(json::read).collect(),
+                other => vec![json::read(&other)],
             };
             parsed.insert(name, values);
         }
@@ -132,7 +150,7 @@ impl Filters {
 }
 
 /// A reference to one of wardroom's secrets or configs.
-fn grant(reference: &Value) -> Grant {
+fn grant(reference: &Reference) -> Grant {
     let file = service_spec::file(reference);
     let is_config = file.secret_name.starts_with(CONFIG);
     let mut grant = Grant { secret_id: file.version_id.clone(), ..service_spec::grant(file) };
@@ -146,11 +164,13 @@ fn grant(reference: &Value) -> Grant {
 }
 
 /// The service of a Docker spec. Settings that Docker's API does not have are kept from the existing service.
-pub(super) fn service(told: &Value, before: Option<&ServiceSpec>) -> ServiceSpec {
+pub(super) fn service(sent: &Value, before: Option<&ServiceSpec>) -> ServiceSpec {
     let mut kept = before.cloned().unwrap_or_default();
     settings::clear(SETTINGS, &mut kept);
-    (kept.restart, kept.update, kept.rollback) = (None, None, None);
-    let mut spec = service_spec::read(told, kept, &grant);
+    kept.restart = None;
+    kept.update = None;
+    kept.rollback = None;
+    let mut spec = service_spec::read(&json::read(sent), kept, &grant);
     // The cluster stores the grants in this order.
     spec.grants.sort_by(|one, other| one.target.cmp(&other.target));
     let Some(before) = before else { return spec };
@@ -196,10 +216,25 @@ mod tests {
 
     #[test]
     fn field_names_are_read_in_any_case_and_labels_stay_unchanged() {
-        let told = json!({ "name": "web", "mode": { "replicated": { "replicas": 3 } }, "labels": { "mode": "x" } });
-        let spec = service(&canonical(told), None);
+        let sent = json!({ "name": "web", "mode": { "replicated": { "replicas": 3 } }, "labels": { "mode": "x" } });
+        let spec = service(&canonical(sent), None);
         assert_eq!((spec.name.as_str(), spec.replicas, spec.labels["mode"].as_str()), ("web", 3, "x"));
         assert_eq!(service(&json!({ "Mode": { "Replicated": {} } }), None).replicas, 1);
+    }
+
+    #[test]
+    fn a_value_of_another_type_counts_as_missing() {
+        let secrets =
+            json!([{ "SecretName": "db", "ConfigID": null, "File": { "Name": "db", "UID": 5, "Mode": "0400" } }]);
+        let sent = json!({
+            "Name": "web", "Labels": null, "Mode": { "Replicated": { "Replicas": "3" }, "Global": false },
+            "TaskTemplate": { "ContainerSpec": { "Secrets": secrets, "Configs": null } }, "UpdateConfig": [],
+        });
+        let spec = service(&sent, None);
+        assert_eq!((spec.name.as_str(), spec.replicas), ("web", 1));
+        assert!(!spec.global && spec.update.is_none());
+        let expected = Grant { secret_name: "db".into(), target: "db".into(), mode: 0o444, ..Grant::default() };
+        assert_eq!(spec.grants, [expected]);
     }
 
     #[test]
@@ -215,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_spec_that_is_sent_back_unchanged_changes_nothing() {
-        let told = json!({
+        let sent = json!({
             "Name": "web", "Labels": { "a": "b" }, "Mode": { "Global": {} },
             "TaskTemplate": { "ContainerSpec": {
                 "Image": "app", "Args": ["x"], "Env": ["A=1"], "StopGracePeriod": 5_000_000_000_u64,
@@ -228,12 +263,14 @@ mod tests {
                     } },
                 ],
                 "Healthcheck": { "Interval": 5_000_000_000_u64, "StartInterval": 1_000_000_000 },
-                "Secrets": [{ "SecretID": "s", "SecretName": "db", "File": { "Name": "pw", "UID": "1", "GID": "2", "Mode": 256 } }],
+                "Secrets": [{
+                    "SecretID": "s", "SecretName": "db", "File": { "Name": "pw", "UID": "1", "GID": "2", "Mode": 256 },
+                }],
             } },
             "UpdateConfig": { "MaxFailureRatio": 0.3 },
         });
-        assert!(check(&told).is_ok());
-        let mut spec = service(&told, None);
+        assert!(check(&sent).is_ok());
+        let mut spec = service(&sent, None);
         let run = spec.run.as_ref().unwrap();
         assert_eq!(run.mounts[2].driver_options["type"], "nfs");
         assert_eq!((run.mounts[1].tmpfs_bytes, run.mounts[0].propagation.as_str()), (4096, "rslave"));
@@ -242,7 +279,8 @@ mod tests {
         spec.grants[0].on_change = OnChange::Signal.into();
         spec.grants[0].signal = "SIGHUP".into();
         spec.restart = Some(spec.restart_or_default());
-        (spec.update, spec.rollback) = (Some(spec.update_or_default()), Some(spec.rollback_or_default()));
+        spec.update = Some(spec.update_or_default());
+        spec.rollback = Some(spec.rollback_or_default());
         // docker-py sends the defaults back, the command line does not.
         assert_eq!(service(&as_sent::spec(&spec, true), Some(&spec)), spec);
         let again = service(&as_sent::spec(&spec, false), Some(&spec));
@@ -252,7 +290,7 @@ mod tests {
     #[test]
     fn an_update_keeps_settings_that_dockers_api_does_not_have() {
         let port = |published| json!({ "Protocol": "tcp", "TargetPort": 5432, "PublishedPort": published });
-        let told = |ports: &[Value]| {
+        let sent = |ports: &[Value]| {
             json!({
                 "Name": "db", "EndpointSpec": { "Ports": ports },
                 "TaskTemplate": { "ContainerSpec": {
@@ -261,13 +299,13 @@ mod tests {
                 } },
             })
         };
-        let mut before = service(&told(&[port(5432)]), None);
+        let mut before = service(&sent(&[port(5432)]), None);
         let run = before.run.as_mut().unwrap();
         run.init = false;
         run.ports[0].address = "127.0.0.1".into();
         run.mounts[0].relabel = "z".into();
         run.health.as_mut().unwrap().start_interval_ms = 500;
-        let after = service(&told(&[port(80), port(5432)]), Some(&before)).run.unwrap();
+        let after = service(&sent(&[port(80), port(5432)]), Some(&before)).run.unwrap();
         let addresses: Vec<&str> = after.ports.iter().map(|port| port.address.as_str()).collect();
         assert_eq!(addresses, ["", "127.0.0.1"]);
         assert_eq!(after.mounts[0].relabel, "z");

@@ -1,31 +1,43 @@
 //! Writes wardroom's objects as the JSON that Docker's clients read. Omits fields for which wardroom has no data.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use wardroom_api::Word;
 use wardroom_api::v1::{Cluster, ManagerStatus, Node, Role, RunSpec, Secret, Service, ServiceSpec, Task, TaskState};
+use wardroom_engine::json::NS;
 
 use super::as_sent::spec;
 use super::containers::Container;
+use super::spec_version;
 use crate::earlier_values::DEPLOYED;
-use crate::from_docker::shown;
+use crate::names::shown;
 use crate::service_spec::{container, grant};
-use crate::settings::NS;
 
 pub(super) fn time(at_ms: i64) -> Value {
     let time = Timestamp::from_millisecond(at_ms).unwrap_or_default();
     Value::from(format!("{time:.3}"))
 }
 
-/// The version of an object that clients change. They send it back with the whole changed spec, so it stands for the spec
-/// that they have read. The cluster's own version also grows while an update or a rotation goes on, which would refuse
-/// their change. It has 53 bits, which JavaScript can read.
-pub(super) fn version(spec: &Value) -> u64 {
-    let hash = Sha256::digest(spec.to_string());
-    hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte)) >> 11
+/// The versions with which a client may change the service.
+pub(super) fn service_versions(service: &Service) -> RangeInclusive<u64> {
+    // With the previous spec, a change is also noticed if another one has undone it.
+    let specs = [&service.spec, &service.previous_spec].map(|own| own.as_ref().map(|own| spec(own, false)));
+    spec_version::indexes(&service.id, &json!([specs, service.generation]), service.version_index)
+}
+
+/// The versions with which a client may change the secret.
+pub(super) fn secret_versions(secret: &Secret) -> RangeInclusive<u64> {
+    // Clients also send a value, which they do not always read. The number of the current one stands for it.
+    spec_version::indexes(&secret.id, &json!([shown_labels(secret), secret.current]), secret.version_index)
+}
+
+fn shown_labels(secret: &Secret) -> BTreeMap<String, String> {
+    let mut labels = secret.labels.clone();
+    labels.remove(DEPLOYED);
+    labels
 }
 
 fn dates(created_ms: i64, updated_ms: i64, version: u64) -> Value {
@@ -41,12 +53,8 @@ fn with(mut object: Value, fields: Value) -> Value {
 
 /// A secret or a config. Only a config has `data`.
 pub(super) fn secret(secret: &Secret, data: Option<&str>) -> Value {
-    let mut labels = secret.labels.clone();
-    labels.remove(DEPLOYED);
-    let mut spec = json!({ "Name": shown(&secret.name), "Labels": labels });
-    // Clients also send a value, which they do not always read. The number of the current one stands for it.
-    let version = version(&json!([spec, secret.current]));
-    let dates = dates(secret.created_at_ms, secret.updated_at_ms, version);
+    let mut spec = json!({ "Name": shown(&secret.name), "Labels": shown_labels(secret) });
+    let dates = dates(secret.created_at_ms, secret.updated_at_ms, *secret_versions(secret).start());
     if let Some(data) = data {
         spec["Data"] = json!(data);
     }
@@ -92,13 +100,18 @@ fn iteration(generation: u64) -> Value {
     json!({ "Index": generation })
 }
 
-/// `defaults` adds the policies that the client left out. `status` has the numbers of running, wanted and completed
-/// tasks.
-pub(super) fn service(service: &Service, defaults: bool, status: Option<[usize; 3]>) -> Value {
-    let spec_of = |defaults| service.spec.as_ref().map_or(Value::Null, |own| spec(own, defaults));
-    let plain = spec_of(false);
-    let dates = dates(service.created_at_ms, service.updated_at_ms, version(&plain));
-    let own = if defaults { spec_of(true) } else { plain };
+/// The numbers of a service's tasks.
+#[derive(Clone, Copy)]
+pub(super) struct TaskCounts {
+    pub(super) running: usize,
+    pub(super) wanted: usize,
+    pub(super) complete: usize,
+}
+
+/// `defaults` adds the policies that the client left out.
+pub(super) fn service(service: &Service, defaults: bool, status: Option<TaskCounts>) -> Value {
+    let dates = dates(service.created_at_ms, service.updated_at_ms, *service_versions(service).start());
+    let own = service.spec.as_ref().map_or(Value::Null, |own| spec(own, defaults));
     let endpoint = own["EndpointSpec"].clone();
     let ports = endpoint["Ports"].clone();
     let mut written = with(dates, json!({ "ID": service.id, "Spec": own, "Endpoint": { "Spec": endpoint } }));
@@ -120,7 +133,7 @@ pub(super) fn service(service: &Service, defaults: bool, status: Option<[usize; 
     if is_job {
         written["JobStatus"] = json!({ "JobIteration": iteration(service.generation) });
     }
-    if let Some([running, wanted, complete]) = status {
+    if let Some(TaskCounts { running, wanted, complete }) = status {
         let complete = if is_job { complete } else { 0 };
         written["ServiceStatus"] =
             json!({ "RunningTasks": running, "DesiredTasks": wanted, "CompletedTasks": complete });
@@ -137,20 +150,20 @@ pub(super) fn desired(task: &Task, service: Option<&ServiceSpec>) -> &'static st
     task.desired().word()
 }
 
-/// `place` is the task's container, if it runs on this machine.
-pub(super) fn task(task: &Task, service: Option<&ServiceSpec>, place: Option<&Container>) -> Value {
+/// `local` is the task's container, if it runs on this machine.
+pub(super) fn task(task: &Task, service: Option<&ServiceSpec>, local: Option<&Container>) -> Value {
     let run = service.and_then(|spec| spec.run.clone()).unwrap_or_default();
     let run = RunSpec { image: task.image.clone(), ..run };
     let force = run.force;
     // Uses the task's own grants, because the service's spec may be newer.
     let grants = task.files.iter().cloned().map(grant).collect();
-    let id = place.map_or("", |place| &place.id);
+    let id = local.map_or("", |local| &local.id);
     let mut status = json!({
         "Timestamp": time(task.state_since_ms),
         "State": task.state().word(),
         "Message": task.message,
         "ContainerStatus": { "ContainerID": id, "PID": task.pid, "ExitCode": task.exit_code },
-        "PortStatus": place.map_or_else(|| json!({}), |place| json!({ "Ports": place.ports })),
+        "PortStatus": local.map_or_else(|| json!({}), |local| json!({ "Ports": local.ports })),
     });
     // Docker's command line shows only this field, and a waiting task has its reason in the message.
     let is_waiting = task.error.is_empty() && task.state() <= TaskState::Pending;
@@ -170,8 +183,8 @@ pub(super) fn task(task: &Task, service: Option<&ServiceSpec>, place: Option<&Co
             "DesiredState": desired(task, service),
         }),
     );
-    if let Some(place) = place {
-        written["NetworksAttachments"] = json!(place.networks);
+    if let Some(local) = local {
+        written["NetworksAttachments"] = json!(local.networks);
     }
     let is_job = service.is_some_and(ServiceSpec::is_job);
     if is_job {
@@ -222,17 +235,19 @@ mod tests {
 
     #[test]
     fn a_services_version_changes_with_its_spec_alone() {
-        let version = |replicas, state: UpdateState| {
-            let spec = ServiceSpec { name: "web".into(), replicas, ..ServiceSpec::default() };
-            let status = UpdateStatus { state: state.into(), ..UpdateStatus::default() };
-            let version_index = 7 + u64::from(state == UpdateState::Completed);
-            let known = Service { spec: Some(spec), update_status: Some(status), version_index, ..Service::default() };
-            service(&known, true, None)["Version"]["Index"].as_u64().unwrap_or(u64::MAX)
+        let version = |replicas, state: UpdateState, version_index| {
+            let known = Service {
+                id: "updated".into(),
+                spec: Some(ServiceSpec { name: "web".into(), replicas, ..ServiceSpec::default() }),
+                update_status: Some(UpdateStatus { state: state.into(), ..UpdateStatus::default() }),
+                version_index,
+                ..Service::default()
+            };
+            service(&known, true, None)["Version"]["Index"].clone()
         };
-        let first = version(1, UpdateState::Updating);
-        assert_eq!(version(1, UpdateState::Completed), first);
-        assert_ne!(version(2, UpdateState::Updating), first);
-        assert!(first < 1 << 53, "JavaScript reads it without a loss");
+        assert_eq!(version(1, UpdateState::Updating, 7), 7);
+        assert_eq!(version(1, UpdateState::Completed, 8), 7);
+        assert_eq!(version(2, UpdateState::Completed, 9), 9);
     }
 
     #[test]
@@ -270,7 +285,8 @@ mod tests {
             ..Service::default()
         };
         let first = Task { slot: 1, generation: 3, ..Task::default() };
-        let (job, first) = (service(&job, false, Some([0, 1, 1])), task(&first, job.spec.as_ref(), None));
+        let first = task(&first, job.spec.as_ref(), None);
+        let job = service(&job, false, Some(TaskCounts { running: 0, wanted: 1, complete: 1 }));
         assert_eq!(job["JobStatus"]["JobIteration"], first["JobIteration"]);
         assert_eq!((&first["Slot"], &job["ServiceStatus"]["CompletedTasks"]), (&json!(0), &json!(1)));
     }

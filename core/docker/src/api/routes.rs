@@ -9,28 +9,29 @@ use hyper::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Availability, Role, TaskState};
 use wardroom_api::{CallError, Client, ClusterObject, Word};
+use wardroom_engine::Engine;
+use wardroom_engine::json;
 
 use super::request::{Filters, canonical, check, service};
 use super::{
     ApiRequest, Body, ErrorResponse, OLDEST, VERSION, as_sent, containers, events, logs, networks, of, response,
     secrets, swarm, whole,
 };
-use crate::engine::Engine;
-use crate::from_docker::labels;
+use crate::objects::{self, NodeSpec};
 
 /// How often a service is read again because its state has changed between reading and updating it.
-const UPDATE_TRIES: u32 = 10;
+const UPDATE_ATTEMPTS_MAX: u32 = 10;
 
-pub(super) type Answer = Result<Response<Body>, ErrorResponse>;
+pub(super) type ApiResult = Result<Response<Body>, ErrorResponse>;
 
 #[expect(clippy::unnecessary_wraps, reason = "every route ends in it, and a route may refuse")]
-pub(super) fn ok(body: &Value) -> Answer {
+pub(super) fn ok(body: &Value) -> ApiResult {
     Ok(of(StatusCode::OK, body))
 }
 
-pub(super) async fn answer(asked: &ApiRequest, client: &Client, engine: Option<&Engine>) -> Answer {
-    let path: Vec<&str> = asked.path.iter().map(String::as_str).collect();
-    let method = &asked.method;
+pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> ApiResult {
+    let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
+    let method = &request.method;
     match path.as_slice() {
         ["_ping"] => {
             let mut response = of(StatusCode::OK, &Value::Null);
@@ -42,13 +43,13 @@ pub(super) async fn answer(asked: &ApiRequest, client: &Client, engine: Option<&
             "Arch": std::env::consts::ARCH, "Platform": { "Name": "wardroom" }, "Components": [],
         })),
         ["info"] => swarm::info(client).await,
-        ["swarm", rest @ ..] => swarm::answer(asked, rest, client).await,
-        ["secrets" | "configs", rest @ ..] => secrets::answer(asked, path[0] == "configs", rest, client).await,
-        ["services", rest @ ..] => services(asked, rest, client).await,
-        ["tasks", rest @ ..] if method == Method::GET => tasks(asked, rest, client, engine).await,
-        ["nodes", rest @ ..] => nodes(asked, rest, client).await,
-        ["networks", rest @ ..] => networks::answer(asked, rest, client).await,
-        ["events"] if method == Method::GET => events::answer(asked, client).await,
+        ["swarm", rest @ ..] => swarm::handle(request, rest, client).await,
+        ["secrets" | "configs", rest @ ..] => secrets::handle(request, path[0] == "configs", rest, client).await,
+        ["services", rest @ ..] => services(request, rest, client).await,
+        ["tasks", rest @ ..] if method == Method::GET => tasks(request, rest, client, engine).await,
+        ["nodes", rest @ ..] => nodes(request, rest, client).await,
+        ["networks", rest @ ..] => networks::handle(request, rest, client).await,
+        ["events"] if method == Method::GET => events::handle(request, client).await,
         ["distribution", ..] => {
             Err(ErrorResponse(StatusCode::NOT_FOUND, "images are resolved by the nodes".to_owned()))
         }
@@ -62,8 +63,11 @@ pub(super) async fn answer(asked: &ApiRequest, client: &Client, engine: Option<&
 }
 
 /// The objects of one kind that the request selects.
-pub(super) async fn list<T: ClusterObject>(client: &Client, ask: v1::ListRequest) -> Result<Vec<T>, ErrorResponse> {
-    let objects = client.call(v1::ListRequest { kind: T::KIND.into(), ..ask }).await?.objects;
+pub(super) async fn list<T: ClusterObject>(
+    client: &Client,
+    selection: v1::ListRequest,
+) -> Result<Vec<T>, ErrorResponse> {
+    let objects = client.call(v1::ListRequest { kind: T::KIND.into(), ..selection }).await?.objects;
     Ok(objects.into_iter().filter_map(T::of).collect())
 }
 
@@ -73,8 +77,8 @@ pub(super) async fn all<T: ClusterObject>(client: &Client) -> Result<Vec<T>, Err
 
 /// The object of one kind with this reference. The cluster refuses an ambiguous one.
 pub(super) async fn one<T: ClusterObject>(client: &Client, reference: &str) -> Result<T, ErrorResponse> {
-    let ask = v1::ListRequest { references: vec![reference.to_owned()], ..Default::default() };
-    list(client, ask).await?.pop().ok_or_else(|| ErrorResponse::missing("object", reference))
+    let selection = v1::ListRequest { references: vec![reference.to_owned()], ..Default::default() };
+    list(client, selection).await?.pop().ok_or_else(|| ErrorResponse::missing("object", reference))
 }
 
 /// Finds an object that the cluster cannot look up: by id, by name, or by a unique prefix of the id.
@@ -99,120 +103,123 @@ pub(super) fn find<T>(
 
 /// Refuses to change an object that only a few characters of its id have selected.
 pub(super) fn check_reference(
-    asked: &ApiRequest,
+    request: &ApiRequest,
     reference: &str,
     noun: &str,
     [id, name]: [&str; 2],
 ) -> Result<(), ErrorResponse> {
-    if asked.method.as_str() != "GET" && wardroom_api::reference::is_short_prefix(reference, id, name) {
+    if request.method.as_str() != "GET" && wardroom_api::reference::is_short_prefix(reference, id, name) {
         return Err(ErrorResponse::missing(noun, reference));
     }
     Ok(())
 }
 
-pub(super) fn body(asked: &ApiRequest) -> Result<Value, ErrorResponse> {
+pub(super) fn body(request: &ApiRequest) -> Result<Value, ErrorResponse> {
     // Omits the parser's error, which could show a part of a value.
-    let body = serde_json::from_slice(&asked.body).map_err(|_| ErrorResponse::bad("the body is not valid JSON"))?;
+    let body = serde_json::from_slice(&request.body).map_err(|_| ErrorResponse::bad("the body is not valid JSON"))?;
     Ok(canonical(body))
 }
 
 /// The requested spec of a service. Docker's references have an id or a name; wardroom's need the name.
 async fn wanted(
-    asked: &ApiRequest,
+    request: &ApiRequest,
     before: Option<&v1::ServiceSpec>,
     client: &Client,
 ) -> Result<v1::ServiceSpec, ErrorResponse> {
-    let told = body(asked)?;
-    check(&told)?;
-    let job = &told["Mode"]["ReplicatedJob"];
-    let completions = job["TotalCompletions"].as_u64().unwrap_or(1);
+    let sent = body(request)?;
+    check(&sent)?;
+    let docker: objects::ServiceSpec = json::read(&sent);
+    let job = docker.mode.replicated_job.as_ref();
+    let completions = job.and_then(|job| job.total_completions).unwrap_or(1);
     // `docker service scale` sends the whole spec back, so an unchanged limit is accepted.
     let is_limit =
         |at_once| (1..completions).contains(&at_once) && before.is_none_or(|spec| u64::from(spec.replicas) != at_once);
-    if job["MaxConcurrent"].as_u64().is_some_and(is_limit) {
+    if job.is_some_and(|job| is_limit(job.max_concurrent)) {
         return Err(ErrorResponse::bad("all tasks of a job run at once on this cluster; leave --max-concurrent out"));
     }
-    let mut spec = service(&told, before);
-    networks::join(spec.run.get_or_insert_default(), &told, client).await?;
+    let mut spec = service(&sent, before);
+    networks::join(spec.run.get_or_insert_default(), &docker, client).await?;
     let secrets: Vec<v1::Secret> = if spec.grants.is_empty() { Vec::new() } else { all(client).await? };
     for grant in &mut spec.grants {
         let reference = if grant.secret_id.is_empty() { &grant.secret_name } else { &grant.secret_id };
         let found = secrets.iter().find(|it| it.id == *reference || it.name.eq_ignore_ascii_case(reference));
         let found = found.ok_or_else(|| ErrorResponse::bad(format!("secret not found: {reference}")))?;
-        (grant.secret_id, grant.secret_name) = (found.id.clone(), found.name.clone());
+        grant.secret_id = found.id.clone();
+        grant.secret_name = found.name.clone();
     }
-    as_sent::keep(&mut spec, &told);
+    as_sent::keep(&mut spec, &sent);
     Ok(spec)
 }
 
-async fn services(asked: &ApiRequest, rest: &[&str], client: &Client) -> Answer {
-    let login = asked.login.as_ref().and_then(|login| URL_SAFE.decode(login).or_else(|_| STANDARD.decode(login)).ok());
+async fn services(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResult {
+    let login =
+        request.login.as_ref().and_then(|login| URL_SAFE.decode(login).or_else(|_| STANDARD.decode(login)).ok());
     let login = login.filter(|login| login.len() > 2).map(v1::Confidential::new);
     let once = login.is_some().then(|| client.once());
     let client = once.as_ref().unwrap_or(client);
-    if let ("POST", ["create"]) = (asked.method.as_str(), rest) {
+    if let ("POST", ["create"]) = (request.method.as_str(), rest) {
         let message = v1::CreateServiceRequest {
-            spec: Some(wanted(asked, None, client).await?),
+            spec: Some(wanted(request, None, client).await?),
             registry_login: login,
             ..Default::default()
         };
-        let made = client.call(message).await?;
-        return Ok(of(StatusCode::CREATED, &json!({ "ID": made.id })));
+        let created = client.call(message).await?;
+        return Ok(of(StatusCode::CREATED, &json!({ "ID": created.id })));
     }
     let Some((reference, rest)) = rest.split_first() else {
-        return listed(asked, client).await;
+        return listed(request, client).await;
     };
     let found = one::<v1::Service>(client, reference).await?;
     let id = found.id.clone();
-    check_reference(asked, reference, "service", [&id, found.spec.as_ref().map_or("", |spec| &spec.name)])?;
-    match (asked.method.as_str(), rest) {
-        ("GET", []) => ok(&response::service(&found, asked.is_set("insertDefaults"), None)),
+    check_reference(request, reference, "service", [&id, found.spec.as_ref().map_or("", |spec| &spec.name)])?;
+    match (request.method.as_str(), rest) {
+        ("GET", []) => ok(&response::service(&found, request.is_set("insertDefaults"), None)),
         ("DELETE", []) => {
             client.call(v1::RemoveServiceRequest { reference: id }).await?;
             ok(&Value::Null)
         }
-        ("POST", ["update"]) if asked.query("rollback") == "previous" => {
-            asked.check_version("service", &response::service(&found, false, None))?;
+        ("POST", ["update"]) if request.query("rollback") == "previous" => {
+            request.check_version("service", &response::service_versions(&found))?;
             let message = v1::RollbackServiceRequest { reference: id, ..Default::default() };
             client.call(message).await?;
             ok(&json!({ "Warnings": null }))
         }
-        ("POST", ["update"]) => update_service(asked, found, login, client).await,
-        ("GET", ["logs"]) => logs::of_service(asked, &found, client).await,
+        ("POST", ["update"]) => update_service(request, found, login, client).await,
+        ("GET", ["logs"]) => logs::of_service(request, &found, client).await,
         _ => Err(ErrorResponse(StatusCode::NOT_FOUND, "page not found".to_owned())),
     }
 }
 
 /// Replaces the service's spec, if it is still the one that the client has read.
 async fn update_service(
-    asked: &ApiRequest,
+    request: &ApiRequest,
     mut found: v1::Service,
     login: Option<v1::Confidential>,
     client: &Client,
-) -> Answer {
-    let mut tries = 1..UPDATE_TRIES;
+) -> ApiResult {
+    let mut attempts = 1..UPDATE_ATTEMPTS_MAX;
     loop {
-        asked.check_version("service", &response::service(&found, false, None))?;
+        request.check_version("service", &response::service_versions(&found))?;
         let message = v1::UpdateServiceRequest {
             reference: found.id.clone(),
-            spec: Some(wanted(asked, found.spec.as_ref(), client).await?),
+            spec: Some(wanted(request, found.spec.as_ref(), client).await?),
             expected: Some(found.version_index),
             registry_login: login.clone(),
             ..Default::default()
         };
         match client.call(message).await {
             // The service has changed since the last reading, perhaps only the state of its update.
-            Err(CallError::Conflict(_)) if tries.next().is_some() => {
+            Err(CallError::Conflict(_)) if attempts.next().is_some() => {
                 found = one(client, &found.id).await?;
             }
-            answer => break answer.map_err(Into::into).and_then(|_| ok(&json!({ "Warnings": null }))),
+            result => break result.map_err(Into::into).and_then(|_| ok(&json!({ "Warnings": null }))),
         }
     }
 }
 
-async fn listed(asked: &ApiRequest, client: &Client) -> Answer {
+async fn listed(request: &ApiRequest, client: &Client) -> ApiResult {
     let mut services: Vec<v1::Service> = all(client).await?;
-    let filters = Filters::parse(asked.query("filters"), &["id", "name", "label", "mode", "runtime"])?;
+    let filters = Filters::parse(request.query("filters"), &["id", "name", "label", "mode", "runtime"])?;
     services.retain(|service| {
         let spec = service.spec.clone().unwrap_or_default();
         !spec.one_off
@@ -221,7 +228,7 @@ async fn listed(asked: &ApiRequest, client: &Client) -> Answer {
             && filters.any("mode", |wanted| wanted == spec.mode())
             && filters.labels("label", &spec.labels)
     });
-    let tasks: Vec<v1::Task> = if asked.is_set("status") { all(client).await? } else { Vec::new() };
+    let tasks: Vec<v1::Task> = if request.is_set("status") { all(client).await? } else { Vec::new() };
     let listed = services.iter().map(|service| {
         let own = tasks.iter().filter(|task| task.service_id == service.id);
         let spec = service.spec.as_ref();
@@ -234,21 +241,21 @@ async fn listed(asked: &ApiRequest, client: &Client) -> Answer {
         let running = own.clone().filter(|task| task.state() == TaskState::Running).count();
         let complete =
             own.filter(|task| task.state() == TaskState::Complete && task.generation == service.generation).count();
-        let status = asked.is_set("status").then_some([running, wanted, complete]);
-        response::service(service, asked.is_set("insertDefaults"), status)
+        let status = request.is_set("status").then_some(response::TaskCounts { running, wanted, complete });
+        response::service(service, request.is_set("insertDefaults"), status)
     });
     ok(&listed.collect())
 }
 
-async fn tasks(asked: &ApiRequest, rest: &[&str], client: &Client, engine: Option<&Engine>) -> Answer {
+async fn tasks(request: &ApiRequest, rest: &[&str], client: &Client, engine: Option<&Engine>) -> ApiResult {
     if let [reference, "logs"] = rest {
-        return logs::of_task(asked, reference, client).await;
+        return logs::of_task(request, reference, client).await;
     }
     let services = all::<v1::Service>(client).await?;
     let service = |task: &v1::Task| services.iter().find(|service| service.id == task.service_id);
-    let places = containers::of_tasks(engine).await;
+    let local_containers = containers::of_tasks(engine).await;
     let written = |task: &v1::Task| {
-        response::task(task, service(task).and_then(|service| service.spec.as_ref()), places.get(&task.id))
+        response::task(task, service(task).and_then(|service| service.spec.as_ref()), local_containers.get(&task.id))
     };
     match rest {
         [] => {}
@@ -258,7 +265,7 @@ async fn tasks(asked: &ApiRequest, rest: &[&str], client: &Client, engine: Optio
     let nodes: Vec<v1::Node> = all(client).await?;
     let mut all: Vec<v1::Task> = all(client).await?;
     let known = ["id", "name", "service", "node", "label", "desired-state", "runtime", "_up-to-date"];
-    let filters = Filters::parse(asked.query("filters"), &known)?;
+    let filters = Filters::parse(request.query("filters"), &known)?;
     all.retain(|task| {
         let service = service(task);
         let spec = service.and_then(|service| service.spec.as_ref());
@@ -278,13 +285,13 @@ async fn tasks(asked: &ApiRequest, rest: &[&str], client: &Client, engine: Optio
     ok(&all.iter().map(written).collect())
 }
 
-async fn nodes(asked: &ApiRequest, rest: &[&str], client: &Client) -> Answer {
+async fn nodes(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResult {
     let status = client.call(v1::StatusRequest::default()).await?;
     let written =
         |node: &v1::Node| response::node(node, status.managers.iter().find(|manager| manager.node_id == node.id));
     let Some((reference, rest)) = rest.split_first() else {
         let filters =
-            Filters::parse(asked.query("filters"), &["id", "name", "role", "membership", "label", "node.label"])?;
+            Filters::parse(request.query("filters"), &["id", "name", "role", "membership", "label", "node.label"])?;
         let mut all = all::<v1::Node>(client).await?;
         all.retain(|node| {
             let of_engine = node.facts.iter().filter_map(|(fact, value)| {
@@ -301,25 +308,22 @@ async fn nodes(asked: &ApiRequest, rest: &[&str], client: &Client) -> Answer {
         return ok(&all.iter().map(written).collect());
     };
     let node = one::<v1::Node>(client, reference).await?;
-    check_reference(asked, reference, "node", [&node.id, &node.hostname])?;
-    match (asked.method.as_str(), rest) {
+    check_reference(request, reference, "node", [&node.id, &node.hostname])?;
+    match (request.method.as_str(), rest) {
         ("GET", []) => ok(&written(&node)),
         ("DELETE", []) => {
             let message =
-                v1::RemoveNodeRequest { reference: node.id, force: asked.is_set("force"), ..Default::default() };
+                v1::RemoveNodeRequest { reference: node.id, force: request.is_set("force"), ..Default::default() };
             client.call(message).await?;
             ok(&Value::Null)
         }
         ("POST", ["update"]) => {
-            let body = body(asked)?;
-            let invalid = |field: &str| {
-                ErrorResponse::bad(format!("invalid {field}: {:?}", body[field].as_str().unwrap_or_default()))
-            };
-            let availability = body["Availability"].as_str().and_then(Availability::of_word);
-            let availability = availability.ok_or_else(|| invalid("Availability"))?;
-            let role = body["Role"].as_str().and_then(Role::of_word).ok_or_else(|| invalid("Role"))?;
-            asked.check_version("node", &written(&node))?;
-            let wanted = labels(&body["Labels"]);
+            let NodeSpec { role, availability, labels: wanted } = json::read(&body(request)?);
+            let invalid = |field: &str, value: &str| ErrorResponse::bad(format!("invalid {field}: {value:?}"));
+            let availability =
+                Availability::of_word(&availability).ok_or_else(|| invalid("Availability", &availability))?;
+            let role = Role::of_word(&role).ok_or_else(|| invalid("Role", &role))?;
+            request.check_version("node", &(node.version_index..=node.version_index))?;
             let gone = node.labels.keys().filter(|label| !wanted.contains_key(*label));
             let message = v1::UpdateNodeRequest {
                 reference: node.id.clone(),

@@ -5,36 +5,51 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use hyper::StatusCode;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use wardroom_api::v1;
 use wardroom_api::{Client, SOURCE};
-use zeroize::Zeroizing;
+use wardroom_engine::json;
+use wardroom_engine::objects::Labels;
+use wardroom_keys::SecretBytes;
 
 use super::request::Filters;
-use super::routes::{Answer, all, body, find, ok};
+use super::routes::{ApiResult, all, body, find, ok};
 use super::{ApiRequest, ErrorResponse, of, response};
-use crate::earlier_values::{DEPLOYED, last_deployed, replaced};
-use crate::from_docker::{CONFIG, labels, shown, text};
-use crate::versions::SECRET;
+use crate::earlier_values::{DEPLOYED, last_deployed, replaced, restored};
+use crate::names::{CONFIG, SECRET, shown};
+use crate::objects::Templating;
 
-pub(super) async fn answer(asked: &ApiRequest, is_config: bool, rest: &[&str], client: &Client) -> Answer {
+/// The spec of a secret or config, as a client sends it.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct SentSpec {
+    name: String,
+    labels: Labels,
+    /// The value, in base64.
+    #[serde(deserialize_with = "json::secret")]
+    data: SecretBytes,
+    templating: Templating,
+}
+
+pub(super) async fn handle(request: &ApiRequest, is_config: bool, rest: &[&str], client: &Client) -> ApiResult {
     let noun = if is_config { "config" } else { "secret" };
     let is_ours = |secret: &v1::Secret| {
         !secret.name.starts_with(SOURCE) && secret.name.starts_with(CONFIG) == is_config && secret.current > 0
     };
     // `create` needs no list.
-    if let ("POST", ["create"]) = (asked.method.as_str(), rest) {
-        return create(asked, is_config, client).await;
+    if let ("POST", ["create"]) = (request.method.as_str(), rest) {
+        return create(request, is_config, client).await;
     }
     let mut all = all::<v1::Secret>(client).await?;
     all.retain(is_ours);
     let one = |reference: &str| {
         let found = find(all.clone(), reference, noun, |secret| [&secret.id, shown(&secret.name)])?;
-        super::routes::check_reference(asked, reference, noun, [&found.id, shown(&found.name)]).map(|()| found)
+        super::routes::check_reference(request, reference, noun, [&found.id, shown(&found.name)]).map(|()| found)
     };
-    match (asked.method.as_str(), rest) {
+    match (request.method.as_str(), rest) {
         ("GET", []) => {
-            let filters = Filters::parse(asked.query("filters"), &["id", "name", "names", "label"])?;
+            let filters = Filters::parse(request.query("filters"), &["id", "name", "names", "label"])?;
             all.retain(|secret| {
                 filters.any("id", |id| secret.id.starts_with(id))
                     && filters.any("name", |name| shown(&secret.name).starts_with(name))
@@ -51,9 +66,12 @@ pub(super) async fn answer(asked: &ApiRequest, is_config: bool, rest: &[&str], c
             Ok(of(StatusCode::NO_CONTENT, &Value::Null))
         }
         ("POST", [reference, "update"]) => {
-            let (secret, body, client) = (one(reference)?, body(asked)?, &client.once());
-            asked.check_version(noun, &response::secret(&secret, None))?;
-            let (wanted, mut before) = (labels(&body["Labels"]), secret.labels.clone());
+            let secret = one(reference)?;
+            let spec: SentSpec = json::read_and_wipe(body(request)?);
+            let client = &client.once();
+            request.check_version(noun, &response::secret_versions(&secret))?;
+            let wanted = spec.labels;
+            let mut before = secret.labels.clone();
             // Clients do not see this label.
             before.remove(DEPLOYED);
             if wanted != before {
@@ -62,8 +80,8 @@ pub(super) async fn answer(asked: &ApiRequest, is_config: bool, rest: &[&str], c
             }
             // `docker stack deploy` sends the value each time. Docker refuses a different one; here it becomes a new
             // version.
-            if body["Data"].as_str().is_some_and(|data| !data.is_empty()) {
-                deploy(&secret, &Zeroizing::new(data(&body)?), client).await?;
+            if !spec.data.is_empty() {
+                deploy(&secret, SecretBytes::new(decode(&spec.data)?).expose(), client).await?;
             }
             ok(&Value::Null)
         }
@@ -95,7 +113,17 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
     let version = match client.call(request(true)).await?.plan {
         None => secret.current,
         Some(plan) if replaced(secret, &plan).is_some() => return Ok(()),
-        Some(_) => client.call(request(false)).await?.version,
+        Some(plan) => {
+            // Docker's client shows no warning for this request.
+            if let Some(version) = restored(secret, &plan).filter(|_| !secret.name.starts_with(CONFIG)) {
+                return Err(ErrorResponse::bad(format!(
+                    "this is the value of version {version} of secret {name}, which was replaced; if it should be \
+                     current again, run `wardroom secret rotate {name} FILE`",
+                    name = secret.name
+                )));
+            }
+            client.call(request(false)).await?.version
+        }
     };
     // The next deployment knows by this label whether the file has changed.
     if version > 1 && last_deployed(secret) != version {
@@ -105,14 +133,16 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
     Ok(())
 }
 
-async fn create(asked: &ApiRequest, is_config: bool, client: &Client) -> Answer {
-    let (body, client) = (body(asked)?, &client.once());
-    let (name, labels) = (text(&body["Name"]), labels(&body["Labels"]));
+async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiResult {
+    let spec: SentSpec = json::read_and_wipe(body(request)?);
+    let client = &client.once();
+    let SentSpec { name, labels, data, templating } = spec;
     let prefix = if is_config { CONFIG } else { "" };
-    let value = Some(v1::Value::from_bytes(data(&body)?));
+    let value = Some(v1::Value::from_bytes(decode(&data)?));
     // The labels name an existing secret, so this is a new version of it.
-    if let Some(family) = labels.get(SECRET).map(|family| format!("{prefix}{family}"))
-        && let Some(secret) = all(client).await?.into_iter().find(|it: &v1::Secret| it.name == family && it.current > 0)
+    if let Some(secret_name) = labels.get(SECRET).map(|secret_name| format!("{prefix}{secret_name}"))
+        && let Some(secret) =
+            all(client).await?.into_iter().find(|it: &v1::Secret| it.name == secret_name && it.current > 0)
     {
         let message = v1::RotateSecretRequest { reference: secret.id.clone(), value, ..Default::default() };
         client.call(message).await?;
@@ -122,11 +152,11 @@ async fn create(asked: &ApiRequest, is_config: bool, client: &Client) -> Answer 
         name: format!("{prefix}{name}"),
         value,
         labels,
-        template_driver: text(&body["Templating"]["Name"]),
+        template_driver: templating.name,
         ..Default::default()
     };
-    let made = client.call(message).await?;
-    Ok(of(StatusCode::CREATED, &json!({ "ID": made.id })))
+    let created = client.call(message).await?;
+    Ok(of(StatusCode::CREATED, &json!({ "ID": created.id })))
 }
 
 /// The data of a config is returned, the value of a secret never.
@@ -139,8 +169,7 @@ async fn written(secret: &v1::Secret, is_config: bool, client: &Client) -> Resul
     Ok(response::secret(secret, Some(&STANDARD.encode(data))))
 }
 
-fn data(body: &Value) -> Result<Vec<u8>, ErrorResponse> {
-    let data = Zeroizing::new(text(&body["Data"]));
-    let decoded = STANDARD.decode(data.as_bytes()).or_else(|_| URL_SAFE.decode(data.as_bytes()));
+fn decode(data: &SecretBytes) -> Result<Vec<u8>, ErrorResponse> {
+    let decoded = STANDARD.decode(data.expose()).or_else(|_| URL_SAFE.decode(data.expose()));
     decoded.map_err(|_| ErrorResponse::bad("Data is not valid base64"))
 }

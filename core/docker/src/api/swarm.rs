@@ -3,79 +3,113 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 use wardroom_api::{CallError, CallKind, Client, UNKNOWN_CALL, Word, v1};
+use wardroom_engine::json;
+use wardroom_keys::SecretBytes;
 
-use super::request::{is_silent, unsupported};
-use super::routes::{Answer, all, body, list, ok};
+use super::request::{is_unset, unsupported};
+use super::routes::{ApiResult, all, body, list, ok};
 use super::{ApiRequest, ErrorResponse, StatusCode, response};
-use crate::from_docker::{small, span_ms, text, texts};
+use crate::objects::SwarmSpec;
 
 /// Long enough to join, or to unlock a manager with a long log.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings of overlay networks, which this cluster does not have.
-const OF_OVERLAYS: [&str; 3] = ["/DataPathAddr", "/DataPathPort", "/DefaultAddrPool"];
+const OVERLAY_FIELDS: [&str; 3] = ["/DataPathAddr", "/DataPathPort", "/DefaultAddrPool"];
 
 /// Begins with Docker's text, which scripts search for.
 const EMBEDDED: &str = "This node is already part of a swarm. The `wardroom` program that has started this swarm runs \
                         all of it: to leave, end that program.";
 
-pub(super) async fn answer(asked: &ApiRequest, rest: &[&str], client: &Client) -> Answer {
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct InitRequest {
+    listen_addr: String,
+    advertise_addr: String,
+    availability: String,
+    force_new_cluster: bool,
+    auto_lock_managers: bool,
+    spec: SwarmSpec,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct JoinRequest {
+    listen_addr: String,
+    advertise_addr: String,
+    availability: String,
+    remote_addrs: Vec<String>,
+    #[serde(deserialize_with = "json::secret")]
+    join_token: SecretBytes,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct UnlockRequest {
+    #[serde(deserialize_with = "json::secret")]
+    unlock_key: SecretBytes,
+}
+
+pub(super) async fn handle(request: &ApiRequest, rest: &[&str], client: &Client) -> ApiResult {
     // Uses a separate connection, because keys and tokens pass through it.
     let client = &client.once();
-    match (asked.method.as_str(), rest) {
+    match (request.method.as_str(), rest) {
         ("GET", []) => inspect(client).await,
         ("GET", ["unlockkey"]) => unlock_key(client).await,
-        ("POST", ["update"]) => update(asked, client).await,
+        ("POST", ["update"]) => update(request, client).await,
         ("POST", ["init"]) => {
-            let told = body(asked)?;
-            check_unknown(&told, &OF_OVERLAYS)?;
-            let spec = &told["Spec"];
+            let sent = body(request)?;
+            refuse_fields(&sent, &OVERLAY_FIELDS)?;
+            let init: InitRequest = json::read(&sent);
+            let spec = &init.spec;
             let message = v1::InitRequest {
-                listen: text(&told["ListenAddr"]),
-                advertise: text(&told["AdvertiseAddr"]),
-                availability: availability(&told).into(),
-                force_new_cluster: told["ForceNewCluster"] == true,
-                certificate_life_ms: span_ms(&spec["CAConfig"]["NodeCertExpiry"]),
-                heartbeat_ms: span_ms(&spec["Dispatcher"]["HeartbeatPeriod"]),
-                task_history: small(&spec["Orchestration"]["TaskHistoryRetentionLimit"]),
-                snapshot_every: spec["Raft"]["SnapshotInterval"].as_u64().unwrap_or(0),
+                listen: init.listen_addr,
+                advertise: init.advertise_addr,
+                availability: availability(&init.availability).into(),
+                force_new_cluster: init.force_new_cluster,
+                certificate_life_ms: spec.ca_config.node_cert_expiry.as_ms(),
+                heartbeat_ms: spec.dispatcher.heartbeat_period.as_ms(),
+                task_history: spec.orchestration.task_history(),
+                snapshot_every: spec.raft.snapshot_interval,
                 name: String::new(),
-                autolock: told["AutoLockManagers"] == true || spec["EncryptionConfig"]["AutoLockManagers"] == true,
+                autolock: init.auto_lock_managers || spec.has_autolock(),
             };
-            ok(&json!(client.call_within(PATIENCE, message).await.map_err(unavailable)?.node_id))
+            ok(&json!(client.call_within(TIMEOUT, message).await.map_err(unavailable)?.node_id))
         }
         ("POST", ["join"]) => {
-            let told = body(asked)?;
-            check_unknown(&told, &OF_OVERLAYS)?;
+            let sent = body(request)?;
+            refuse_fields(&sent, &OVERLAY_FIELDS)?;
+            let join: JoinRequest = json::read_and_wipe(sent);
             let message = v1::JoinRequest {
-                token: Some(v1::Confidential::new(text(&told["JoinToken"]).into_bytes())),
-                remotes: texts(&told["RemoteAddrs"]),
-                listen: text(&told["ListenAddr"]),
-                advertise: text(&told["AdvertiseAddr"]),
-                availability: availability(&told).into(),
+                token: Some(v1::Confidential::new(join.join_token.expose().to_vec())),
+                remotes: join.remote_addrs,
+                listen: join.listen_addr,
+                advertise: join.advertise_addr,
+                availability: availability(&join.availability).into(),
             };
-            client.call_within(PATIENCE, message).await.map_err(unavailable)?;
+            client.call_within(TIMEOUT, message).await.map_err(unavailable)?;
             ok(&Value::Null)
         }
         ("POST", ["leave"]) => {
-            let force = asked.is_set("force");
-            client.call_within(PATIENCE, v1::LeaveRequest { force }).await.map_err(unavailable)?;
+            let force = request.is_set("force");
+            client.call_within(TIMEOUT, v1::LeaveRequest { force }).await.map_err(unavailable)?;
             ok(&Value::Null)
         }
         ("POST", ["unlock"]) => {
-            let key = text(&body(asked)?["UnlockKey"]).into_bytes();
-            let key = Some(v1::Confidential::new(key));
-            match client.call_within(PATIENCE, v1::UnlockRequest { key }).await {
-                Err(refused) if refused.kind() == CallKind::Precondition => {
+            let UnlockRequest { unlock_key } = json::read_and_wipe(body(request)?);
+            let key = Some(v1::Confidential::new(unlock_key.expose().to_vec()));
+            match client.call_within(TIMEOUT, v1::UnlockRequest { key }).await {
+                Err(error) if error.kind() == CallKind::Precondition => {
                     Err(ErrorResponse(StatusCode::CONFLICT, "swarm is not locked".to_owned()))
                 }
                 Ok(facts) if facts.locked => Err(ErrorResponse::bad(format!(
                     "still locked: {} of {} shares were entered",
                     facts.shares_have, facts.shares_need
                 ))),
-                answer => answer.map_err(ErrorResponse::from).and_then(|_| ok(&Value::Null)),
+                result => result.map_err(ErrorResponse::from).and_then(|_| ok(&Value::Null)),
             }
         }
         _ => Err(ErrorResponse(StatusCode::NOT_FOUND, "page not found".to_owned())),
@@ -99,15 +133,15 @@ async fn cluster(client: &Client) -> Result<v1::Cluster, ErrorResponse> {
     all(client).await?.pop().ok_or_else(|| ErrorResponse::missing("swarm", ""))
 }
 
-async fn inspect(client: &Client) -> Answer {
+async fn inspect(client: &Client) -> ApiResult {
     let cluster = cluster(client).await?;
     let mut tokens = BTreeMap::new();
     for (name, role) in [("Worker", v1::Role::Worker), ("Manager", v1::Role::Manager)] {
         let mut token = String::new();
         if cluster.join_tokens.iter().any(|facts| facts.role() == role)
-            && let Some(told) = client.call(v1::GetJoinTokenRequest { role: role.into() }).await?.token
+            && let Some(stored) = client.call(v1::GetJoinTokenRequest { role: role.into() }).await?.token
         {
-            token = String::from_utf8_lossy(&told.bytes).into_owned();
+            token = String::from_utf8_lossy(&stored.bytes).into_owned();
         }
         tokens.insert(name, token);
     }
@@ -115,31 +149,32 @@ async fn inspect(client: &Client) -> Answer {
 }
 
 /// Returns the unlock key and activates it. Docker's API has no separate call to confirm a key.
-async fn unlock_key(client: &Client) -> Answer {
-    let told = client.call(v1::GetUnlockKeyRequest::default()).await?;
-    let key = told.key.map_or_else(String::new, |key| String::from_utf8_lossy(&key.bytes).into_owned());
+async fn unlock_key(client: &Client) -> ApiResult {
+    let stored = client.call(v1::GetUnlockKeyRequest::default()).await?;
+    let key = stored.key.map_or_else(String::new, |key| String::from_utf8_lossy(&key.bytes).into_owned());
     let keys = cluster(client).await?.keys.unwrap_or_default();
     if !key.is_empty() && keys.unlock_key_kept_at_ms == 0 {
-        client.call(v1::KeepUnlockKeyRequest { epoch: told.epoch }).await?;
+        client.call(v1::KeepUnlockKeyRequest { epoch: stored.epoch }).await?;
     }
     ok(&json!({ "UnlockKey": key }))
 }
 
 /// Applies the differences of the spec and the switches in the query.
-async fn update(asked: &ApiRequest, client: &Client) -> Answer {
-    let (told, cluster) = (body(asked)?, cluster(client).await?);
-    asked.check_version("swarm", &response::swarm(&cluster, &BTreeMap::new()))?;
-    check_unknown(&told, &["/Raft/KeepOldSnapshots", "/CAConfig/ExternalCAs", "/CAConfig/SigningCACert", "/Labels"])?;
-    let ca = &told["CAConfig"];
-    let other = |now: u64, told: u64| (told > 0 && told != now).then_some(told);
-    let history = told["Orchestration"]["TaskHistoryRetentionLimit"].as_u64();
+async fn update(request: &ApiRequest, client: &Client) -> ApiResult {
+    let sent = body(request)?;
+    let cluster = cluster(client).await?;
+    request.check_version("swarm", &(cluster.version_index..=cluster.version_index))?;
+    refuse_fields(&sent, &["/Raft/KeepOldSnapshots", "/CAConfig/ExternalCAs", "/CAConfig/SigningCACert", "/Labels"])?;
+    let spec: SwarmSpec = json::read(&sent);
+    let other = |now: u64, sent: u64| (sent > 0 && sent != now).then_some(sent);
+    let history = spec.orchestration.task_history_retention_limit;
     let history = history.and_then(|history| u32::try_from(history).ok());
-    let autolock = told["EncryptionConfig"]["AutoLockManagers"].as_bool();
+    let autolock = spec.encryption_config.auto_lock_managers;
     let message = v1::UpdateClusterRequest {
-        certificate_life_ms: other(cluster.certificate_life_ms, span_ms(&ca["NodeCertExpiry"])),
-        heartbeat_ms: other(cluster.heartbeat_ms, span_ms(&told["Dispatcher"]["HeartbeatPeriod"])),
+        certificate_life_ms: other(cluster.certificate_life_ms, spec.ca_config.node_cert_expiry.as_ms()),
+        heartbeat_ms: other(cluster.heartbeat_ms, spec.dispatcher.heartbeat_period.as_ms()),
         task_history: history.filter(|history| *history != cluster.task_history),
-        snapshot_every: other(cluster.snapshot_every, told["Raft"]["SnapshotInterval"].as_u64().unwrap_or(0)),
+        snapshot_every: other(cluster.snapshot_every, spec.raft.snapshot_interval),
         autolock: autolock.filter(|on| *on != cluster.autolock),
         ..Default::default()
     };
@@ -147,38 +182,38 @@ async fn update(asked: &ApiRequest, client: &Client) -> Answer {
         client.call(message).await?;
     }
     for (query, role) in [("rotateWorkerToken", v1::Role::Worker), ("rotateManagerToken", v1::Role::Manager)] {
-        if asked.is_set(query) {
+        if request.is_set(query) {
             let message = v1::RotateJoinTokenRequest { role: role.into(), ..Default::default() };
             client.call(message).await?;
         }
     }
-    if asked.is_set("rotateManagerUnlockKey") {
+    if request.is_set("rotateManagerUnlockKey") {
         client.call(v1::RotateUnlockKeyRequest::default()).await?;
     }
     // Always returned as 0, so any higher value requests a new root.
-    if ca["ForceRotate"].as_u64().unwrap_or(0) > 0 {
+    if spec.ca_config.force_rotate > 0 {
         client.call(v1::RotateRootRequest::default()).await?;
     }
     ok(&Value::Null)
 }
 
-fn check_unknown(told: &Value, fields: &[&str]) -> Result<(), ErrorResponse> {
-    match fields.iter().find(|field| told.pointer(field).is_some_and(|value| !is_silent(value))) {
+fn refuse_fields(sent: &Value, fields: &[&str]) -> Result<(), ErrorResponse> {
+    match fields.iter().find(|field| sent.pointer(field).is_some_and(|value| !is_unset(value))) {
         None => Ok(()),
         Some(field) => Err(unsupported(field.rsplit('/').next().unwrap_or_default())),
     }
 }
 
-fn availability(told: &Value) -> v1::Availability {
-    told["Availability"].as_str().and_then(v1::Availability::of_word).unwrap_or(v1::Availability::Active)
+fn availability(word: &str) -> v1::Availability {
+    v1::Availability::of_word(word).unwrap_or(v1::Availability::Active)
 }
 
 /// Answers whether this machine is in a swarm, and whether it is a manager. Clients send this request first, so it
 /// succeeds even without a leader.
-pub(super) async fn info(client: &Client) -> Answer {
+pub(super) async fn info(client: &Client) -> ApiResult {
     let (name, swarm) = match client.call(v1::StatusRequest {}).await {
         Ok(status) => from_manager(&status.answered_by, client).await?,
-        Err(refused) => from_node(&refused, client).await,
+        Err(error) => from_node(&error, client).await,
     };
     ok(&json!({
         "ID": swarm["NodeID"], "Name": name, "ServerVersion": env!("CARGO_PKG_VERSION"), "OSType": "linux",
@@ -206,26 +241,26 @@ async fn from_manager(id: &str, client: &Client) -> Result<(String, Value), Erro
     let own = nodes.iter().find(|node| node.id == id).cloned().unwrap_or_default();
     let remote = managers.clone().map(|node| json!({ "NodeID": node.id, "Addr": node.address }));
     let swarm = json!({
-        "NodeID": own.id, "NodeAddr": host(&own.address), "LocalNodeState": "active", "ControlAvailable": true, "Error": "",
-        "RemoteManagers": remote.collect::<Vec<_>>(), "Nodes": nodes.len(), "Managers": managers.count(),
+        "NodeID": own.id, "NodeAddr": host(&own.address), "LocalNodeState": "active", "ControlAvailable": true,
+        "Error": "", "RemoteManagers": remote.collect::<Vec<_>>(), "Nodes": nodes.len(), "Managers": managers.count(),
     });
     Ok((own.hostname, swarm))
 }
 
 /// The state of this machine while no manager responds on it.
-async fn from_node(refused: &CallError, client: &Client) -> (String, Value) {
+async fn from_node(error: &CallError, client: &Client) -> (String, Value) {
     // Without a daemon, only the error is known.
-    let only_error = |_| v1::InfoResponse { error: refused.to_string(), ..Default::default() };
+    let only_error = |_| v1::InfoResponse { error: error.to_string(), ..Default::default() };
     let own = client.call(v1::InfoRequest {}).await.unwrap_or_else(only_error);
     let state = match own.state() {
-        v1::LocalState::Unspecified if refused.kind() == CallKind::Locked => v1::LocalState::Locked,
+        v1::LocalState::Unspecified if error.kind() == CallKind::Locked => v1::LocalState::Locked,
         v1::LocalState::Unspecified => v1::LocalState::Error,
         known => known,
     };
     let remote = own.managers.iter().map(|address| json!({ "Addr": address }));
     let swarm = json!({
-        "NodeID": own.node_id, "NodeAddr": host(&own.address), "LocalNodeState": state.word(), "ControlAvailable": false,
-        "Error": own.error, "RemoteManagers": remote.collect::<Vec<_>>(),
+        "NodeID": own.node_id, "NodeAddr": host(&own.address), "LocalNodeState": state.word(),
+        "ControlAvailable": false, "Error": own.error, "RemoteManagers": remote.collect::<Vec<_>>(),
     });
     (own.hostname, swarm)
 }

@@ -4,19 +4,18 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1::{self, Kind, object};
 
-use super::{Answer, FOR_READING, Swarm, missing};
-use crate::from_docker::text;
+use super::{CallResult, FOR_READING, Swarm, missing};
 
 impl Swarm {
-    pub(super) async fn list(&self, request: v1::ListRequest) -> Answer<v1::ListResponse> {
-        let look = self.look().await?;
-        let find = |kind: Kind, reference: &str| -> Answer<String> {
+    pub(super) async fn list(&self, request: v1::ListRequest) -> CallResult<v1::ListResponse> {
+        let snapshot = self.snapshot().await?;
+        let find = |kind: Kind, reference: &str| -> CallResult<String> {
             Ok(match kind {
-                Kind::Secret => look.find_family(reference, FOR_READING)?.id,
-                Kind::Service => text(&look.find_service(reference, FOR_READING)?["ID"]),
-                Kind::Node => text(&look.find_node(reference, FOR_READING)?["ID"]),
+                Kind::Secret => snapshot.find_secret(reference, FOR_READING)?.id,
+                Kind::Service => snapshot.find_service(reference, FOR_READING)?.id.clone(),
+                Kind::Node => snapshot.find_node(reference, FOR_READING)?.id.clone(),
                 _ => {
-                    let found = look.of_kind(kind).filter_map(v1::Object::key);
+                    let found = snapshot.of_kind(kind).filter_map(v1::Object::key);
                     let mut found = found.filter(|key| key.id.starts_with(reference));
                     found.next().ok_or_else(|| missing("object", reference))?.id
                 }
@@ -24,11 +23,12 @@ impl Swarm {
         };
         let given = |kind, reference: &str| (!reference.is_empty()).then(|| find(kind, reference)).transpose();
         let secret = given(Kind::Secret, &request.secret)?;
-        let (service, node) = (given(Kind::Service, &request.service)?, given(Kind::Node, &request.node)?);
+        let service = given(Kind::Service, &request.service)?;
+        let node = given(Kind::Node, &request.node)?;
         let wanted = request.references.iter().map(|reference| find(request.kind(), reference));
         let wanted = wanted.collect::<Result<BTreeSet<_>, _>>()?;
         let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|wanted| wanted == id);
-        let takes = |object: &&v1::Object| match &object.kind {
+        let is_selected = |object: &&v1::Object| match &object.kind {
             Some(object::Kind::Task(task)) => {
                 let uses = |id: &String| task.files.iter().any(|file| file.secret_id == *id);
                 is(&service, &task.service_id) && is(&node, &task.node_id) && secret.as_ref().is_none_or(uses)
@@ -39,20 +39,21 @@ impl Swarm {
                 let mut grants = service.spec.iter().flat_map(|spec| &spec.grants);
                 grants.any(|grant| grant.secret_id == *id)
             }),
+            Some(object::Kind::Audit(record)) => request.audit.iter().all(|filter| filter.takes(record, |_| None)),
             _ => true,
         };
         let named =
             |object: &&v1::Object| wanted.is_empty() || object.key().is_some_and(|key| wanted.contains(&key.id));
-        let objects = look.of_kind(request.kind()).filter(takes).filter(named);
-        Ok(v1::ListResponse { index: look.index, objects: objects.cloned().collect(), ..Default::default() })
+        let objects = snapshot.of_kind(request.kind()).filter(is_selected).filter(named);
+        Ok(v1::ListResponse { index: snapshot.index, objects: objects.cloned().collect(), ..Default::default() })
     }
 
-    pub(super) async fn status(&self, _: v1::StatusRequest) -> Answer<v1::StatusResponse> {
-        let look = self.look().await?;
-        let info = self.engine.get("/info").await?;
+    pub(super) async fn status(&self, _: v1::StatusRequest) -> CallResult<v1::StatusResponse> {
+        let snapshot = self.snapshot().await?;
+        let info = self.engine.info().await?;
         let mut status =
-            v1::StatusResponse { index: look.index, answered_by: text(&info["Swarm"]["NodeID"]), ..Default::default() };
-        for manager in &look.managers {
+            v1::StatusResponse { index: snapshot.index, answered_by: info.swarm.node_id, ..Default::default() };
+        for manager in &snapshot.managers {
             match manager {
                 Ok(manager) => {
                     status.leader.clone_from(&manager.leader);

@@ -1,11 +1,17 @@
-//! Implements the Control service on a Docker Swarm, and refuses calls for features that Docker lacks.
+//! Implements the Control service on a Docker Swarm, and refuses calls for features that Docker lacks. The folder has
+//! the calls by their subject, and what only they use.
 
 mod cluster;
+mod compare_values;
 mod list;
+mod logs;
+mod plan;
+mod prune;
 pub(crate) mod secrets;
 pub(crate) mod services;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::BoxStream;
@@ -20,32 +26,34 @@ use wardroom_api::channel::{MESSAGE_BYTES_MAX, WATCH_BYTES_MAX};
 use wardroom_api::reference::ID_PREFIX_MIN;
 use wardroom_api::v1::control_server::{Control, ControlServer};
 use wardroom_api::v1::{self, PlanAction};
+use wardroom_engine::{Engine, json};
 
 use crate::active_rotations::{self, ActiveRotation};
-use crate::audit_log;
-use crate::engine::Engine;
-use crate::from_docker::{CONFIG, labels, text};
-use crate::logs;
-use crate::poller::{Poller, SwarmSnapshot};
-use crate::rotation;
-use crate::rotation_journal::{Journal, Name, Phase};
-use crate::versions::VersionedSecret;
+use crate::names::{CONFIG, VersionName};
+use crate::objects::{AnySpec, Node, Service};
+use crate::rotation_journal::{Journal, Phase};
+use crate::snapshot::versions::VersionedSecret;
+use crate::snapshot::{Poller, SwarmSnapshot};
+use crate::{audit_log, rotation};
+
+/// The timeout for a call of a client. A change needs more than one request to the engine.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connections of clients in this process.
 type Incoming = mpsc::Receiver<DuplexStream>;
 
-type Answer<T> = Result<T, Status>;
+type CallResult<T> = Result<T, Status>;
 
 #[derive(Clone)]
 struct Swarm {
     engine: Engine,
-    mirror: Poller,
+    poller: Poller,
 }
 
 /// Serves the clients of this process until their channel is closed.
 pub fn serve(engine: Engine, incoming: Incoming) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let swarm = Swarm { mirror: Poller::begin(engine.clone()), engine };
+        let swarm = Swarm { poller: Poller::start(engine.clone()), engine };
         let control = ControlServer::new(swarm)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(WATCH_BYTES_MAX);
@@ -71,7 +79,7 @@ fn unsupported_by_docker(what: &str) -> Status {
 const FOR_READING: usize = 1;
 
 /// Finds an object by id, by name, or by a unique prefix of its id that has at least `prefix_min` characters.
-fn pick<'a, T>(
+fn find_one<'a, T>(
     all: impl Iterator<Item = &'a T> + Clone,
     reference: &str,
     prefix_min: usize,
@@ -85,8 +93,8 @@ where
     if let Some(found) = exact.next() {
         return Ok(found);
     }
-    let mut near = all.filter(|one| id(one)[0].starts_with(reference) && reference.len() >= prefix_min);
-    match (near.next(), near.next()) {
+    let mut by_prefix = all.filter(|one| id(one)[0].starts_with(reference) && reference.len() >= prefix_min);
+    match (by_prefix.next(), by_prefix.next()) {
         (Some(found), None) => Ok(found),
         (Some(_), Some(_)) => {
             Err(Status::invalid_argument(format!("{noun} {reference} is ambiguous: several ids begin with it")))
@@ -96,37 +104,37 @@ where
 }
 
 impl SwarmSnapshot {
-    pub(crate) fn family(&self, reference: &str) -> Result<VersionedSecret, Status> {
-        self.find_family(reference, ID_PREFIX_MIN)
+    pub(crate) fn secret(&self, reference: &str) -> Result<VersionedSecret, Status> {
+        self.find_secret(reference, ID_PREFIX_MIN)
     }
 
-    fn find_family(&self, reference: &str, prefix_min: usize) -> Result<VersionedSecret, Status> {
-        let all = self.seen.families();
-        let names = |family: &VersionedSecret| {
-            let versions = family.versions.iter();
-            let versions = versions.flat_map(|version| [version.docker_id.clone(), version.docker_name.clone()]);
-            let own = [family.id.clone(), family.name.clone()];
+    fn find_secret(&self, reference: &str, prefix_min: usize) -> Result<VersionedSecret, Status> {
+        let all = self.docker.versioned_secrets();
+        let names = |secret: &VersionedSecret| {
+            let versions = secret.versions.iter();
+            let versions = versions.flat_map(|version| [version.docker.id.clone(), version.docker.spec.name.clone()]);
+            let own = [secret.id.clone(), secret.name.clone()];
             // A config in Docker may have the same name as a secret.
-            own.into_iter().chain(versions.filter(|_| !family.name.starts_with(CONFIG))).collect()
+            own.into_iter().chain(versions.filter(|_| !secret.name.starts_with(CONFIG))).collect()
         };
-        pick(all.values(), reference, prefix_min, "secret", names).cloned()
+        find_one(all.values(), reference, prefix_min, "secret", names).cloned()
     }
 
-    fn find_service(&self, reference: &str, prefix_min: usize) -> Result<&Value, Status> {
-        let names = |raw: &Value| vec![text(&raw["ID"]), text(&raw["Spec"]["Name"])];
-        pick(self.seen.services.iter(), reference, prefix_min, "service", names)
+    fn find_service(&self, reference: &str, prefix_min: usize) -> Result<&Service, Status> {
+        let names = |service: &Service| vec![service.id.clone(), service.spec.name.clone()];
+        find_one(self.docker.services.iter(), reference, prefix_min, "service", names)
     }
 
-    fn find_node(&self, reference: &str, prefix_min: usize) -> Result<&Value, Status> {
-        let names = |raw: &Value| vec![text(&raw["ID"]), text(&raw["Description"]["Hostname"])];
-        pick(self.seen.nodes.iter(), reference, prefix_min, "node", names)
+    fn find_node(&self, reference: &str, prefix_min: usize) -> Result<&Node, Status> {
+        let names = |node: &Node| vec![node.id.clone(), node.description.hostname.clone()];
+        find_one(self.docker.nodes.iter(), reference, prefix_min, "node", names)
     }
 
-    fn service(&self, reference: &str) -> Result<&Value, Status> {
+    fn service(&self, reference: &str) -> Result<&Service, Status> {
         self.find_service(reference, ID_PREFIX_MIN)
     }
 
-    fn node(&self, reference: &str) -> Result<&Value, Status> {
+    fn node(&self, reference: &str) -> Result<&Node, Status> {
         self.find_node(reference, ID_PREFIX_MIN)
     }
 
@@ -145,73 +153,78 @@ impl SwarmSnapshot {
 }
 
 impl Swarm {
-    async fn look(&self) -> Result<std::sync::Arc<SwarmSnapshot>, Status> {
-        Ok(self.mirror.look().await?)
+    async fn snapshot(&self) -> Result<std::sync::Arc<SwarmSnapshot>, Status> {
+        Ok(self.poller.read().await?)
     }
 
     /// The index at which the change is visible.
-    async fn seen(&self) -> u64 {
-        self.mirror.look().await.map_or(0, |look| look.index)
+    async fn index(&self) -> u64 {
+        self.poller.read().await.map_or(0, |snapshot| snapshot.index)
     }
 
     /// Runs a rotation in the background. Clients watch its progress.
-    fn carry(&self, carried: ActiveRotation, new: Name, journal: Journal) {
+    fn spawn_rotation(&self, active: ActiveRotation, new: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
-            let was_called_off = journal.is_back();
-            let place = journal.place();
+            let was_cancelled = journal.is_back();
+            let collection = journal.collection();
             let ended = tokio::select! {
-                ended = rotation::run_rotation(&swarm.mirror, &new, journal) => ended,
-                never = Journal::show_life(&swarm.engine, place, &new.0) => match never {},
+                ended = rotation::run_rotation(&swarm.poller, &new, journal) => ended,
+                never = Journal::send_heartbeats(&swarm.engine, collection, &new.id) => match never {},
             };
             match ended {
                 Ok(journal) => {
                     let is_done = journal.phase == Phase::Done;
                     let action = if is_done { "rotation.done" } else { "rotation.rollback" };
-                    swarm.note(action, &new.1, "").await;
-                    if !is_done && !was_called_off {
+                    swarm.audit(action, &new.name, "").await;
+                    if !is_done && !was_cancelled {
                         active_rotations::record_failure(format!(
                             "the rotation to {} was rolled back: {}",
-                            new.1, journal.why
+                            new.name, journal.why
                         ));
                     }
                     if is_done && !journal.why.is_empty() {
-                        active_rotations::record_failure(format!("{} is in use, but {}", new.1, journal.why));
+                        active_rotations::record_failure(format!("{} is in use, but {}", new.name, journal.why));
                     }
                 }
-                Err(why) => active_rotations::record_failure(format!("the rotation to {} is not over: {why}", new.1)),
+                Err(error) => {
+                    active_rotations::record_failure(format!("the rotation to {} is not over: {error}", new.name));
+                }
             }
-            drop(carried);
-            swarm.seen().await;
+            drop(active);
+            swarm.index().await;
         });
     }
 
-    async fn note(&self, action: &str, object: &str, detail: &str) {
+    async fn audit(&self, action: &str, object: &str, detail: &str) {
         audit_log::add(&self.engine, action, object, detail).await;
     }
 }
 
 /// Calls the method of the same name, which does not depend on gRPC. Written like the output of `async_trait`, which
 /// does not expand macros.
-macro_rules! answered {
+macro_rules! supported {
     ($($method:ident: $request:ident -> $response:ident;)+) => {$(
-        fn $method<'s, 'a>(&'s self, request: Request<v1::$request>) -> BoxFuture<'a, Result<Response<v1::$response>, Status>>
+        fn $method<'s, 'a>(
+            &'s self,
+            request: Request<v1::$request>,
+        ) -> BoxFuture<'a, Result<Response<v1::$response>, Status>>
         where
             's: 'a,
             Self: 'a,
         {
             let swarm = self.clone();
             // Runs in its own task, so that a client's timeout does not interrupt a change of several services.
-            let answer = tokio::spawn(async move { Swarm::$method(&swarm, request.into_inner()).await });
-            let answer = answer.map(|answer| answer.unwrap_or_else(|error| Err(Status::internal(error.to_string()))));
-            answer.map_ok(Response::new).boxed()
+            let result = tokio::spawn(async move { Swarm::$method(&swarm, request.into_inner()).await });
+            let result = result.map(|result| result.unwrap_or_else(|error| Err(Status::internal(error.to_string()))));
+            result.map_ok(Response::new).boxed()
         }
     )+};
 }
 
 /// Returns the `unsupported_by_docker` error for calls without a counterpart in Docker Swarm. Written like the output
 /// of `async_trait`, which does not expand macros.
-macro_rules! lacking {
+macro_rules! unsupported {
     ($($method:ident: $request:ident -> $response:ident, $what:literal;)+) => {$(
         fn $method<'s, 'a>(&'s self, _: Request<v1::$request>) -> BoxFuture<'a, Result<Response<v1::$response>, Status>>
         where
@@ -229,7 +242,7 @@ impl Control for Swarm {
     type LogsStream = BoxStream<'static, Result<v1::LogLine, Status>>;
     type BackupStream = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
-    answered!(
+    supported!(
         create_secret: CreateSecretRequest -> CreateSecretResponse;
         rotate_secret: RotateSecretRequest -> RotateSecretResponse;
         revoke_secret: RevokeSecretRequest -> RevokeSecretResponse;
@@ -256,26 +269,25 @@ impl Control for Swarm {
     );
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        Ok(Response::new(self.mirror.watch(request.get_ref())))
+        Ok(Response::new(self.poller.watch(request.get_ref())))
     }
 
     async fn logs(&self, request: Request<v1::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
-        let (request, look) = (request.into_inner(), self.look().await?);
-        let tasks = look.of_kind(v1::Task::KIND).cloned().filter_map(v1::Task::of);
+        let request = request.into_inner();
+        let snapshot = self.snapshot().await?;
+        let tasks = snapshot.of_kind(v1::Task::KIND).cloned().filter_map(v1::Task::of);
         let tasks: BTreeMap<String, String> = tasks.map(|task| (task.id, task.name)).collect();
         let mut all = Vec::new();
         for reference in &request.references {
-            let task = look.seen.tasks.iter().find(|task| {
-                let id = text(&task["ID"]);
-                id == *reference || tasks.get(&id) == Some(reference)
-            });
+            let mut known = snapshot.docker.tasks.iter();
+            let task = known.find(|task| task.id == *reference || tasks.get(&task.id) == Some(reference));
             let (path, spec) = if let Some(task) = task {
-                (format!("/tasks/{}", text(&task["ID"])), &task["Spec"])
+                (format!("/tasks/{}", task.id), &task.spec)
             } else {
-                let service = look.find_service(reference, FOR_READING)?;
-                (format!("/services/{}", text(&service["ID"])), &service["Spec"]["TaskTemplate"])
+                let service = snapshot.find_service(reference, FOR_READING)?;
+                (format!("/services/{}", service.id), &service.spec.task_template)
             };
-            let has_terminal = spec["ContainerSpec"]["TTY"] == true;
+            let has_terminal = spec.container_spec.tty;
             let tail = request.tail.map_or_else(|| "all".to_owned(), |tail| tail.to_string());
             let path = format!(
                 "{path}/logs?stdout=1&stderr=1&timestamps=1&details=1&follow={}&since={}&tail={tail}",
@@ -287,19 +299,42 @@ impl Control for Swarm {
         Ok(Response::new(futures_util::stream::select_all(all).boxed()))
     }
 
+    async fn create_service(
+        &self,
+        _: Request<v1::CreateServiceRequest>,
+    ) -> Result<Response<v1::CreateServiceResponse>, Status> {
+        Err(Status::failed_precondition(
+            "wardroom does not create services on a Docker Swarm; use `docker service create`, or deploy a stack",
+        ))
+    }
+
     async fn backup(&self, _: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
         Err(unsupported_by_docker("backup"))
     }
 
-    lacking!(
+    unsupported!(
         test_source: TestSourceRequest -> TestSourceResponse, "sources";
         enter_task: EnterTaskRequest -> EnterTaskResponse, "record of access to containers";
         scan: ScanRequest -> ScanResponse, "values to search for";
-        create_service: CreateServiceRequest -> CreateServiceResponse, "way to create services here (use `docker service create`)";
+        check_deployment: CheckDeploymentRequest -> CheckDeploymentResponse, "way to check a deployment";
+        write_off_copies: WriteOffCopiesRequest -> WriteOffCopiesResponse, "record of lost copies";
+        confirm_erasure: ConfirmErasureRequest -> ConfirmErasureResponse, "record of lost copies";
         step_down: StepDownRequest -> StepDownResponse, "command to hand over leadership";
         add_operator: AddOperatorRequest -> AddOperatorResponse, "operators";
         remove_operator: RemoveOperatorRequest -> RemoveOperatorResponse, "operators";
         rotate_dek: RotateDekRequest -> RotateDekResponse, "command to rotate disk keys";
+        update_operator: UpdateOperatorRequest -> UpdateOperatorResponse, "teams";
+        create_team: CreateTeamRequest -> CreateTeamResponse, "teams";
+        update_team: UpdateTeamRequest -> UpdateTeamResponse, "teams";
+        remove_team: RemoveTeamRequest -> RemoveTeamResponse, "teams";
+        record_backup: RecordBackupRequest -> RecordBackupResponse, "record of backups";
+        schedule_backups: ScheduleBackupsRequest -> ScheduleBackupsResponse, "scheduled backups";
+        add_receiver: AddReceiverRequest -> AddReceiverResponse, "alerts";
+        remove_receiver: RemoveReceiverRequest -> RemoveReceiverResponse, "alerts";
+        test_receiver: TestReceiverRequest -> TestReceiverResponse, "alerts";
+        mute_finding: MuteFindingRequest -> MuteFindingResponse, "record of findings";
+        update_monitoring: UpdateMonitoringRequest -> UpdateMonitoringResponse, "alerts";
+        report_forwarding: ReportForwardingRequest -> ReportForwardingResponse, "record of findings";
     );
 }
 
@@ -311,7 +346,7 @@ fn check_basis(confirmed: &str, plan: &v1::Plan) -> Result<(), Status> {
 }
 
 fn relabel(spec: &mut Value, add: &BTreeMap<String, String>, remove: &[String]) -> bool {
-    let before = labels(&spec["Labels"]);
+    let before = json::read::<AnySpec>(spec).labels;
     let mut after = before.clone();
     after.retain(|label, _| !remove.contains(label));
     after.extend(add.clone());

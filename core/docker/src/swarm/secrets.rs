@@ -1,4 +1,4 @@
-//! Creates, rotates, revokes and removes secrets of a Docker Swarm, and prunes their old versions.
+//! Creates, rotates, revokes and removes secrets of a Docker Swarm.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,24 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Status;
 use wardroom_api::v1::{self, PlanAction, RotationAction, value};
+use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
 
-use super::{Answer, Swarm, check_basis, missing, relabel, unsupported_by_docker};
+use super::plan::{Planned, plan_replacement, users};
+use super::{CallResult, Swarm, check_basis, compare_values, missing, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
-use crate::earlier_values::{self, DEPLOYED};
-use crate::from_docker::{CONFIG, at_ms, labels, shown, text};
-use crate::plan::{Planned, change_files, files, plan_replacement, users};
-use crate::poller::SwarmSnapshot;
-use crate::rotation_journal::{Journal, LABEL, Name, Phase, is_free};
-use crate::versions::{REVOKED, Version, VersionedSecret, is_own_label, labels_of};
-use crate::{audit_log, held_secrets};
+use crate::audit_log;
+use crate::earlier_values::DEPLOYED;
+use crate::names::{CONFIG, REVOKED, VersionName, is_own_label, labels_of, shown};
+use crate::objects::{Created, change_files};
+use crate::rotation::is_free;
+use crate::rotation_journal::{Journal, LABEL, Phase};
+use crate::snapshot::versions::{REVOKE_ACTION, Version, VersionedSecret};
+use crate::snapshot::{SwarmSnapshot, held_secrets};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
+const NO_EARLIER_VALUE: &str = "Docker never returns the value of a secret, so only a config can be rolled back on a \
+                                Docker Swarm; rotate the secret with a file that has the earlier value";
 
 /// The bytes of a request, or as many random characters as it asks for.
 fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
@@ -35,6 +40,7 @@ fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
             Ok(password(&OsRandom, length))
         }
         Some(value::Source::From(_)) => Err(unsupported_by_docker("sources")),
+        Some(value::Source::Earlier(_)) => Err(Status::failed_precondition(NO_EARLIER_VALUE)),
         None => Err(Status::invalid_argument("a value is needed: bytes, or a length to generate")),
     }
 }
@@ -43,28 +49,33 @@ impl Swarm {
     /// Creates a secret or config in Docker. Returns its id.
     async fn store(
         &self,
-        family: &str,
+        secret_name: &str,
         name: &str,
         value: &SecretBytes,
         labels: BTreeMap<String, String>,
         templating: &Value,
-    ) -> Answer<String> {
+    ) -> CallResult<String> {
         let mut body = json!({ "Name": name, "Data": STANDARD.encode(value.expose()), "Labels": labels });
         if templating.is_object() {
             body["Templating"] = templating.clone();
         }
-        Ok(text(&self.engine.post(&format!("/{}/create", place(family)), &body).await?["ID"]))
+        let created = self.engine.post(&format!("/{}/create", collection(secret_name)), &body).await;
+        json::wipe(body);
+        Ok(json::read::<Created>(&created?).id)
     }
 
-    pub(super) async fn create_secret(&self, request: v1::CreateSecretRequest) -> Answer<v1::CreateSecretResponse> {
+    pub(super) async fn create_secret(&self, request: v1::CreateSecretRequest) -> CallResult<v1::CreateSecretResponse> {
         let name = request.name;
         // Checks wardroom's name, because the versions of a rotated secret have other names in Docker.
-        let known = self.look().await?.family(&name).ok();
-        if known.as_ref().is_some_and(|family| family.stored().next().is_some()) {
+        let known = self.snapshot().await?.secret(&name).ok();
+        if known.as_ref().is_some_and(|secret| secret.stored().next().is_some()) {
             return Err(Status::already_exists(format!("secret {name} already exists")));
         }
         if request.schedule.is_some() || request.max_age_ms > 0 {
             return Err(unsupported_by_docker("schedules"));
+        }
+        if request.ends_at_ms != 0 {
+            return Err(unsupported_by_docker("dates for values"));
         }
         let value = bytes(request.value)?;
         let mut labels = request.labels;
@@ -74,30 +85,36 @@ impl Swarm {
             driver => json!({ "Name": driver }),
         };
         let version_id = self.store(&name, shown(&name), &value, labels, &templating).await?;
-        self.note("secret.create", &name, "").await;
-        let look = self.look().await?;
-        Ok(v1::CreateSecretResponse { id: look.family(&name)?.id, version_id, index: look.index })
+        self.audit("secret.create", &name, "").await;
+        let snapshot = self.snapshot().await?;
+        Ok(v1::CreateSecretResponse { id: snapshot.secret(&name)?.id, version_id, index: snapshot.index })
     }
 
-    pub(super) async fn rotate_secret(&self, mut request: v1::RotateSecretRequest) -> Answer<v1::RotateSecretResponse> {
-        let look = self.look().await?;
-        let family = look.family(&request.reference)?;
-        let mut planned = planned(&look, &family);
+    pub(super) async fn rotate_secret(
+        &self,
+        mut request: v1::RotateSecretRequest,
+    ) -> CallResult<v1::RotateSecretResponse> {
+        let snapshot = self.snapshot().await?;
+        let secret = snapshot.secret(&request.reference)?;
+        let mut planned = planned(&snapshot, &secret, request.erase_old);
+        if let Some(value::Source::Earlier(number)) = request.value.as_ref().and_then(|value| value.source.as_ref()) {
+            request.value = Some(v1::Value::from_bytes(earlier_data(&secret, *number)?));
+        }
         if request.if_changed {
             let value = bytes(request.value.take())?;
-            if earlier_values::is_current(&self.engine, &family, &value).await? {
-                return Ok(v1::RotateSecretResponse { index: look.index, ..Default::default() });
+            if compare_values::is_current(&self.engine, &secret, &value).await? {
+                return Ok(v1::RotateSecretResponse { index: snapshot.index, ..Default::default() });
             }
             if request.plan_only {
-                planned.plan.checks.extend(earlier_values::check(&self.engine, &family, &value).await?);
+                planned.plan.checks.extend(compare_values::check(&self.engine, &secret, &value).await?);
             }
             request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
         }
         check_basis(&request.plan_basis, &planned.plan)?;
-        let (version, version_name) = next(&look, &family);
+        let (version, version_name) = next(&snapshot, &secret);
         if request.plan_only {
             return Ok(v1::RotateSecretResponse {
-                index: look.index,
+                index: snapshot.index,
                 plan: Some(planned.plan),
                 version,
                 version_name,
@@ -106,125 +123,127 @@ impl Swarm {
         }
         planned.check()?;
         let value = bytes(request.value)?;
-        let current = family.current().ok_or_else(|| {
+        // A revoked secret gets a new value, too.
+        let current = secret.latest().ok_or_else(|| {
             Status::failed_precondition(
-                "every version of the secret is revoked; remove the secret with `wardroom secret rm`, then create it \
-                 again",
+                "Docker has no version of the secret any more; create it again with `wardroom secret create`",
             )
         })?;
         let mut id = [0; 8];
         OsRandom.fill(&mut id);
-        let (user, host) = audit_log::caller();
+        let caller = audit_log::caller();
         let journal = Journal {
             id: format!("r{}", hex(&id)),
-            from: (current.docker_id.clone(), current.docker_name.clone()),
+            from: current.name(),
             from_number: current.number,
             phase: Phase::Rolling,
             erases: request.erase_old,
             why: String::new(),
-            by: format!("{user}@{host}"),
+            by: format!("{}@{}", caller.user, caller.host),
             began_ms: Timestamp::now().as_millisecond(),
             ended_ms: 0,
             services: planned.services,
-            is_config: family.name.starts_with(CONFIG),
+            is_config: secret.name.starts_with(CONFIG),
         };
-        let mut all = labels(&current.raw["Spec"]["Labels"]);
+        let mut all = current.labels().clone();
         all.retain(|label, _| !is_own_label(label));
-        all.extend(labels_of(shown(&family.name), version));
+        all.extend(labels_of(shown(&secret.name), version));
         all.insert(LABEL.to_owned(), journal.text());
-        all.insert(DEPLOYED.to_owned(), earlier_values::deployed(&family).to_string());
+        all.insert(DEPLOYED.to_owned(), compare_values::deployed(&secret).to_string());
         // Registered before the journal is visible, because a rotation that no process runs counts as unattended.
-        let carried =
-            ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
-        let templating = &current.raw["Spec"]["Templating"];
-        let new = self.store(&family.name, &version_name, &value, all, templating).await?;
-        self.note("secret.rotate", &family.name, &format!("{} -> {version_name}", journal.from.1)).await;
+        let active = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
+        let templating = &current.docker.spec.templating;
+        let id = self.store(&secret.name, &version_name, &value, all, templating).await?;
+        self.audit("secret.rotate", &secret.name, &format!("{} -> {version_name}", journal.from.name)).await;
         let rotation_id = journal.id.clone();
-        self.carry(carried, (new, version_name.clone()), journal);
-        let index = self.seen().await;
+        self.spawn_rotation(active, VersionName { id, name: version_name.clone() }, journal);
+        let index = self.index().await;
         Ok(v1::RotateSecretResponse { plan: Some(planned.plan), rotation_id, version, version_name, index })
     }
 
     /// Removes versions from the services, and marks them as revoked. Their values stay in Docker's store until the
     /// versions are removed.
-    pub(super) async fn revoke_secret(&self, request: v1::RevokeSecretRequest) -> Answer<v1::RevokeSecretResponse> {
-        let look = self.look().await?;
+    pub(super) async fn revoke_secret(&self, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
+        let snapshot = self.snapshot().await?;
         if request.shred {
             return Err(unsupported_by_docker("keys that can be destroyed"));
         }
-        let whole = look.family(&request.reference)?;
-        let mut family = whole.clone();
+        let all_versions = snapshot.secret(&request.reference)?;
+        let mut secret = all_versions.clone();
         if request.version > 0 {
-            family.versions.retain(|version| version.number == request.version);
-            if family.versions.is_empty() {
-                return Err(missing("version", &format!("{}@{}", family.name, request.version)));
+            secret.versions.retain(|version| version.number == request.version);
+            if secret.versions.is_empty() {
+                return Err(missing("version", &format!("{}@{}", secret.name, request.version)));
             }
         }
-        let ids = family.ids();
-        let planned = revoked(&look, &whole, &ids);
+        let ids = secret.ids();
+        let planned = revoked(&snapshot, &all_versions, &ids);
         check_basis(&request.plan_basis, &planned.plan)?;
         if !request.plan_only {
             planned.check()?;
-            for moved in &planned.services {
-                let at = format!("services/{}", moved.id);
-                let stays = |_: &str, version: &Name| (!ids.contains(&version.0)).then(|| version.clone());
-                self.engine.edit(&at, |spec| change_files(spec, &stays)).await?;
+            for rotated in &planned.services {
+                let object = format!("services/{}", rotated.id);
+                let stays = |_: &str, version: &VersionName| (!ids.contains(&version.id)).then(|| version.clone());
+                self.engine.edit(&object, |spec| change_files(spec, &stays)).await?;
                 // Writes the spec a second time: Docker rolls back to the spec before the last write, which would
                 // restore the version.
-                self.engine.edit(&at, |_| true).await?;
+                self.engine.edit(&object, |_| true).await?;
             }
-            for version in family.stored() {
+            for version in secret.stored() {
                 let revoke = |spec: &mut Value| {
                     spec["Labels"][REVOKED] = json!(Timestamp::now().to_string());
                     true
                 };
-                self.engine.edit(&format!("{}/{}", place(&family.name), version.docker_id), revoke).await?;
+                self.engine.edit(&format!("{}/{}", collection(&secret.name), version.docker.id), revoke).await?;
             }
-            let names: Vec<&str> = family.versions.iter().map(|version| version.docker_name.as_str()).collect();
-            self.note("secret.revoke", &family.name, &names.join(", ")).await;
+            let name = |version: &Version| format!("{} ({})", version.docker.spec.name, version.docker.id);
+            let names: Vec<String> = secret.versions.iter().map(name).collect();
+            self.audit(REVOKE_ACTION, &secret.name, &names.join(", ")).await;
         }
-        Ok(v1::RevokeSecretResponse { plan: Some(planned.plan), index: self.seen().await, order: 0 })
+        Ok(v1::RevokeSecretResponse { plan: Some(planned.plan), index: self.index().await, order: 0 })
     }
 
     /// Removes all versions or none. Docker refuses to remove a version that a service uses, which would stop the
     /// removal halfway. It does remove one that only containers have.
-    pub(super) async fn remove_secret(&self, request: v1::RemoveSecretRequest) -> Answer<v1::RemoveSecretResponse> {
-        let look = self.look().await?;
-        let family = look.family(&request.reference)?;
-        let (name, ids) = (&family.name, family.ids());
-        let users = users(&look, &ids);
+    pub(super) async fn remove_secret(&self, request: v1::RemoveSecretRequest) -> CallResult<v1::RemoveSecretResponse> {
+        let snapshot = self.snapshot().await?;
+        let secret = snapshot.secret(&request.reference)?;
+        let name = &secret.name;
+        let ids = secret.ids();
+        let users = users(&snapshot, &ids);
         if !users.is_empty() {
-            let (noun, users) = (if users.len() == 1 { "service" } else { "services" }, users.join(", "));
+            let noun = if users.len() == 1 { "service" } else { "services" };
+            let users = users.join(", ");
             let text = format!("secret '{name}' is in use by the following {noun}: {users}");
             return Err(Status::failed_precondition(text));
         }
-        if let Some((tasks, service)) = held_secrets::keepers(&look, &ids) {
+        if let Some((tasks, service)) = held_secrets::holders(&snapshot.docker, &ids) {
             return Err(Status::failed_precondition(format!(
                 "containers still have secret '{name}', and Docker does not replace them: {}; find the cause with \
                  `wardroom service ps --no-trunc {service}`, or stop them with `wardroom service scale {service}=0`",
                 tasks.join(", ")
             )));
         }
-        for version in family.stored() {
-            self.engine.delete(&format!("/{}/{}", place(name), version.docker_id)).await?;
+        for version in secret.stored() {
+            self.engine.delete(&format!("/{}/{}", collection(name), version.docker.id)).await?;
         }
-        self.note("secret.remove", name, "").await;
-        Ok(v1::RemoveSecretResponse { id: family.id, index: self.seen().await })
+        self.audit("secret.remove", name, "").await;
+        Ok(v1::RemoveSecretResponse { id: secret.id, index: self.index().await })
     }
 
-    pub(super) async fn read_config(&self, request: v1::ReadConfigRequest) -> Answer<v1::ReadConfigResponse> {
-        let family = self.look().await?.family(&request.reference)?;
+    pub(super) async fn read_config(&self, request: v1::ReadConfigRequest) -> CallResult<v1::ReadConfigResponse> {
+        let secret = self.snapshot().await?.secret(&request.reference)?;
         let number =
-            if request.version == 0 { family.current().map_or(0, |version| version.number) } else { request.version };
-        let version = family.versions.iter().find(|version| version.number == number);
-        let version = version.filter(|_| family.name.starts_with(CONFIG));
+            if request.version == 0 { secret.current().map_or(0, |version| version.number) } else { request.version };
+        let version = secret.versions.iter().find(|version| version.number == number);
+        let version = version.filter(|_| secret.name.starts_with(CONFIG));
         let version = version.ok_or_else(|| missing("config", &request.reference))?;
-        let data = STANDARD.decode(text(&version.raw["Spec"]["Data"]));
+        let data = STANDARD.decode(&version.docker.spec.config_data);
         let data = data.map_err(|error| Status::internal(error.to_string()))?;
         Ok(v1::ReadConfigResponse { data, version: number })
     }
 
-    pub(super) async fn update_secret(&self, request: v1::UpdateSecretRequest) -> Answer<v1::UpdateSecretResponse> {
+    pub(super) async fn update_secret(&self, request: v1::UpdateSecretRequest) -> CallResult<v1::UpdateSecretResponse> {
         let policy = v1::UpdateSecretRequest {
             reference: request.reference.clone(),
             label_add: request.label_add.clone(),
@@ -234,30 +253,33 @@ impl Swarm {
         if policy != request {
             return Err(unsupported_by_docker("schedules and leases"));
         }
-        let family = self.look().await?.family(&request.reference)?;
-        for version in family.stored() {
-            let at = format!("{}/{}", place(&family.name), version.docker_id);
-            self.engine.edit(&at, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
+        let secret = self.snapshot().await?.secret(&request.reference)?;
+        for version in secret.stored() {
+            let object = format!("{}/{}", collection(&secret.name), version.docker.id);
+            self.engine.edit(&object, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
         }
-        self.note("secret.update", &family.name, "labels").await;
-        Ok(v1::UpdateSecretResponse { id: family.id, index: self.seen().await })
+        self.audit("secret.update", &secret.name, "labels").await;
+        Ok(v1::UpdateSecretResponse { id: secret.id, index: self.index().await })
     }
 
-    pub(super) async fn steer_rotation(&self, request: v1::SteerRotationRequest) -> Answer<v1::SteerRotationResponse> {
-        let families = self.look().await?.seen.families();
-        let is_it = |family: &VersionedSecret, journal: &Journal| {
-            let names = [&family.id, &family.name, &journal.id];
+    pub(super) async fn steer_rotation(
+        &self,
+        request: v1::SteerRotationRequest,
+    ) -> CallResult<v1::SteerRotationResponse> {
+        let secrets = self.snapshot().await?.docker.versioned_secrets();
+        let is_meant = |secret: &VersionedSecret, journal: &Journal| {
+            let names = [&secret.id, &secret.name, &journal.id];
             !journal.is_over() && names.iter().any(|name| name.eq_ignore_ascii_case(&request.reference))
         };
-        let found = families.values().find_map(|family| {
-            family.versions.iter().rev().find_map(|version| {
-                let journal = version.journal.clone().filter(|journal| is_it(family, journal))?;
+        let found = secrets.values().find_map(|secret| {
+            secret.versions.iter().rev().find_map(|version| {
+                let journal = version.journal.clone().filter(|journal| is_meant(secret, journal))?;
                 Some((version, journal))
             })
         });
         let (version, mut journal) = found.ok_or_else(|| missing("running rotation", &request.reference))?;
         let is_same_way = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
-        if is_same_way && !active_rotations::has(&journal.id) && !is_free(&self.mirror, &journal.id).await? {
+        if is_same_way && !active_rotations::has(&journal.id) && !is_free(&self.poller, &journal.id).await? {
             let text = "another program runs this rotation; wait for its end, or cancel it";
             return Err(Status::failed_precondition(text));
         }
@@ -273,7 +295,7 @@ impl Swarm {
             (RotationAction::Cancel, before) => {
                 journal.phase = Phase::Back;
                 "called off".clone_into(&mut journal.why);
-                if !journal.write(&self.engine, &version.docker_id, before).await? {
+                if !journal.write(&self.engine, &version.docker.id, before).await? {
                     return Err(Status::aborted(
                         "the rotation has changed meanwhile; check its progress and try again",
                     ));
@@ -282,103 +304,87 @@ impl Swarm {
             }
             _ => return Err(unsupported_by_docker("pause for a rotation")),
         };
-        let name = (version.docker_id.clone(), version.docker_name.clone());
+        let name = version.name();
         let rotation_id = journal.id.clone();
-        self.note(action, &name.1, "").await;
-        if let Some(carried) = ActiveRotation::begin(&journal.id) {
-            self.carry(carried, name, journal);
+        self.audit(action, &name.name, "").await;
+        if let Some(active) = ActiveRotation::begin(&journal.id) {
+            self.spawn_rotation(active, name, journal);
         } else if journal.phase == Phase::Back {
             // A task of this process that still rolls forwards sees the new phase in the journal, and stops.
             let swarm = self.clone();
             tokio::spawn(async move {
-                let carried = loop {
+                let active = loop {
                     match ActiveRotation::begin(&journal.id) {
-                        Some(carried) => break carried,
+                        Some(active) => break active,
                         None => tokio::time::sleep(std::time::Duration::from_millis(200)).await,
                     }
                 };
-                swarm.carry(carried, name, journal);
-                swarm.seen().await;
+                swarm.spawn_rotation(active, name, journal);
+                swarm.index().await;
             });
         }
-        Ok(v1::SteerRotationResponse { rotation_id, index: self.seen().await })
-    }
-
-    pub(super) async fn prune_versions(&self, request: v1::PruneVersionsRequest) -> Answer<v1::PruneVersionsResponse> {
-        let look = self.look().await?;
-        let wanted = request.references.iter().map(|reference| look.family(reference).map(|family| family.id));
-        let wanted = wanted.collect::<Answer<Vec<String>>>()?;
-        let older_than_ms = i64::try_from(request.older_than_ms).unwrap_or(i64::MAX);
-        let mut destroyed: Vec<Name> = Vec::new();
-        let families = look.seen.families().into_values().filter(|family| !family.name.starts_with(CONFIG));
-        for family in families.filter(|family| wanted.is_empty() || wanted.contains(&family.id)) {
-            let current = family.current().map_or(0, |version| version.number);
-            let old = family.versions.iter().rev().filter(|version| version.number != current);
-            for version in old.skip(usize::try_from(request.keep.unwrap_or(0)).unwrap_or(usize::MAX)) {
-                // A version is old since the next one was created.
-                let next = family.versions.iter().find(|next| next.number > version.number);
-                let since_ms = next.map_or(i64::MAX, |next| at_ms(&next.raw["CreatedAt"]));
-                let is_young = look.seen.now_ms.saturating_sub(since_ms) < older_than_ms;
-                if !is_young && !is_needed(&look, &family, &version.docker_id) {
-                    destroyed.push((version.docker_id.clone(), version.docker_name.clone()));
-                }
-            }
-        }
-        if !request.plan_only {
-            for (id, name) in &destroyed {
-                self.engine.delete(&format!("/secrets/{id}")).await?;
-                self.note("secret.destroy", name, "").await;
-            }
-        }
-        let steps = destroyed.iter().map(|(_, name)| v1::PlanStep {
-            action: PlanAction::Destroy.into(),
-            subject: name.clone(),
-            detail: "no service uses it or can roll back to it".to_owned(),
-        });
-        Ok(v1::PruneVersionsResponse {
-            plan: Some(look.plan(steps.collect())),
-            destroyed: destroyed.into_iter().map(|(_, name)| name).collect(),
-            index: self.seen().await,
-        })
+        Ok(v1::SteerRotationResponse { rotation_id, index: self.index().await })
     }
 }
 
-fn place(name: &str) -> &'static str {
+/// The data to which the rollback of a config returns.
+fn earlier_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
+    if !secret.name.starts_with(CONFIG) {
+        return Err(Status::failed_precondition(NO_EARLIER_VALUE));
+    }
+    let is_kept = |version: &&Version| version.number == number && !version.labels().contains_key(REVOKED);
+    let version = secret.stored().find(is_kept);
+    let version = version.ok_or_else(|| missing("kept version", &format!("{}@{number}", secret.name)))?;
+    STANDARD.decode(&version.docker.spec.config_data).map_err(|error| Status::internal(error.to_string()))
+}
+
+fn collection(name: &str) -> &'static str {
     if name.starts_with(CONFIG) { "configs" } else { "secrets" }
 }
 
 /// Number and name of the next version. Skips names that other secrets in the swarm already have.
-fn next(look: &SwarmSnapshot, family: &VersionedSecret) -> (u32, String) {
+fn next(snapshot: &SwarmSnapshot, secret: &VersionedSecret) -> (u32, String) {
     let is_free = |name: &str| {
-        let mut others = look.seen.versions().filter_map(|raw| raw["Spec"]["Name"].as_str());
+        let mut others = snapshot.docker.versions().map(|version| &version.spec.name);
         !others.any(|other| other.eq_ignore_ascii_case(name))
     };
-    let mut names = (family.next_number()..).map(|number| (number, family.name_of(number)));
+    let mut names = (secret.next_number()..).map(|number| (number, secret.name_of(number)));
     names.find(|(_, name)| is_free(name)).unwrap_or_default()
 }
 
 /// Plans which services get the new version.
-pub(crate) fn planned(look: &SwarmSnapshot, family: &VersionedSecret) -> Planned {
+pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> Planned {
+    let effect = if erases_old {
+        "fails if the old version is `external`, and restores it if it has a `file`"
+    } else {
+        "restores the old version"
+    };
+    let next_deployment = format!(
+        "the next `docker stack deploy` {effect}; write `external: true` and `name: {}` in the stack's file, or use \
+         `wardroom stack deploy`, which keeps the new version",
+        next(snapshot, secret).1
+    );
     // Includes services that still use an earlier version after a roll-back or a `docker stack deploy`.
     let detail = "with the new version in the same files";
-    let mut planned = plan_replacement(look, &family.ids(), PlanAction::Restart, detail);
+    let mut planned = plan_replacement(snapshot, &secret.ids(), PlanAction::Restart, detail, &next_deployment);
     // A file with an earlier version beside the current one keeps it, for example to check older signatures.
-    let current = family.current().map(|version| version.docker_id.as_str());
-    for moved in &mut planned.services {
-        if moved.files.values().any(|version| Some(version.0.as_str()) == current) {
-            moved.files.retain(|_, version| Some(version.0.as_str()) == current);
+    let current = secret.current().map(|version| version.docker.id.as_str());
+    for rotated in &mut planned.services {
+        if rotated.files.values().any(|version| Some(version.id.as_str()) == current) {
+            rotated.files.retain(|_, version| Some(version.id.as_str()) == current);
         }
     }
-    if let Some(journal) = family.journals().find(|journal| !journal.is_over()) {
+    if let Some(journal) = secret.journals().find(|journal| !journal.is_over()) {
         planned.block(format!("rotation {} is not over; resume or cancel it first", journal.id));
     }
     // Rotations that run in this process are waited for. Only unattended ones block the plan.
-    let all = look.journals();
-    let mut left = all.iter().filter(|journal| look.is_unattended(&journal.id) && !journal.is_stuck());
-    if let Some((journal, service)) = left.find_map(|journal| Some((journal, journal.shared(&planned.services)?))) {
+    let all = snapshot.journals();
+    let mut unattended = all.iter().filter(|journal| snapshot.is_unattended(&journal.id) && !journal.is_stuck());
+    if let Some((journal, service)) = unattended.find_map(|journal| Some((journal, journal.shared(&planned.services)?)))
+    {
         let text = format!(
             "{service}: rotation {} of {} is not over there; resume or cancel it first",
-            journal.id, journal.from.1
+            journal.id, journal.from.name
         );
         planned.block(text);
     }
@@ -387,23 +393,15 @@ pub(crate) fn planned(look: &SwarmSnapshot, family: &VersionedSecret) -> Planned
 
 /// Plans a revocation. Blocked during a rotation, which could restore the revoked version or fail because it is
 /// missing.
-fn revoked(look: &SwarmSnapshot, family: &VersionedSecret, ids: &[String]) -> Planned {
-    let mut planned = plan_replacement(look, ids, PlanAction::Cut, "without it");
+fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String]) -> Planned {
+    let next_deployment = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
+    let mut planned = plan_replacement(snapshot, ids, PlanAction::Cut, "without it", next_deployment);
     let concerns = |version: &Version| {
         let journal = version.journal.as_ref().filter(|journal| !journal.is_over() && !journal.is_stuck())?;
-        ids.iter().any(|id| *id == version.docker_id || journal.needs(id)).then(|| journal.id.clone())
+        ids.iter().any(|id| *id == version.docker.id || journal.needs(id)).then(|| journal.id.clone())
     };
-    if let Some(rotation) = family.versions.iter().find_map(concerns) {
+    if let Some(rotation) = secret.versions.iter().find_map(concerns) {
         planned.block(format!("rotation {rotation} is not over; resume or cancel it, and revoke when it is"));
     }
     planned
-}
-
-/// Whether a service uses a version or could roll back to it, a rotation could restore it, or a container still has it.
-fn is_needed(look: &SwarmSnapshot, family: &VersionedSecret, version: &str) -> bool {
-    let ids = [version.to_owned()];
-    family.journals().any(|journal| journal.needs(version))
-        || look.seen.services.iter().any(|raw| !files(&raw["PreviousSpec"], &ids).is_empty())
-        || !users(look, &ids).is_empty()
-        || look.holder(version).is_some()
 }

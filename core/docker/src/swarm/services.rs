@@ -1,103 +1,154 @@
-//! Updates, rolls back and removes services of a Docker Swarm, and changes their grants. Keeps spec fields that wardroom
-//! does not know.
+//! Updates, rolls back and removes services of a Docker Swarm, and changes their grants. Keeps spec fields that
+//! wardroom does not know.
 
 use serde_json::{Value, json};
 use tonic::Status;
-use wardroom_api::v1::{self, Grant, PlanAction, ServiceSpec};
+use wardroom_api::v1::{self, CheckLevel, Grant, PlanAction, ServiceSpec};
+use wardroom_engine::settings::field;
+use wardroom_engine::{OUTDATED, json};
 
-use super::{Answer, Swarm, missing, unsupported_by_docker};
-use crate::engine::OUTDATED;
-use crate::from_docker::{CONFIG, labels, text};
-use crate::plan::change_files;
-use crate::poller::SwarmSnapshot;
-use crate::rotation_journal::Name;
+use super::{CallResult, Swarm, missing};
+use crate::names::{CONFIG, VersionName, is_own_label};
+use crate::objects::{self, Reference, change_files};
+use crate::rotation_journal::Journal;
 use crate::service_spec::reference;
-use crate::settings::field;
-use crate::versions::{Version, VersionedSecret, is_own_label};
+use crate::snapshot::SwarmSnapshot;
+use crate::snapshot::versions::{Version, VersionedSecret};
 
 impl Swarm {
-    pub(super) async fn update_service(&self, request: v1::UpdateServiceRequest) -> Answer<v1::UpdateServiceResponse> {
+    pub(super) async fn update_service(
+        &self,
+        request: v1::UpdateServiceRequest,
+    ) -> CallResult<v1::UpdateServiceResponse> {
         if request.registry_login.is_some() {
-            return Err(unsupported_by_docker(
-                "way to set a registry login here (use `docker service update --with-registry-auth`)",
+            return Err(Status::failed_precondition(
+                "wardroom does not set registry logins on a Docker Swarm; use `docker service update \
+                 --with-registry-auth`",
             ));
         }
-        let look = self.look().await?;
-        let raw = look.service(&request.reference)?;
-        let (id, name) = (text(&raw["ID"]), text(&raw["Spec"]["Name"]));
-        if request.expected.is_some_and(|expected| raw["Version"]["Index"] != expected) {
+        let snapshot = self.snapshot().await?;
+        let service = snapshot.service(&request.reference)?;
+        let id = service.id.clone();
+        let name = service.spec.name.clone();
+        if request.expected.is_some_and(|expected| service.version.index != expected) {
             return Err(Status::aborted(OUTDATED));
         }
-        let before = look.spec(&id);
+        let before = snapshot.spec(&id);
         let mut after = request.spec.unwrap_or_else(|| ServiceSpec {
             grants: regranted(&before.grants, &request.remove, &request.add),
             ..before.clone()
         });
         after.replicas = request.replicas.unwrap_or(after.replicas);
-        let changed = Regrants::between(&look, &before.grants, &after.grants)?;
+        let changed = GrantChanges::between(&snapshot, &before.grants, &after.grants)?;
         // Checked first, so that an unsupported change changes nothing.
-        let is_reshaped = apply_spec_changes(&mut raw["Spec"].clone(), &before, &after)?;
+        let is_spec_changed = apply_spec_changes(&mut service.spec.raw.clone(), &before, &after)?;
         if request.plan_only {
-            let plan = look.plan_of(&name, is_reshaped || !changed.gone.is_empty() || !changed.new.is_empty());
-            return Ok(v1::UpdateServiceResponse { id, index: look.index, plan: Some(plan) });
+            let plan =
+                snapshot.plan_of(&name, is_spec_changed || !changed.removed.is_empty() || !changed.new.is_empty());
+            return Ok(v1::UpdateServiceResponse { id, index: snapshot.index, plan: Some(plan) });
         }
         let change = |spec: &mut Value| {
-            let is_reshaped = apply_spec_changes(spec, &before, &after).unwrap_or(false);
-            changed.apply(spec, &look) | is_reshaped
+            let is_spec_changed = apply_spec_changes(spec, &before, &after).unwrap_or(false);
+            changed.apply(spec, &snapshot) | is_spec_changed
         };
         self.engine.edit_version(&format!("services/{id}"), request.expected, change).await?;
-        self.note("service.update", &name, "").await;
-        Ok(v1::UpdateServiceResponse { id, index: self.seen().await, plan: None })
+        self.audit("service.update", &name, "").await;
+        Ok(v1::UpdateServiceResponse { id, index: self.index().await, plan: None })
     }
 
-    pub(super) async fn update_grants(&self, request: v1::UpdateGrantsRequest) -> Answer<v1::UpdateGrantsResponse> {
-        let look = self.look().await?;
-        let (mut steps, mut edits) = (Vec::new(), Vec::new());
+    pub(super) async fn update_grants(&self, request: v1::UpdateGrantsRequest) -> CallResult<v1::UpdateGrantsResponse> {
+        let snapshot = self.snapshot().await?;
+        let mut steps = Vec::new();
+        let mut edits = Vec::new();
         for change in &request.changes {
-            let raw = look.service(&change.service)?;
-            let (id, name) = (text(&raw["ID"]), text(&raw["Spec"]["Name"]));
-            let before = look.spec(&id).grants;
-            let changed = Regrants::between(&look, &before, &regranted(&before, &change.remove, &change.add))?;
+            let service = snapshot.service(&change.service)?;
+            let before = snapshot.spec(&service.id).grants;
+            let changed = GrantChanges::between(&snapshot, &before, &regranted(&before, &change.remove, &change.add))?;
             steps.push(v1::PlanStep {
                 action: PlanAction::Restart.into(),
-                subject: format!("service {name}"),
-                detail: format!("{} secrets come, {} go", changed.new.len(), changed.gone.len()),
+                subject: format!("service {}", service.spec.name),
+                detail: format!("{} secrets come, {} go", changed.new.len(), changed.removed.len()),
             });
-            edits.push((id, name, changed));
+            edits.push((service, changed));
         }
         if !request.plan_only {
-            for (id, name, changed) in &edits {
-                self.engine.edit(&format!("services/{id}"), |spec| changed.apply(spec, &look)).await?;
-                self.note("service.update", name, "secrets").await;
+            for (service, changed) in &edits {
+                self.engine.edit(&format!("services/{}", service.id), |spec| changed.apply(spec, &snapshot)).await?;
+                self.audit("service.update", &service.spec.name, "secrets").await;
             }
         }
-        Ok(v1::UpdateGrantsResponse { plan: Some(look.plan(steps)), index: self.seen().await })
+        Ok(v1::UpdateGrantsResponse { plan: Some(snapshot.plan(steps)), index: self.index().await })
     }
 
-    pub(super) async fn remove_service(&self, request: v1::RemoveServiceRequest) -> Answer<v1::RemoveServiceResponse> {
-        let look = self.look().await?;
-        let raw = look.service(&request.reference)?;
-        let id = text(&raw["ID"]);
+    pub(super) async fn remove_service(
+        &self,
+        request: v1::RemoveServiceRequest,
+    ) -> CallResult<v1::RemoveServiceResponse> {
+        let snapshot = self.snapshot().await?;
+        let service = snapshot.service(&request.reference)?;
+        let id = service.id.clone();
         self.engine.delete(&format!("/services/{id}")).await?;
-        self.note("service.remove", &text(&raw["Spec"]["Name"]), "").await;
-        Ok(v1::RemoveServiceResponse { id, index: self.seen().await })
+        self.audit("service.remove", &service.spec.name, "").await;
+        Ok(v1::RemoveServiceResponse { id, index: self.index().await })
     }
 
     pub(super) async fn rollback_service(
         &self,
         request: v1::RollbackServiceRequest,
-    ) -> Answer<v1::RollbackServiceResponse> {
-        let look = self.look().await?;
-        let raw = look.service(&request.reference)?;
-        let (id, name) = (text(&raw["ID"]), text(&raw["Spec"]["Name"]));
+    ) -> CallResult<v1::RollbackServiceResponse> {
+        let snapshot = self.snapshot().await?;
+        let service = snapshot.service(&request.reference)?;
+        let id = service.id.clone();
+        let name = service.spec.name.clone();
+        let mut plan = snapshot.plan_of(&name, true);
+        plan.checks = check_rollback(&snapshot, service)?;
         if !request.plan_only {
-            let path = format!("/services/{id}/update?version={}&rollback=previous", raw["Version"]["Index"]);
-            self.engine.post(&path, &raw["Spec"]).await?;
-            self.note("service.rollback", &name, "").await;
+            let path = format!("/services/{id}/update?version={}&rollback=previous", service.version.index);
+            self.engine.post(&path, &service.spec.raw).await?;
+            self.audit("service.rollback", &name, "").await;
         }
-        let plan = Some(look.plan_of(&name, true));
-        Ok(v1::RollbackServiceResponse { id, index: self.seen().await, plan })
+        Ok(v1::RollbackServiceResponse { id, index: self.index().await, plan: Some(plan) })
     }
+}
+
+/// Docker's previous spec names fixed versions, so a rollback can undo a rotation or a revocation. That is refused.
+/// Returns a warning for each other old version that comes back.
+fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Result<Vec<v1::PlanCheck>, Status> {
+    let name = &service.spec.name;
+    let Some(previous) = &service.previous_spec else {
+        return Err(Status::failed_precondition(format!("service {name} does not have a previous spec")));
+    };
+    let mut warnings = Vec::new();
+    for VersionName { id, name: docker_name } in
+        previous.task_template.container_spec.references().map(Reference::version)
+    {
+        if service.spec.has_version(&id) {
+            continue;
+        }
+        let refusal = |cause: &str| {
+            Status::failed_precondition(format!(
+                "a rollback would give {docker_name} to service {name} again, which {cause}; change the service with \
+                 `wardroom service update` instead"
+            ))
+        };
+        let secrets = snapshot.docker.versioned_secrets();
+        let found = secrets.values().find_map(|secret| Some((secret, secret.stored().find(|it| it.docker.id == id)?)));
+        let (secret, version) = found.ok_or_else(|| refusal("was removed"))?;
+        if version.is_revoked() {
+            return Err(refusal("is revoked"));
+        }
+        if secret.current().is_some_and(|current| current.docker.id == id) {
+            continue;
+        }
+        let is_rotation = |journal: &Journal| journal.from_number >= version.number && !journal.is_back();
+        if !secret.name.starts_with(CONFIG) && secret.journals().any(is_rotation) {
+            return Err(refusal("a rotation has replaced"));
+        }
+        let text =
+            format!("service {name} returns to version {} of {}, which is not current", version.number, secret.name);
+        warnings.push(v1::PlanCheck { level: CheckLevel::Warn.into(), text });
+    }
+    Ok(warnings)
 }
 
 /// The grants after removals, by the secret's name or id, and additions.
@@ -108,42 +159,50 @@ fn regranted(before: &[Grant], remove: &[String], add: &[Grant]) -> Vec<Grant> {
 
 /// A change of a service's grants.
 #[derive(Debug, Default)]
-pub(crate) struct Regrants {
-    pub(crate) gone: Vec<Grant>,
+pub(crate) struct GrantChanges {
+    pub(crate) removed: Vec<Grant>,
     /// Each with its version.
-    pub(crate) new: Vec<(Grant, Name)>,
+    pub(crate) new: Vec<(Grant, VersionName)>,
 }
 
-impl Regrants {
-    fn between(look: &SwarmSnapshot, before: &[Grant], after: &[Grant]) -> Result<Self, Status> {
+impl GrantChanges {
+    fn between(snapshot: &SwarmSnapshot, before: &[Grant], after: &[Grant]) -> Result<Self, Status> {
         let is_in = |grants: &[Grant], grant: &Grant| {
             let parts = |it: &Grant| (it.secret_name.clone(), it.target.clone(), it.uid, it.gid, it.mode, it.pinned);
             grants.iter().any(|other| parts(other) == parts(grant))
         };
-        let (mut new, mut replaced) = (Vec::new(), Vec::new());
+        let mut new = Vec::new();
+        let mut replaced = Vec::new();
         for grant in after.iter().filter(|grant| !is_in(before, grant)) {
-            let family = look.family(&grant.secret_name)?;
-            let version = named(&family, grant).ok_or_else(|| {
+            let secret = snapshot.secret(&grant.secret_name)?;
+            let version = named(&secret, grant).ok_or_else(|| {
                 let number = if grant.pinned == 0 { String::new() } else { format!("@{}", grant.pinned) };
                 missing("secret", &format!("{}{number}", grant.secret_name))
             })?;
-            new.push((grant.clone(), (version.docker_id.clone(), version.docker_name.clone())));
-            replaced.push((family.name, grant.target.clone()));
+            if version.is_unusable {
+                return Err(Status::failed_precondition(format!(
+                    "version {} of {name} is revoked; give the secret a new value with `wardroom secret rotate {name}`",
+                    version.number,
+                    name = secret.name
+                )));
+            }
+            new.push((grant.clone(), version.name()));
+            replaced.push((secret.name, grant.target.clone()));
         }
         let is_replaced = |grant: &Grant| replaced.contains(&(grant.secret_name.clone(), grant.target.clone()));
-        let gone = before.iter().filter(|grant| !is_in(after, grant) || is_replaced(grant));
-        Ok(Self { gone: gone.cloned().collect(), new })
+        let removed = before.iter().filter(|grant| !is_in(after, grant) || is_replaced(grant));
+        Ok(Self { removed: removed.cloned().collect(), new })
     }
 
-    pub(crate) fn apply(&self, spec: &mut Value, look: &SwarmSnapshot) -> bool {
+    pub(crate) fn apply(&self, spec: &mut Value, snapshot: &SwarmSnapshot) -> bool {
         let is_gone = |file: &str, id: &str| {
-            let mut gone = self.gone.iter().filter(|grant| grant.target == file);
-            gone.any(|grant| {
-                look.family(&grant.secret_name).is_ok_and(|family| family.ids().iter().any(|own| own == id))
+            let mut removed = self.removed.iter().filter(|grant| grant.target == file);
+            removed.any(|grant| {
+                snapshot.secret(&grant.secret_name).is_ok_and(|secret| secret.ids().iter().any(|own| own == id))
             })
         };
-        let is_changed = change_files(spec, &|file, version| (!is_gone(file, &version.0)).then(|| version.clone()));
-        for (grant, (id, name)) in &self.new {
+        let is_changed = change_files(spec, &|file, version| (!is_gone(file, &version.id)).then(|| version.clone()));
+        for (grant, VersionName { id, name }) in &self.new {
             let noun = if grant.secret_name.starts_with(CONFIG) { "Config" } else { "Secret" };
             let list = field(spec, &format!("/TaskTemplate/ContainerSpec/{noun}s"));
             if !list.is_array() {
@@ -155,21 +214,22 @@ impl Regrants {
     }
 }
 
-/// The version of a grant: by its number, by Docker's name for it, or else the current one.
-fn named<'a>(family: &'a VersionedSecret, grant: &Grant) -> Option<&'a Version> {
-    let mut versions = family.versions.iter();
+/// The version of a grant: by its number, by Docker's name for it, or else the latest one.
+fn named<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Option<&'a Version> {
+    let mut versions = secret.versions.iter();
     if grant.pinned > 0 {
         return versions.find(|version| version.number == grant.pinned);
     }
-    let is_meant = |version: &&Version| version.docker_name.eq_ignore_ascii_case(&grant.secret_name);
-    let by_name = versions.find(is_meant).filter(|_| grant.secret_name != family.name);
-    by_name.or_else(|| family.current())
+    let is_meant = |version: &&Version| version.docker.spec.name.eq_ignore_ascii_case(&grant.secret_name);
+    let by_name = versions.find(is_meant).filter(|_| grant.secret_name != secret.name);
+    by_name.or_else(|| secret.latest())
 }
 
 /// Applies the changes of a service that wardroom supports, and refuses all others, which `docker service update` can
 /// make.
 pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: &ServiceSpec) -> Result<bool, Status> {
-    let (old, new) = (before.run.clone().unwrap_or_default(), after.run.clone().unwrap_or_default());
+    let old = before.run.clone().unwrap_or_default();
+    let new = after.run.clone().unwrap_or_default();
     let known = ServiceSpec {
         labels: after.labels.clone(),
         replicas: after.replicas,
@@ -183,23 +243,28 @@ pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: 
              use `docker service update` for the rest",
         ));
     }
-    if before.replicas != after.replicas && !spec["Mode"]["Replicated"].is_object() {
+    let docker: objects::ServiceSpec = json::read(spec);
+    if before.replicas != after.replicas && docker.mode.replicated.is_none() {
         return Err(Status::invalid_argument("scale can only be used with replicated mode"));
     }
-    let mut all = labels(&spec["Labels"]);
+    let mut all = docker.labels;
     all.retain(|label, _| is_own_label(label));
     all.extend(after.labels.clone());
     let raw = spec.clone();
-    for (path, is_changed, value) in [
-        ("/TaskTemplate/ContainerSpec/Image", old.image != new.image, json!(new.image)),
-        ("/TaskTemplate/ContainerSpec/Env", old.env != new.env, json!(new.env)),
-        ("/TaskTemplate/ForceUpdate", old.force != new.force, json!(new.force)),
-        ("/Labels", before.labels != after.labels, json!(all)),
-        ("/Mode/Replicated/Replicas", before.replicas != after.replicas, json!(after.replicas)),
-    ] {
-        if is_changed {
-            *field(spec, path) = value;
-        }
+    if old.image != new.image {
+        *field(spec, "/TaskTemplate/ContainerSpec/Image") = json!(new.image);
+    }
+    if old.env != new.env {
+        *field(spec, "/TaskTemplate/ContainerSpec/Env") = json!(new.env);
+    }
+    if old.force != new.force {
+        *field(spec, "/TaskTemplate/ForceUpdate") = json!(new.force);
+    }
+    if before.labels != after.labels {
+        *field(spec, "/Labels") = json!(all);
+    }
+    if before.replicas != after.replicas {
+        *field(spec, "/Mode/Replicated/Replicas") = json!(after.replicas);
     }
     Ok(*spec != raw)
 }
@@ -209,7 +274,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::from_docker::EngineObjects;
+    use crate::names::{REVOKED, labels_of};
+    use crate::rotation_journal::{LABEL, Phase};
+    use crate::snapshot::EngineObjects;
+    use crate::tests::{journal, list};
 
     #[test]
     fn a_grant_gets_the_version_that_it_names() {
@@ -217,9 +285,9 @@ mod tests {
             let labels = json!({ "com.wardroom.secret": "jwt", "com.wardroom.version": number });
             json!({ "ID": id, "Spec": { "Name": name, "Labels": labels } })
         };
-        let look = SwarmSnapshot {
-            seen: EngineObjects {
-                secrets: vec![secret("a", "jwt", "1"), secret("b", "jwt_v2", "2"), secret("c", "jwt_v3", "3")],
+        let snapshot = SwarmSnapshot {
+            docker: EngineObjects {
+                secrets: list(&[secret("a", "jwt", "1"), secret("b", "jwt_v2", "2"), secret("c", "jwt_v3", "3")]),
                 ..EngineObjects::default()
             },
             ..SwarmSnapshot::default()
@@ -233,16 +301,51 @@ mod tests {
         let before = [grant("jwt", 0)];
         for (name, pinned, id) in [("jwt", 1, "a"), ("jwt_v2", 0, "b"), ("JWT_V3", 0, "c")] {
             let after = [grant("jwt", 0), grant(name, pinned)];
-            let changed = Regrants::between(&look, &before, &after).unwrap_or_default();
+            let changed = GrantChanges::between(&snapshot, &before, &after).unwrap_or_default();
             assert_eq!(
-                (changed.gone.as_slice(), changed.new.len()),
+                (changed.removed.as_slice(), changed.new.len()),
                 (&before[..], 1),
                 "{name}: one file has one version"
             );
-            assert_eq!(changed.new[0].1.0, id);
+            assert_eq!(changed.new[0].1.id, id);
         }
-        let current = Regrants::between(&look, &[], &before).unwrap_or_default().new;
-        assert_eq!(current[0].1.0, "c");
-        assert!(Regrants::between(&look, &before, &[grant("jwt", 9)]).is_err());
+        let current = GrantChanges::between(&snapshot, &[], &before).unwrap_or_default().new;
+        assert_eq!(current[0].1.id, "c");
+        assert!(GrantChanges::between(&snapshot, &before, &[grant("jwt", 9)]).is_err());
+    }
+
+    #[test]
+    fn a_rollback_or_a_grant_does_not_undo_a_rotation_or_a_revocation() {
+        let secret = |number: u32, label: &str, value: &str| {
+            let mut labels = json!(labels_of("db", number));
+            labels[label] = json!(value);
+            json!({ "ID": number.to_string(), "Spec": { "Name": format!("db_v{number}"), "Labels": labels } })
+        };
+        let plain = |number| secret(number, "team", "a");
+        let spec = |id: &str| {
+            let container = json!({ "Secrets": [{ "SecretID": id, "SecretName": "db", "File": {} }] });
+            json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": container } })
+        };
+        let service = json::read(&json!({ "Spec": spec("2"), "PreviousSpec": spec("1") }));
+        let snapshot = |secrets: Vec<Value>| SwarmSnapshot {
+            docker: EngineObjects { secrets: list(&secrets), ..Default::default() },
+            ..Default::default()
+        };
+        for (secrets, expected) in [
+            (vec![plain(1), secret(2, LABEL, &journal(Phase::Done).text())], Err("which a rotation has replaced")),
+            (vec![secret(1, REVOKED, ""), plain(2)], Err("which is revoked")),
+            (vec![plain(2)], Err("which was removed")),
+            (vec![plain(1), plain(2)], Ok(1)),
+            (vec![plain(1), secret(2, LABEL, &journal(Phase::RolledBack).text())], Ok(0)),
+        ] {
+            match (check_rollback(&snapshot(secrets), &service), expected) {
+                (Ok(warnings), Ok(count)) => assert_eq!(warnings.len(), count),
+                (Err(error), Err(text)) => assert!(error.message().contains(text), "{error}"),
+                (checked, _) => panic!("{checked:?} is not {expected:?}"),
+            }
+        }
+        let pinned = v1::Grant { secret_name: "db".into(), pinned: 1, ..Default::default() };
+        let granted = GrantChanges::between(&snapshot(vec![secret(1, REVOKED, ""), plain(2)]), &[], &[pinned]);
+        assert!(granted.is_err_and(|error| error.message().contains("version 1 of db is revoked")));
     }
 }

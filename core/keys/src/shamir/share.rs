@@ -85,7 +85,8 @@ impl Share {
             return Err(ShareError::Mistyped);
         }
         let field = |at: usize| [body[at], body[at + 1], body[at + 2], body[at + 3]];
-        let (threshold, number) = (body[12], body[13]);
+        let threshold = body[12];
+        let number = body[13];
         if threshold < 2 || number == 0 {
             return Err(ShareError::NotAShare); // intact, but `split` creates no such share
         }

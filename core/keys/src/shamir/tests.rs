@@ -61,13 +61,13 @@ proptest! {
     ) {
         const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
         let good = text(&set(seed, 3, 2)[0]);
-        let mut bent = good.clone().into_bytes();
+        let mut damaged_copy = good.clone().into_bytes();
         for (at, digit) in at {
-            bent[at] = DIGITS[digit];
+            damaged_copy[at] = DIGITS[digit];
         }
-        let bent = String::from_utf8(bent).expect("ascii");
-        let error = Share::parse(&bent).err();
-        prop_assert_eq!(error, (bent != good).then_some(ShareError::Mistyped));
+        let damaged_copy = String::from_utf8(damaged_copy).expect("ascii");
+        let error = Share::parse(&damaged_copy).err();
+        prop_assert_eq!(error, (damaged_copy != good).then_some(ShareError::Mistyped));
     }
 }
 
@@ -193,6 +193,6 @@ fn text_that_is_not_a_share_is_not_reported_as_a_typing_error() {
     for text in ["", "SWMSHARE-1-", key_text, &good[..77], &longer, &lower] {
         assert_eq!(Share::parse(text).err(), Some(ShareError::NotAShare), "{text:?}");
     }
-    let bent = format!("{}!{}", &good[..20], &good[21..]);
-    assert_eq!(Share::parse(&bent).err(), Some(ShareError::Mistyped));
+    let damaged_copy = format!("{}!{}", &good[..20], &good[21..]);
+    assert_eq!(Share::parse(&damaged_copy).err(), Some(ShareError::Mistyped));
 }

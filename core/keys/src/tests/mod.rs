@@ -83,7 +83,8 @@ fn dek_text(dek: &Dek) -> String {
 fn open_keyring(case: &Case) -> Result<Keyring, KeyringError> {
     let key = UnlockKey::parse(field(case, "unlock-key")).expect("an unlock key");
     let file = KeyringFile::decode(&bytes(case, "file"))?;
-    let (cluster, node) = (field(case, "cluster"), field(case, "node"));
+    let cluster = field(case, "cluster");
+    let node = field(case, "node");
     if file.is_locked() { Keyring::unlock(file, &key, cluster, node) } else { Keyring::open(file, cluster, node) }
 }
 
@@ -119,7 +120,8 @@ fn keyrings_can_be_opened_and_are_encoded_to_the_same_bytes() {
 #[test]
 fn malformed_files_are_refused_with_the_expected_error() {
     for case in cases("malformed.txt") {
-        let (name, expected) = (field(&case, "case"), field(&case, "expect"));
+        let name = field(&case, "case");
+        let expected = field(&case, "expect");
         let error = match field(&case, "kind") {
             "keyring" => open_keyring(&case).err().map(|error| format!("{error:?}")),
             "node-key" => {
@@ -141,7 +143,8 @@ fn malformed_files_are_refused_with_the_expected_error() {
 #[test]
 fn sealed_bytes_of_the_state_can_be_decrypted() {
     for case in cases("sealed.txt") {
-        let (root, cluster) = (root(&case), field(&case, "cluster"));
+        let root = root(&case);
+        let cluster = field(&case, "cluster");
         let context = SealContext { cluster, secret: field(&case, "secret"), version: field(&case, "version") };
         let value = SecretBytes::new(bytes(&case, "value"));
         let opened = root.open(&context, &bytes(&case, "wrapped-key"), &bytes(&case, "ciphertext"));
@@ -165,7 +168,8 @@ fn sealed_bytes_of_the_state_can_be_decrypted() {
 #[test]
 fn node_keys_can_be_decrypted() {
     for case in cases("node-key.txt") {
-        let (dek, file) = (dek(field(&case, "dek")), bytes(&case, "file"));
+        let dek = dek(field(&case, "dek"));
+        let file = bytes(&case, "file");
         assert_eq!(node_key_epoch(&file), Some(dek.epoch()));
         let opened = dek.open_node_key(field(&case, "cluster"), field(&case, "node"), &file);
         assert!(opened.is_ok_and(|der| der.equals(&bytes(&case, "der"))));
@@ -175,7 +179,9 @@ fn node_keys_can_be_decrypted() {
 #[test]
 fn keys_of_segments_and_snapshots_are_derived_as_before() {
     for case in cases("disk-keys.txt") {
-        let (dek, cluster, node) = (dek(field(&case, "dek")), field(&case, "cluster"), field(&case, "node"));
+        let dek = dek(field(&case, "dek"));
+        let cluster = field(&case, "cluster");
+        let node = field(&case, "node");
         let id = |name| -> [u8; 16] { bytes(&case, name).try_into().expect("16 bytes") };
         let segment = dek.segment_cipher(cluster, node, number(&case, "segment-number"), id("segment-id"));
         let [record, chain] = segment.keys();

@@ -5,9 +5,9 @@ use super::*;
 /// Every copy of `good` with one bit flipped, and the index of the changed byte.
 fn each_bit(good: &[u8]) -> impl Iterator<Item = (usize, Vec<u8>)> + '_ {
     (0..good.len() * 8).map(|bit| {
-        let mut bent = good.to_vec();
-        bent[bit / 8] ^= 1 << (bit % 8);
-        (bit / 8, bent)
+        let mut damaged_copy = good.to_vec();
+        damaged_copy[bit / 8] ^= 1 << (bit % 8);
+        (bit / 8, damaged_copy)
     })
 }
 
@@ -19,7 +19,8 @@ fn keyrings() -> Vec<Case> {
 fn open_instead(case: &Case, file: &[u8]) -> Result<Keyring, KeyringError> {
     let key = UnlockKey::parse(field(case, "unlock-key")).expect("an unlock key");
     let file = KeyringFile::decode(file)?;
-    let (cluster, node) = (field(case, "cluster"), field(case, "node"));
+    let cluster = field(case, "cluster");
+    let node = field(case, "node");
     if file.is_locked() { Keyring::unlock(file, &key, cluster, node) } else { Keyring::open(file, cluster, node) }
 }
 
@@ -35,8 +36,8 @@ fn every_flipped_bit_of_a_keyring_is_detected() {
         assert!(open_instead(&case, &good).is_ok(), "the control must succeed");
         let autolock = field(&case, "autolock") == "on";
         let ids = 28..28 + 2 + field(&case, "cluster").len() + field(&case, "node").len();
-        for (at, bent) in each_bit(&good) {
-            let error = refusal(&case, &bent, &format!("a bit of byte {at}"));
+        for (at, damaged_copy) in each_bit(&good) {
+            let error = refusal(&case, &damaged_copy, &format!("a bit of byte {at}"));
             let is_right = match at {
                 0..8 => error == KeyringError::NotAKeyring,
                 8..10 => matches!(error, KeyringError::Newer { .. } | KeyringError::Damaged),
@@ -73,10 +74,14 @@ fn parts_of_older_keyrings_are_refused() {
     let cases = cases("keyring-2.txt");
     // The same manager under the same unlock key, before and during a DEK rotation. Any part of the older file that is
     // copied into the newer one is detected, even a whole field.
-    let (old, new) = (&cases[1], &cases[2]);
-    let (old_file, new_file) = (bytes(old, "file"), bytes(new, "file"));
-    let (root, slot) = (28 + 9 + 6, 28 + 9 + 6 + 72);
-    let (slot_len, mac_len) = (96, 32);
+    let old = &cases[1];
+    let new = &cases[2];
+    let old_file = bytes(old, "file");
+    let new_file = bytes(new, "file");
+    let root = 28 + 9 + 6;
+    let slot = 28 + 9 + 6 + 72;
+    let slot_len = 96;
+    let mac_len = 32;
     let put = |range: std::ops::Range<usize>, part: &[u8]| {
         let mut mixed = new_file.clone();
         mixed[range].copy_from_slice(part);
@@ -107,11 +112,12 @@ fn parts_of_older_keyrings_are_refused() {
 #[test]
 fn every_flipped_bit_and_other_length_of_a_node_key_is_detected() {
     for case in cases("node-key.txt") {
-        let (dek, good) = (dek(field(&case, "dek")), bytes(&case, "file"));
+        let dek = dek(field(&case, "dek"));
+        let good = bytes(&case, "file");
         let open = |file: &[u8]| dek.open_node_key(field(&case, "cluster"), field(&case, "node"), file);
         assert!(open(&good).is_ok(), "the control must succeed");
-        for (at, bent) in each_bit(&good) {
-            let error = open(&bent).err().unwrap_or_else(|| panic!("a bit of byte {at} was not detected"));
+        for (at, damaged_copy) in each_bit(&good) {
+            let error = open(&damaged_copy).err().unwrap_or_else(|| panic!("a bit of byte {at} was not detected"));
             let is_right = match at {
                 0..8 => error == NodeKeyError::NotANodeKey,
                 8..10 => matches!(error, NodeKeyError::Newer { .. } | NodeKeyError::Damaged),
@@ -131,13 +137,15 @@ fn every_flipped_bit_and_other_length_of_a_node_key_is_detected() {
 #[test]
 fn every_flipped_bit_of_a_sealed_unlock_key_is_detected() {
     for case in cases("sealed.txt") {
-        let (root, cluster, epoch) = (root(&case), field(&case, "cluster"), number::<u32>(&case, "kek-epoch"));
+        let root = root(&case);
+        let cluster = field(&case, "cluster");
+        let epoch = number::<u32>(&case, "kek-epoch");
         let good = bytes(&case, "sealed-unlock-key");
         assert!(root.open_unlock_key(cluster, epoch, &good).is_ok(), "the control must succeed");
         assert!(root.open_unlock_key(cluster, epoch + 1, &good).is_err());
         assert!(root.open_unlock_key("cluster2", epoch, &good).is_err());
-        for (at, bent) in each_bit(&good) {
-            assert!(root.open_unlock_key(cluster, epoch, &bent).is_err(), "byte {at}");
+        for (at, damaged_copy) in each_bit(&good) {
+            assert!(root.open_unlock_key(cluster, epoch, &damaged_copy).is_err(), "byte {at}");
         }
         for len in 0..good.len() {
             assert!(root.open_unlock_key(cluster, epoch, &good[..len]).is_err(), "{len} bytes");
@@ -156,16 +164,16 @@ fn every_changed_character_of_a_share_is_detected() {
     let cases = cases("shares.txt");
     let good = field(&cases[0], "share");
     assert!(Share::parse(good).is_ok(), "the control must succeed");
-    let refused = |bent: &[u8]| {
-        let bent = std::str::from_utf8(bent).expect("ascii");
-        Share::parse(bent).err().unwrap_or_else(|| panic!("{bent} was accepted"))
+    let refused = |damaged_copy: &[u8]| {
+        let damaged_copy = std::str::from_utf8(damaged_copy).expect("ascii");
+        Share::parse(damaged_copy).err().unwrap_or_else(|| panic!("{damaged_copy} was accepted"))
     };
     for at in 11..good.len() {
         for &digit in DIGITS {
-            let mut bent = good.as_bytes().to_vec();
-            bent[at] = digit;
-            if bent != good.as_bytes() {
-                assert_eq!(refused(&bent), ShareError::Mistyped, "character {at}");
+            let mut damaged_copy = good.as_bytes().to_vec();
+            damaged_copy[at] = digit;
+            if damaged_copy != good.as_bytes() {
+                assert_eq!(refused(&damaged_copy), ShareError::Mistyped, "character {at}");
             }
         }
         let mut swapped = good.as_bytes().to_vec();

@@ -77,8 +77,10 @@ fn keyrings(random: &SeededRandom) {
     keyring.begin_dek_rotation(random, u64::MAX, -1);
     keyring.set_autolock(false);
     to.keyring("autolock off, another rotation under way", &keyring);
-    let (root, kek) = (keyring.sealing_root(), keyring.unlock_key());
-    let (cluster, node) = ("c".repeat(255), "ä".repeat(127));
+    let root = keyring.sealing_root();
+    let kek = keyring.unlock_key();
+    let cluster = "c".repeat(255);
+    let node = "ä".repeat(127);
     let joined = Keyring::join(random, &cluster, &node, &root, &kek, u32::MAX, 0);
     to.keyring("ids of the largest length, the last KEK epoch", &joined);
     to.save("keyring-2.txt");
@@ -87,7 +89,9 @@ fn keyrings(random: &SeededRandom) {
 /// Writes the keys for the ids that `tests/no_copies.rs` uses.
 fn disk_keys(keyring: &Keyring) {
     let mut to = Writer::new("Keys derived from a DEK, the one of the second keyring in keyring-2.txt.");
-    let (cluster, node, dek) = (keyring.cluster(), keyring.node(), keyring.dek());
+    let cluster = keyring.cluster();
+    let node = keyring.node();
+    let dek = keyring.dek();
     let segment = dek.segment_cipher(cluster, node, 1, [1; 16]);
     let snapshot = dek.snapshot_cipher(cluster, node, [2; 16]);
     let [record, chain] = segment.keys();
@@ -111,11 +115,13 @@ fn sealed(random: &SeededRandom) {
     let mut to = Writer::new("Sealed bytes of the replicated state.");
     let values = [("a password", b"hunter2".to_vec()), ("an empty value", Vec::new()), ("bytes", (0..=255).collect())];
     for (name, value) in values {
-        let (root, key) = (SealingRoot::generate(random), UnlockKey::generate(random));
+        let root = SealingRoot::generate(random);
+        let key = UnlockKey::generate(random);
         let context = SealContext { cluster: "cluster1", secret: "secret1", version: "version1" };
         let value = SecretBytes::new(value);
         let sealed = root.seal(random, &context, &value);
-        let (root_key, join_secret) = (SecretBytes::new(vec![0x30; 138]), SecretBytes::new((0..16).collect()));
+        let root_key = SecretBytes::new(vec![0x30; 138]);
+        let join_secret = SecretBytes::new((0..16).collect());
         to.case(name)
             .line("sealing-root", hex(root.bytes()))
             .line("cluster", context.cluster)
@@ -189,12 +195,14 @@ fn malformed(random: &SeededRandom) {
     let key = text(&keyring.unlock_key().text()).to_owned();
     let other = text(&UnlockKey::generate(random).text()).to_owned();
     let with = |at: usize, bytes: &[u8]| {
-        let mut bent = good.clone();
-        bent[at..at + bytes.len()].copy_from_slice(bytes);
-        bent
+        let mut damaged_copy = good.clone();
+        damaged_copy[at..at + bytes.len()].copy_from_slice(bytes);
+        damaged_copy
     };
     let longer = [good.as_slice(), b"x"].concat();
-    let (len, root_at, slot_at) = (good.len(), 28 + 9 + 6, 28 + 9 + 6 + 72);
+    let len = good.len();
+    let root_at = 28 + 9 + 6;
+    let slot_at = 28 + 9 + 6 + 72;
     for (name, expect, unlock, file) in [
         ("another magic", "NotAKeyring", &key, with(0, b"X")),
         ("a newer format", "Newer", &key, with(8, &[3, 0])),
@@ -233,9 +241,9 @@ fn malformed_node_keys(to: &mut Writer, random: &SeededRandom) {
     let good = dek.seal_node_key(random, "cluster1", "node1", &SecretBytes::new(vec![0x30; 138]));
     let of_another = dek.seal_node_key(random, "cluster1", "node2", &SecretBytes::new(vec![0x30; 138]));
     let with = |at: usize, byte: u8| {
-        let mut bent = good.clone();
-        bent[at] = byte;
-        bent
+        let mut damaged_copy = good.clone();
+        damaged_copy[at] = byte;
+        damaged_copy
     };
     for (name, expect, file) in [
         ("a key in clear", "NotANodeKey", vec![0x30, 0x81, 0x87]),

@@ -35,7 +35,8 @@ fn a_stored_keyring_opens_with_the_same_keys() {
 fn a_new_manager_has_the_clusters_keys_and_its_own_dek() {
     let first = keyring();
     let random = SeededRandom::new(6);
-    let (root, kek) = (first.sealing_root(), first.unlock_key());
+    let root = first.sealing_root();
+    let kek = first.unlock_key();
     let joined = Keyring::join(&random, "cluster1", "node2", &root, &kek, 3, 9);
     assert_eq!(joined.sealing_root().check(), root.check());
     assert!(joined.unlock_key().equals(&kek));
@@ -89,8 +90,10 @@ fn only_the_new_unlock_key_opens_the_keyring() {
     let random = SeededRandom::new(8);
     let mut keyring = keyring();
     keyring.begin_dek_rotation(&random, 1, 5);
-    let (old, new) = (keyring.unlock_key(), UnlockKey::generate(&random));
-    let (deks, root) = ([1, 2].map(|epoch| keyring.dek_of(epoch).unwrap().check()), keyring.sealing_root());
+    let old = keyring.unlock_key();
+    let new = UnlockKey::generate(&random);
+    let deks = [1, 2].map(|epoch| keyring.dek_of(epoch).unwrap().check());
+    let root = keyring.sealing_root();
     keyring.rewrap(&random, &new, 2, true);
     let locked = bytes_of(&keyring);
     let unlock = |key| Keyring::unlock(KeyringFile::decode(&locked).unwrap(), key, "cluster1", "node1");

@@ -1,5 +1,5 @@
 //! Tests keyrings, their file format and the types of secrets.
-#![allow(clippy::unwrap_used, clippy::print_stderr)] // a failed unwrap is a failed test; a skipped test must be visible
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 mod keyring;
 mod second_implementation;

@@ -33,8 +33,8 @@ pub trait Disk: Send + Sync {
     fn unlink(&self, path: &str) -> io::Result<()>;
     /// Makes the names in a directory durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
-    /// How long the syncs since the last call would have taken. Only a simulated disk returns a time: its calls cannot block,
-    /// so the log's writer waits instead.
+    /// How long the syncs since the last call would have taken. Only a simulated disk returns a time: its calls cannot
+    /// block, so the log's writer waits instead.
     fn simulated_delay(&self) -> Duration {
         Duration::ZERO
     }
@@ -88,12 +88,12 @@ pub(crate) fn write_file_with(
     path: &str,
     write: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
 ) -> io::Result<()> {
-    let aside = temporary_path_of(path);
-    remove_if_there(disk, &aside)?;
-    let file = disk.create(&aside)?;
-    let written = write(&*file).and_then(|()| file.sync()).and_then(|()| disk.rename(&aside, path));
+    let temporary = temporary_path_of(path);
+    remove_if_there(disk, &temporary)?;
+    let file = disk.create(&temporary)?;
+    let written = write(&*file).and_then(|()| file.sync()).and_then(|()| disk.rename(&temporary, path));
     if let Err(error) = written {
-        let _ = disk.unlink(&aside); // report the first error
+        let _ = disk.unlink(&temporary); // report the first error
         return Err(error);
     }
     disk.sync_dir(parent_of(path))
@@ -124,8 +124,8 @@ pub(crate) fn remove_if_there(disk: &dyn Disk, path: &str) -> io::Result<()> {
 }
 
 /// Creates a durable file of zeros, and replaces an older one of the same name. The zeros are written, because a file
-/// system may give less than it has promised for a file without content. After a failure it removes the file, if the disk
-/// allows that.
+/// system may give less than it has promised for a file without content. After a failure it removes the file, if the
+/// disk allows that.
 pub fn create_zeros(disk: &dyn Disk, path: &str, size: u64) -> io::Result<Arc<dyn DiskFile>> {
     remove_if_there(disk, path)?;
     let file = disk.create(path)?;

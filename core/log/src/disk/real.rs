@@ -81,7 +81,8 @@ impl Disk for RealDisk {
     }
 
     fn exchange(&self, one: &str, other: &str) -> io::Result<()> {
-        let (one, other) = (self.path(one)?, self.path(other)?);
+        let one = self.path(one)?;
+        let other = self.path(other)?;
         renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE).map_err(|error| match error {
             // The file system or an old kernel does not know the flag.
             Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP => io::ErrorKind::Unsupported.into(),

@@ -19,7 +19,8 @@ impl Inode {
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         for sector in offset / SECTOR..end.div_ceil(SECTOR).min(self.durable_len.div_ceil(SECTOR)) {
-            let (content, durable_len) = (&self.content, self.durable_len);
+            let content = &self.content;
+            let durable_len = self.durable_len;
             self.dirty.entry(sector).or_insert_with(|| durable_sector(content, durable_len, sector));
         }
         if self.content.len() < end {

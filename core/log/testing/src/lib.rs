@@ -172,8 +172,8 @@ impl Inner {
     }
 
     fn forget_unnamed(&mut self) {
-        // Keep files that have a name now, or that a crash could restore. As in POSIX, a removed file also stays while it
-        // is open: a leader may be sending a snapshot that the next one has replaced.
+        // Keep files that have a name now, or that a crash could restore. As in POSIX, a removed file also stays while
+        // it is open: a leader may be sending a snapshot that the next one has replaced.
         self.opened.retain(|(_, file)| file.strong_count() > 0);
         let open = self.opened.iter().map(|(inode, _)| *inode);
         let pending = self.unsynced_names.iter().filter_map(|change| match change {
@@ -231,6 +231,13 @@ impl MemDisk {
     #[must_use]
     pub fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.inner().clone())))
+    }
+
+    /// Puts the disk back to an earlier [`MemDisk::copy`]. Files that were opened before no longer work.
+    pub fn put_back(&self, copy: &Self) {
+        let earlier = copy.inner().clone();
+        let mut inner = self.inner();
+        *inner = Inner { boot: inner.boot + 1, ..earlier };
     }
 
     /// Sets one fault, which replaces the previous one.
@@ -300,7 +307,8 @@ impl MemDisk {
 
 impl Disk for MemDisk {
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        let (dir, mut inner) = (checked(dir)?, self.inner());
+        let dir = checked(dir)?;
+        let mut inner = self.inner();
         inner.operation(false)?.end()?;
         if !inner.has_dir(dir) {
             inner.dirs.push(dir.to_owned());
@@ -309,7 +317,8 @@ impl Disk for MemDisk {
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        let (dir, inner) = (checked(dir)?, self.inner());
+        let dir = checked(dir)?;
+        let inner = self.inner();
         if !inner.has_dir(dir) {
             return Err(not_found());
         }
@@ -318,7 +327,8 @@ impl Disk for MemDisk {
     }
 
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let (path, mut inner) = (checked(path)?, self.inner());
+        let path = checked(path)?;
+        let mut inner = self.inner();
         if inner.names.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
@@ -339,7 +349,8 @@ impl Disk for MemDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (to, mut inner) = (checked(to)?, self.inner());
+        let to = checked(to)?;
+        let mut inner = self.inner();
         inner.find(checked(from)?)?;
         inner.change(NameChange::Rename { from: from.to_owned(), to: to.to_owned() })
     }
@@ -358,7 +369,8 @@ impl Disk for MemDisk {
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        let (dir, inner) = (checked(dir)?, &mut *self.inner());
+        let dir = checked(dir)?;
+        let inner = &mut *self.inner();
         inner.operation(true)?.end()?;
         for change in inner.unsynced_names.extract_if(.., |change| change.touches(dir)) {
             change.apply(&mut inner.durable_names);

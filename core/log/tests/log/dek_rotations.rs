@@ -95,9 +95,11 @@ impl Machine {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let identity = Identity { cluster: "cluster1".into(), node: "node1".into() };
         let options = LogOptions { segment_bytes: 2048, cache_bytes: 0 };
-        let (random, keys) = (Arc::clone(&self.random), Arc::clone(&keyring));
+        let random = Arc::clone(&self.random);
+        let keys = Arc::clone(&keyring);
         let (log, _) = Log::open(Arc::clone(&disk), identity.clone(), keys, random, options)?;
-        let (random, keys) = (Arc::clone(&self.random), Arc::clone(&keyring));
+        let random = Arc::clone(&self.random);
+        let keys = Arc::clone(&keyring);
         let snapshots = Snapshots::open(disk, identity, keys, random).unwrap();
         Ok(Running { keyring, log, snapshots })
     }

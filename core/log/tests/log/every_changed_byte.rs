@@ -13,13 +13,13 @@ fn every_flipped_bit_is_refused_with_the_position_of_its_record() {
         .flat_map(|position| (0..reference.segments[position].len() * 8).map(move |bit| (position, bit)));
     each(bits, |(position, bit)| {
         let good = &reference.segments[position];
-        let mut bent = good.clone();
-        bent[bit / 8] ^= 1 << (bit % 8);
+        let mut damaged_copy = good.clone();
+        damaged_copy[bit / 8] ^= 1 << (bit % 8);
         let starts = frames(good);
         let end = *starts.last().unwrap();
         if position == reference.last() && bit / 8 >= end {
             // A bit in the zeros after the end may look like an unfinished batch.
-            if let Verdict::Opened { held, cut } = reference.open(&[(position, &bent)]) {
+            if let Verdict::Opened { held, cut } = reference.open(&[(position, &damaged_copy)]) {
                 assert_eq!(held, reference.held);
                 let cut = cut.expect("the bit was not removed");
                 assert_eq!((cut.segment, cut.offset), (position as u64 + 1, end as u64));
@@ -29,7 +29,7 @@ fn every_flipped_bit_is_refused_with_the_position_of_its_record() {
         let record = starts.iter().rev().find(|start| **start <= bit / 8);
         let is_prepared = position > reference.last();
         let at = record.filter(|_| !is_prepared).map_or(0, |start| *start as u64);
-        let place = reference.refused(position, &bent, &bit);
+        let place = reference.refused(position, &damaged_copy, &bit);
         assert_eq!(place, (position as u64 + 1, at), "bit {bit}");
     });
 }
@@ -92,9 +92,11 @@ fn exchanged_records_are_refused() {
     let places = records(&reference);
     let pairs = (0..places.len()).flat_map(|a| (a + 1..places.len()).map(move |b| (a, b)));
     each(pairs, |(a, b)| {
-        let ((in_a, from_a), (in_b, from_b)) = (&places[a], &places[b]);
+        let (in_a, from_a) = &places[a];
+        let (in_b, from_b) = &places[b];
         let record = |position: &usize, from: &std::ops::Range<usize>| &reference.segments[*position][from.clone()];
-        let (one, other) = (record(in_a, from_a), record(in_b, from_b));
+        let one = record(in_a, from_a);
+        let other = record(in_b, from_b);
         let mut changed: Vec<(usize, Vec<u8>)> = vec![(*in_a, reference.segments[*in_a].clone())];
         if in_b != in_a {
             changed.push((*in_b, reference.segments[*in_b].clone()));
@@ -153,7 +155,8 @@ fn exchanged_segments_are_refused() {
     let reference = Reference::write();
     let count = reference.segments.len();
     for (a, b) in (0..count).flat_map(|a| (0..count).map(move |b| (a, b))).filter(|(a, b)| a != b) {
-        let (one, other) = (&reference.segments[a], &reference.segments[b]);
+        let one = &reference.segments[a];
+        let other = &reference.segments[b];
         let Verdict::Refused(error) = reference.open(&[(a, other), (b, one)]) else {
             panic!("exchanging segments {a} and {b} was not detected");
         };
@@ -168,14 +171,14 @@ fn exchanged_segments_are_refused() {
 fn a_segment_with_another_epoch_in_its_header_is_refused() {
     let reference = Reference::write();
     for position in 0..=reference.last() {
-        let mut bent = reference.segments[position].clone();
-        let other = 3 - bent[12];
-        bent[12] = other;
-        assert_eq!(reference.refused(position, &bent, &other), (position as u64 + 1, 0));
-        for start in frames(&bent).windows(2).map(|pair| pair[0]) {
-            let mut bent = reference.segments[position].clone();
-            bent[start + 5] = other;
-            assert_eq!(reference.refused(position, &bent, &start), (position as u64 + 1, start as u64));
+        let mut damaged_copy = reference.segments[position].clone();
+        let other = 3 - damaged_copy[12];
+        damaged_copy[12] = other;
+        assert_eq!(reference.refused(position, &damaged_copy, &other), (position as u64 + 1, 0));
+        for start in frames(&damaged_copy).windows(2).map(|pair| pair[0]) {
+            let mut damaged_copy = reference.segments[position].clone();
+            damaged_copy[start + 5] = other;
+            assert_eq!(reference.refused(position, &damaged_copy, &start), (position as u64 + 1, start as u64));
         }
     }
 }

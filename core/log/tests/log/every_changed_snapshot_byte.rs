@@ -15,7 +15,8 @@ const HEADER: usize = 38 + 9 + 6;
 const TRAILER: usize = 8;
 
 fn open(machine: &Machine, disk: &MemDisk) -> Snapshots {
-    let (identity, keyring) = (machine.identity.clone(), Arc::clone(&machine.keyring));
+    let identity = machine.identity.clone();
+    let keyring = Arc::clone(&machine.keyring);
     Snapshots::open(Arc::new(disk.clone()), identity, keyring, Arc::clone(&machine.random) as _).unwrap()
 }
 
@@ -64,9 +65,9 @@ fn refused(machine: &Machine, bytes: Vec<u8>, context: impl std::fmt::Debug) -> 
 }
 
 fn flipped(good: &[u8], bit: usize) -> Vec<u8> {
-    let mut bent = good.to_vec();
-    bent[bit / 8] ^= 1 << (bit % 8);
-    bent
+    let mut damaged_copy = good.to_vec();
+    damaged_copy[bit / 8] ^= 1 << (bit % 8);
+    damaged_copy
 }
 
 #[test]

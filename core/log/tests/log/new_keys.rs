@@ -210,7 +210,8 @@ async fn a_writer_changes_the_key_between_two_batches_without_further_delay() {
         assert_eq!(machine.log().reader().bounds(), Some((1, 60)));
         (machine.disk.operations(), uses)
     };
-    let ((without, _), (with, uses)) = (run(false).await, run(true).await);
+    let (without, _) = run(false).await;
+    let (with, uses) = run(true).await;
     assert!(with - without <= 10, "{with} instead of {without} operations");
     assert_eq!(uses.iter().map(|used| used.epoch).collect::<Vec<_>>(), [1, 2]);
 }

@@ -38,10 +38,12 @@ fn snapshots_of_every_size_around_a_chunk_can_be_read() {
 /// A leader sends a snapshot while it saves the next one. The simulated disk must behave as a real one.
 #[test]
 fn a_replaced_snapshot_can_be_read_to_its_end() {
-    let (machine, scratch) = (machine(), tempfile::tempdir().unwrap());
+    let machine = machine();
+    let scratch = tempfile::tempdir().unwrap();
     let disks: [Arc<dyn Disk>; 2] = [Arc::new(RealDisk::new(scratch.path()).unwrap()), Arc::new(machine.disk.clone())];
     for disk in disks {
-        let (keyring, random) = (Arc::clone(&machine.keyring), Arc::clone(&machine.random));
+        let keyring = Arc::clone(&machine.keyring);
+        let random = Arc::clone(&machine.random);
         let snapshots = Snapshots::open(disk, machine.identity.clone(), keyring, random).unwrap();
         let first = snapshot(1, 40 * CHUNK);
         save(&snapshots, &first).unwrap();

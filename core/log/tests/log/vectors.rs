@@ -46,7 +46,8 @@ fn identity() -> Identity {
 
 fn open(disk: &Arc<dyn Disk>, keyring: &Arc<SharedKeyring>, random: &Arc<SeededRandom>) -> Log {
     let options = LogOptions { segment_bytes: 2048, cache_bytes: 0 };
-    let (keyring, random) = (Arc::clone(keyring), Arc::clone(random));
+    let keyring = Arc::clone(keyring);
+    let random = Arc::clone(random);
     let opened = Log::open(Arc::clone(disk), identity(), keyring, random, options);
     let (log, cut) = opened.unwrap();
     assert_eq!(cut, None);
@@ -54,7 +55,8 @@ fn open(disk: &Arc<dyn Disk>, keyring: &Arc<SharedKeyring>, random: &Arc<SeededR
 }
 
 fn snapshots(disk: &Arc<dyn Disk>, keyring: &Arc<SharedKeyring>, random: &Arc<SeededRandom>) -> Snapshots {
-    let (keyring, random) = (Arc::clone(keyring), Arc::clone(random));
+    let keyring = Arc::clone(keyring);
+    let random = Arc::clone(random);
     Snapshots::open(Arc::clone(disk), identity(), keyring, random).unwrap()
 }
 
@@ -66,9 +68,12 @@ fn two_epochs_are_read() {
 }
 
 fn read(name: &str) {
-    let (disk, keyring, random) = (disk(name), keyring(name), Arc::new(SeededRandom::new(5)));
+    let disk = disk(name);
+    let keyring = keyring(name);
+    let random = Arc::new(SeededRandom::new(5));
     let log = open(&disk, &keyring, &random);
-    let (reader, expected) = (log.reader(), [sized_entry(3, 7), entry(4), sized_entry(5, 1200), entry(6), entry(7)]);
+    let reader = log.reader();
+    let expected = [sized_entry(3, 7), entry(4), sized_entry(5, 1200), entry(6), entry(7)];
     assert_eq!(entries(&log), expected);
     assert_eq!((reader.vote(), reader.committed()), (Some(vec![3; 12]), Some(vec![5; 9])));
     assert_eq!(reader.purged().unwrap().index, 2);

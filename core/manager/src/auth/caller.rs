@@ -3,12 +3,13 @@
 //! The audit chain and forwarded calls write an identity as a kind and a name:
 //!
 //! ```text
-//! admin:root         a user of a manager's local socket
-//! viewer:ada         an operator's certificate, with the name from the state
+//! admin:root         an admin at a manager's local socket
+//! admin:root (ada)   the same, who has logged in as another user, as before `sudo`
+//! viewer:ada         an operator's certificate or Unix user, with the name from the state
 //! operator:ada
 //! remote-admin:ada   an admin's certificate; `admin:ada` is a local user
 //! runner:ci          a worker that a runner's token has admitted, when it asks for secrets
-//! unlisted:<id>      an operator's certificate that the state does not list
+//! unlisted:<id>      an operator's certificate that the state does not list, or a Unix user without a role
 //! manager:<node id>  a node's certificate
 //! worker:<node id>
 //! nobody             no certificate
@@ -17,8 +18,10 @@
 use http::HeaderMap;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
+use wardroom_state::State;
 use wardroom_state::command::Actor;
-use wardroom_state::operator::OperatorRole;
+use wardroom_state::model::operator::OperatorRole;
+use wardroom_state::model::team::GROUP_ADMIN;
 
 /// Metadata of a forwarded call: the original caller and its address. Accepted only from managers.
 pub(crate) const ACTOR: &str = "wardroom-actor";
@@ -32,9 +35,9 @@ pub(crate) const COUNT: &str = "wardroom-count";
 /// The identity that a connection has proven.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Identity {
-    /// A user of the local socket, identified by the kernel.
+    /// An admin at the local socket, identified by the kernel.
     Local(String),
-    /// An operator's certificate, with the operator's name from the state.
+    /// An operator's certificate or Unix user, with the operator's name from the state.
     Operator(OperatorRole, String),
     /// The id in an operator's certificate that the state does not list, for example after a restore from an older
     /// backup.
@@ -45,11 +48,16 @@ pub(crate) enum Identity {
 }
 
 impl Identity {
+    /// The identity of an operator that names a Unix user.
+    pub(crate) fn of_unix_user(role: OperatorRole, name: String) -> Self {
+        if role == OperatorRole::Admin { Self::Local(name) } else { Self::Operator(role, name) }
+    }
+
     /// The name for the audit chain, as listed above.
     pub(crate) fn actor_name(&self) -> String {
         match self {
             Self::Local(user) => format!("admin:{user}"),
-            Self::Operator(role, name) => format!("{}:{name}", operator_word(*role)),
+            Self::Operator(role, name) => format!("{}:{name}", operator_prefix(*role)),
             Self::Unlisted(id) => format!("unlisted:{id}"),
             Self::Manager(id) => format!("manager:{id}"),
             Self::Worker(id) => format!("worker:{id}"),
@@ -59,18 +67,18 @@ impl Identity {
 
     /// Parses the result of [`Self::actor_name`]. Any other text gives `Nobody`.
     fn from_actor_name(text: &str) -> Self {
-        let Some((word, name)) = text.split_once(':').filter(|(_, name)| !name.is_empty()) else {
+        let Some((prefix, name)) = text.split_once(':').filter(|(_, name)| !name.is_empty()) else {
             return Self::Nobody;
         };
         let name = name.to_owned();
-        match word {
+        match prefix {
             "admin" => Self::Local(name),
             "unlisted" => Self::Unlisted(name),
             "manager" => Self::Manager(name),
             "worker" => Self::Worker(name),
             _ => {
                 let roles = [OperatorRole::Viewer, OperatorRole::Operator, OperatorRole::Admin, OperatorRole::Runner];
-                let role = roles.into_iter().find(|role| operator_word(*role) == word);
+                let role = roles.into_iter().find(|role| operator_prefix(*role) == prefix);
                 role.map_or(Self::Nobody, |role| Self::Operator(role, name))
             }
         }
@@ -84,7 +92,7 @@ impl Identity {
     }
 }
 
-fn operator_word(role: OperatorRole) -> &'static str {
+fn operator_prefix(role: OperatorRole) -> &'static str {
     match role {
         OperatorRole::Viewer => "viewer",
         OperatorRole::Operator => "operator",
@@ -98,7 +106,7 @@ fn operator_word(role: OperatorRole) -> &'static str {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) identity: Identity,
-    /// The id in the caller's certificate, for a node or an operator. `None` without a certificate.
+    /// The id of a node or an operator, or the subject of an admin by the socket's group. `None` for root.
     pub(crate) subject: Option<String>,
     /// `local` or an address.
     pub(crate) from: String,
@@ -107,12 +115,33 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
+    /// The caller that the access check has attached to the request. Without one it is nobody.
+    pub(crate) fn of<T>(request: &Request<T>) -> Self {
+        let known = request.extensions().get::<Self>().cloned();
+        known.unwrap_or_else(|| Self::new(Identity::Nobody, "unknown"))
+    }
+
     pub(crate) fn new(identity: Identity, from: impl Into<String>) -> Self {
         Self { subject: identity.node_id().map(str::to_owned), identity, from: from.into(), forwarded: false }
     }
 
     pub(crate) fn certified(identity: Identity, subject: impl Into<String>, from: impl Into<String>) -> Self {
         Self { subject: Some(subject.into()), ..Self::new(identity, from) }
+    }
+
+    /// The Unix user of an admin by the socket's group.
+    pub(crate) fn group_user(&self) -> Option<&str> {
+        self.subject.as_deref()?.strip_prefix(GROUP_ADMIN)
+    }
+
+    /// Gives a user of the socket's group the role that the state has for that user.
+    pub(crate) fn with_role(self, state: &State) -> Self {
+        let Some(user) = self.group_user().filter(|user| !state.teams().is_group_admin(user)) else { return self };
+        let Some(operator) = state.teams().unix_users.get(user).and_then(|id| state.operators().get(id)) else {
+            return Self { identity: Identity::Unlisted(user.to_owned()), ..self };
+        };
+        let identity = Identity::of_unix_user(operator.role, operator.name.clone());
+        Self { identity, subject: Some(operator.id.to_string()), ..self }
     }
 
     /// The original caller: the one in the headers if a manager forwards the call, or else the connected caller.

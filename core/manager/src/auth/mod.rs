@@ -2,3 +2,6 @@
 
 pub(crate) mod authorize;
 pub(crate) mod caller;
+pub(crate) mod denial;
+pub(crate) mod member;
+pub(crate) mod team_rules;

@@ -7,13 +7,14 @@ use std::io::{self, Read, Write};
 use age::armor::ArmoredReader;
 use age::secrecy::SecretString;
 use age::{DecryptError, Decryptor, Encryptor, scrypt, x25519};
+use unicode_normalization::UnicodeNormalization;
 use wardroom_keys::SecretBytes;
 
 use super::BackupError;
 
 pub const PASSPHRASE_MIN: usize = 12;
-/// scrypt's work factor for a passphrase, as a power of two. 17 takes about 0.4 s and 128 MiB on one core. Tests of this
-/// crate check formats and errors, which do not depend on it.
+/// scrypt's work factor for a passphrase, as a power of two. 17 takes about 0.4 s and 128 MiB on one core. Tests of
+/// this crate check formats and errors, which do not depend on it.
 const WORK: u8 = if cfg!(test) { 8 } else { 17 };
 /// Highest accepted work factor. This allows four times the work that `age` itself uses.
 const WORK_MAX: u8 = 20;
@@ -49,6 +50,9 @@ impl BackupEncryption {
 }
 
 fn recipient(text: &str) -> Result<x25519::Recipient, BackupError> {
+    if text.to_uppercase().contains("AGE-SECRET-KEY") {
+        return Err(BackupError::RecipientIsPrivate);
+    }
     text.trim().parse().map_err(|_: &str| BackupError::Recipient { text: text.escape_default().take(80).collect() })
 }
 
@@ -76,22 +80,34 @@ pub(super) fn decrypt(file: &[u8], key: &BackupKey) -> Result<SecretBytes, Backu
     } else {
         file
     };
-    match open(file, key, "") {
-        // Earlier releases kept the byte order mark of a passphrase file as part of the passphrase. Try that too.
-        Err(BackupError::WrongKey) if matches!(key, BackupKey::Passphrase(_)) => open(file, key, "\u{feff}"),
-        opened => opened,
-    }
+    let BackupKey::Passphrase(passphrase) = key else { return open(file, key) };
+    let text = std::str::from_utf8(passphrase.expose()).map_err(|_| BackupError::PassphraseText)?;
+    let mut attempts = spellings(text).into_iter().map(|spelling| open(file, &BackupKey::Passphrase(spelling)));
+    attempts.find(|opened| !matches!(opened, Err(BackupError::WrongKey))).unwrap_or(Err(BackupError::WrongKey))
 }
 
-/// Decrypts a file. `mark` is put before a passphrase.
-fn open(file: &[u8], key: &BackupKey, mark: &str) -> Result<SecretBytes, BackupError> {
+/// The passphrase as it was given, and as it may have been saved: without blanks around it, with accents in the other
+/// form of Unicode, or with the byte order mark that earlier releases kept.
+fn spellings(passphrase: &str) -> Vec<SecretBytes> {
+    let bare = passphrase.trim();
+    let all = [passphrase.to_owned(), bare.nfc().collect(), bare.nfd().collect(), format!("\u{feff}{passphrase}")];
+    let mut different: Vec<SecretBytes> = Vec::new();
+    for spelling in all.map(|text| SecretBytes::new(text.into_bytes())) {
+        if !different.iter().any(|known| known.equals(spelling.expose())) {
+            different.push(spelling);
+        }
+    }
+    different
+}
+
+fn open(file: &[u8], key: &BackupKey) -> Result<SecretBytes, BackupError> {
     let decryptor = Decryptor::new_buffered(file).map_err(|error| not_opened(&error))?;
     let identities: Vec<Box<dyn age::Identity>> = match key {
         BackupKey::Passphrase(_) if !decryptor.is_scrypt() => return Err(BackupError::WantsIdentity),
         BackupKey::Identity(_) if decryptor.is_scrypt() => return Err(BackupError::WantsPassphrase),
         BackupKey::Passphrase(passphrase) => {
             let text = std::str::from_utf8(passphrase.expose()).map_err(|_| BackupError::PassphraseText)?;
-            let mut identity = scrypt::Identity::new(SecretString::from([mark, text].concat()));
+            let mut identity = scrypt::Identity::new(SecretString::from(text.to_owned()));
             identity.set_max_work_factor(WORK_MAX);
             vec![Box::new(identity)]
         }
@@ -136,5 +152,19 @@ fn not_opened(error: &DecryptError) -> BackupError {
         }
         DecryptError::ExcessiveWork { .. } => BackupError::TooMuchWork,
         _ => BackupError::Damaged,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_passphrase_is_also_tried_as_it_may_have_been_saved() {
+        let tried = spellings("wo\u{308}rds \n");
+        for expected in ["wo\u{308}rds \n", "w\u{f6}rds", "wo\u{308}rds"] {
+            assert!(tried.iter().any(|spelling| spelling.equals(expected.as_bytes())), "{expected:?}");
+        }
+        assert_eq!(spellings("words").len(), 2, "each attempt takes a second");
     }
 }

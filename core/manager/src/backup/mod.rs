@@ -22,9 +22,9 @@ mod encryption;
 
 use wardroom_ca::{JoinToken, Root};
 use wardroom_keys::{SealContext, SealingRoot, SecretBytes, pem};
-use wardroom_state::cluster::Cluster;
-use wardroom_state::node::Role;
-use wardroom_state::secret::{Secret, Version};
+use wardroom_state::model::cluster::Cluster;
+use wardroom_state::model::node::Role;
+use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::{DecodeError, State};
 
 pub use encryption::{BackupEncryption, BackupKey, PASSPHRASE_MIN};
@@ -44,6 +44,22 @@ pub struct Opened {
     pub sealing_root: SecretBytes,
 }
 
+impl Opened {
+    /// Decrypts the current value of each secret, one at a time. Configs and the logins of sources have their prefix.
+    pub fn current_values(&self) -> impl Iterator<Item = Result<(&str, SecretBytes), BackupError>> {
+        let root = SealingRoot::from_bytes(&self.sealing_root);
+        self.state.secrets().values().filter_map(move |secret| {
+            let version = secret.versions.get(&secret.current?)?;
+            let sealed = version.sealed.as_ref()?;
+            let context =
+                SealContext { cluster: &self.cluster_id, secret: secret.id.as_str(), version: version.id.as_str() };
+            let opened =
+                root.as_ref().and_then(|root| root.open(&context, sealed.wrapped_key(), sealed.ciphertext()).ok());
+            Some(opened.map(|opened| (secret.name.as_str(), opened.value)).ok_or(BackupError::Damaged))
+        })
+    }
+}
+
 /// Why a backup cannot be made or read. The texts never contain a key or a passphrase.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -51,6 +67,8 @@ pub enum BackupError {
     NoKey,
     #[error("'{text}' is not an age recipient; give the public key that `age-keygen` shows, `age1...`")]
     Recipient { text: String },
+    #[error("a recipient is a private key; give its public key, `age1...`, which `age-keygen -y FILE` prints")]
+    RecipientIsPrivate,
     #[error("a backup's passphrase must have at least {PASSPHRASE_MIN} characters")]
     PassphraseShort,
     #[error("a backup's passphrase must be text in UTF-8")]

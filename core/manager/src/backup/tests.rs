@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use age::secrecy::ExposeSecret;
 use wardroom_ca::{JoinToken, Root, SystemClock};
 use wardroom_keys::{Random, SealContext, SealingRoot, SeededRandom};
-use wardroom_state::cluster::{Cluster, JoinToken as Kept};
 use wardroom_state::command::{Actor, Command, CreateSecret, NewVersion, Proposal};
-use wardroom_state::ids::{ClusterId, NodeId, SecretId, VersionId};
-use wardroom_state::node::{Availability, Certificate, Node, NodeState, Role};
-use wardroom_state::secret::{SealedValue, Template};
+use wardroom_state::model::cluster::{Cluster, JoinToken as Kept};
+use wardroom_state::model::ids::{ClusterId, NodeId, SecretId, VersionId};
+use wardroom_state::model::node::{Availability, Certificate, Node, NodeState, Role};
+use wardroom_state::model::secret::{SealedValue, Template};
 
 use super::*;
 
@@ -140,7 +140,8 @@ fn refusal(file: &[u8], key: &BackupKey) -> BackupError {
 fn each_recipient_can_read_the_whole_backup_alone() {
     let root = SealingRoot::generate(&random());
     let state = state(&root);
-    let ((one, mut recipients), (two, more)) = (identity(), identity());
+    let (one, mut recipients) = identity();
+    let (two, more) = identity();
     recipients.extend(more);
     let file = made(&state, &root, BackupEncryption::to_recipients(&recipients).unwrap());
     for holder in [&one, &two] {
@@ -181,7 +182,8 @@ fn a_passphrase_that_was_stored_with_a_byte_order_mark_works_without_it() {
 #[test]
 fn invalid_keys_are_refused_with_a_clear_error() {
     let recipient = |text: &str| BackupEncryption::to_recipients(&[text.to_owned()]).err().unwrap();
-    for text in ["", "age1nonsense", "ssh-ed25519 AAAA", "AGE-SECRET-KEY-1QQ", "\u{1b}[2J"] {
+    assert!(matches!(recipient("AGE-SECRET-KEY-1QQ"), BackupError::RecipientIsPrivate));
+    for text in ["", "age1nonsense", "ssh-ed25519 AAAA", "\u{1b}[2J"] {
         let error = recipient(text);
         assert!(matches!(error, BackupError::Recipient { .. }), "{text:?}");
         assert!(!error.to_string().contains('\u{1b}'));
@@ -293,9 +295,11 @@ fn any_damage_is_detected() {
     let root = SealingRoot::generate(&random());
     let (holder, recipients) = identity();
     let file = made(&state(&root), &root, BackupEncryption::to_recipients(&recipients).unwrap());
-    let (random, key) = (random(), key_of(&holder));
+    let random = random();
+    let key = key_of(&holder);
     for _ in 0..300 {
-        let (at, by) = (draw(&random, file.len()), draw(&random, 255) + 1);
+        let at = draw(&random, file.len());
+        let by = draw(&random, 255) + 1;
         let mut damaged = file.clone();
         damaged[at] ^= u8::try_from(by).unwrap();
         assert!(open(&damaged, &key).is_err(), "byte {at}");

@@ -1,5 +1,6 @@
 //! Holds one call of an operator or a node, for the function that handles it.
 
+use std::fmt::Display;
 use std::ops::Deref;
 
 use wardroom_api::Method;
@@ -8,13 +9,14 @@ use wardroom_state::command::Command;
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
+use crate::auth::team_rules::{self, Stop, TeamRule};
 use crate::context::Context;
 use crate::control::plan::{Health, Plan};
-use crate::propose::Committed;
-use crate::propose_error::ProposeError;
+use crate::propose::local::Committed;
+use crate::raft::ProposeError;
 use crate::wire::error::Failure;
 
-pub(crate) type Answer<T> = Result<T, Failure>;
+pub(crate) type CallResult<T> = Result<T, Failure>;
 
 pub(crate) struct Call {
     context: Context,
@@ -32,16 +34,38 @@ impl Deref for Call {
 }
 
 impl Call {
-    pub(crate) fn new<M: Method>(context: Context, caller: Caller) -> Self {
-        Self { context, caller, method: M::PATH }
+    /// Fails if the caller's team may not make the request.
+    pub(crate) fn new<M: Method + TeamRule>(context: Context, caller: Caller, request: &M) -> Result<Self, Failure> {
+        Self::of_method(context, caller, M::PATH, request)
+    }
+
+    /// The same for a method whose answer is a stream.
+    pub(crate) fn of_method(
+        context: Context,
+        caller: Caller,
+        method: &'static str,
+        request: &impl TeamRule,
+    ) -> Result<Self, Failure> {
+        let call = Self { context, caller, method };
+        let Some(subject) = &call.caller.subject else { return Ok(call) };
+        // The access check ran before this manager had caught up.
+        if call.replica.read(|state| state.subject_removed(subject)) {
+            let caller = call.caller.identity.actor_name();
+            return Err(Failure::Denied(format!("Permission denied: {caller} was removed")));
+        }
+        match call.replica.read(|state| team_rules::check(state, &call.caller, request)) {
+            Ok(()) => Ok(call),
+            Err(Stop::Denied(denial)) => Err(call.denied(denial)),
+            Err(Stop::Unresolved(refusal)) => Err(refusal.into()),
+        }
     }
 
     pub(crate) async fn propose(&self, command: Command) -> Result<Committed, ProposeError> {
         self.proposer.propose(self.caller.actor(), command).await
     }
 
-    /// Proposes the commands in order, as one change. Returns the index of the change, or the state's index if there are
-    /// no commands.
+    /// Proposes the commands in order, as one change. Returns the index of the change, or the state's index if there
+    /// are no commands.
     pub(crate) async fn propose_all(&self, mut commands: Vec<Command>) -> Result<u64, Failure> {
         if commands.len() > 1 && self.replica.read(State::has_format_4) {
             commands = vec![Command::All(commands)];
@@ -61,7 +85,9 @@ impl Call {
         object: impl Into<String>,
         detail: impl Into<String>,
     ) -> Result<u64, ProposeError> {
-        let (action, object, detail) = (action.to_owned(), object.into(), detail.into());
+        let action = action.to_owned();
+        let object = object.into();
+        let detail = detail.into();
         Ok(self.propose(Command::NoteAccess { action, object, detail }).await?.index)
     }
 
@@ -89,18 +115,19 @@ impl Call {
     }
 
     /// The error for a denied call, which is recorded in the audit chain.
-    pub(crate) fn denied(&self, reason: String) -> Failure {
+    pub(crate) fn denied(&self, reason: impl Display) -> Failure {
+        let reason = reason.to_string();
         self.record_refusal(&reason);
         Failure::Denied(reason)
     }
 
     /// Records in the audit chain that the caller was refused access, whatever kind of error the caller gets.
     pub(crate) fn record_refusal(&self, reason: &str) {
-        self.offices.refusals.note(&self.caller, self.method, reason, 1);
+        self.tables.refusals.note(&self.caller, self.method, reason, 1);
     }
 
     /// Checks that the caller is an administrator, for the parts of a call that only administrators may use.
-    pub(crate) fn check_admin(&self, deed: &str) -> Result<(), Failure> {
-        authorize::check_admin(&self.caller, deed).map_err(|reason| self.denied(reason))
+    pub(crate) fn check_admin(&self, action: &str) -> Result<(), Failure> {
+        authorize::check_admin(&self.caller, action).map_err(|reason| self.denied(reason))
     }
 }

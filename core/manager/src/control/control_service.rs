@@ -11,14 +11,18 @@ use wardroom_api::channel::CALL_DEADLINE;
 use wardroom_api::v1::control_server::Control;
 use wardroom_api::{Method, v1};
 
+use crate::auth::caller::Caller;
+use crate::auth::member::Member;
 use crate::context::Context;
 use crate::control::call::Call;
-use crate::control::{
-    backups, cluster, forward, join_tokens, key_rotation, list, logs, nodes, operators, rotations, scan, secrets,
-    services, sources, unlock_key,
-};
-use crate::peer::StatusEntry;
-use crate::watch::Watcher;
+use crate::control::cluster::{self, backups, key_rotation, unlock_key};
+use crate::control::monitoring::{self, receivers};
+use crate::control::nodes::{self, join_tokens};
+use crate::control::secrets::{self, open_copies, rotations, scan, source_checks};
+use crate::control::services::{self, deployments, logs};
+use crate::control::watch::Watcher;
+use crate::control::{forward, list, operators, teams};
+use crate::status_table::StatusEntry;
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -26,11 +30,11 @@ pub(super) struct ControlHandler {
     pub(super) context: Context,
 }
 
-/// Implements calls that run here or on the leader: writes, and reads that are recorded in the audit chain first. Written
-/// like the output of `async_trait`, which does not expand macros.
+/// Implements calls that run here or on the leader: writes, and reads that are recorded in the audit chain first.
+/// Written like the output of `async_trait`, which does not expand macros.
 macro_rules! writes {
     ($($method:ident: $request:ident => $here:path $(, after $check:expr)?;)+) => {$(
-        fn $method<'s, 'a>(&'s self, request: Request<v1::$request>) -> BoxFuture<'a, Answer<v1::$request>>
+        fn $method<'s, 'a>(&'s self, request: Request<v1::$request>) -> BoxFuture<'a, RpcResult<v1::$request>>
         where
             's: 'a,
             Self: 'a,
@@ -46,7 +50,7 @@ macro_rules! writes {
     )+};
 }
 
-type Answer<M> = Result<Response<<M as Method>::Answer>, Status>;
+type RpcResult<M> = Result<Response<<M as Method>::Answer>, Status>;
 
 /// Checks the grants on this manager, because a leader of an older version would not refuse them.
 fn check_on_change<'a>(context: &Context, grants: impl IntoIterator<Item = &'a v1::Grant>) -> Result<(), Failure> {
@@ -74,6 +78,10 @@ impl Control for ControlHandler {
         remove_node: RemoveNodeRequest => nodes::remove;
         add_operator: AddOperatorRequest => operators::add;
         remove_operator: RemoveOperatorRequest => operators::remove;
+        update_operator: UpdateOperatorRequest => operators::update;
+        create_team: CreateTeamRequest => teams::create;
+        update_team: UpdateTeamRequest => teams::update;
+        remove_team: RemoveTeamRequest => teams::remove;
         get_unlock_key: GetUnlockKeyRequest => unlock_key::show;
         rotate_unlock_key: RotateUnlockKeyRequest => key_rotation::rotate_unlock_key;
         keep_unlock_key: KeepUnlockKeyRequest => key_rotation::keep_unlock_key;
@@ -81,6 +89,14 @@ impl Control for ControlHandler {
         rollback_service: RollbackServiceRequest => services::roll_back;
         steer_rotation: SteerRotationRequest => rotations::steer;
         prune_versions: PruneVersionsRequest => rotations::prune;
+        write_off_copies: WriteOffCopiesRequest => open_copies::write_off;
+        confirm_erasure: ConfirmErasureRequest => open_copies::confirm_erasure;
+        record_backup: RecordBackupRequest => monitoring::backups::record;
+        schedule_backups: ScheduleBackupsRequest => monitoring::backups::schedule;
+        remove_receiver: RemoveReceiverRequest => receivers::remove;
+        mute_finding: MuteFindingRequest => monitoring::mute;
+        update_monitoring: UpdateMonitoringRequest => monitoring::update;
+        report_forwarding: ReportForwardingRequest => monitoring::report_forwarding;
         create_service: CreateServiceRequest => services::create, after |context, request| {
             check_on_change(context, request.spec.iter().flat_map(|spec| &spec.grants))
         };
@@ -109,14 +125,18 @@ impl Control for ControlHandler {
             forward::check_current(&self.context).await?;
         }
         let Context { replica, time, .. } = &self.context;
-        let listed = replica.read(|state| list::list(state, request.get_ref(), time.now_ms(state)));
+        let caller = Caller::of(&request);
+        let listed =
+            replica.read(|state| list::list(state, Member::of(state, &caller), request.get_ref(), time.now_ms(state)));
         Ok(listed?.into())
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let (context, request) = (&self.context, request.get_ref());
+        let context = &self.context;
+        let caller = Caller::of(&request);
+        let request = request.get_ref();
         let managers = request.managers.then(|| context.managers.subscribe());
-        let watcher = Watcher::new(context.replica.clone(), context.time.clone(), request, managers);
+        let watcher = Watcher::new(context.replica.clone(), context.time.clone(), caller, request, managers);
         let messages = stream::unfold(watcher, |mut watcher| async move {
             let message = watcher.next().await?;
             Some((Ok(message), watcher))
@@ -133,9 +153,9 @@ impl Control for ControlHandler {
             clocks_ms: context.time.clocks_ms(Instant::now()),
             ..Default::default()
         };
-        for (node_id, word) in context.managers.subscribe().borrow().since(0) {
-            match word {
-                StatusEntry::Status(word) => status.managers.push(v1::ManagerStatus::clone(word)),
+        for (node_id, entry) in context.managers.subscribe().borrow().since(0) {
+            match entry {
+                StatusEntry::Status(entry) => status.managers.push(v1::ManagerStatus::clone(entry)),
                 StatusEntry::Lost(reason) => {
                     status.lost.push(v1::ManagerLost { node_id: node_id.to_owned(), reason: reason.clone() });
                 }
@@ -149,8 +169,17 @@ impl Control for ControlHandler {
         request: Request<v1::ReadConfigRequest>,
     ) -> Result<Response<v1::ReadConfigResponse>, Status> {
         forward::check_current(&self.context).await?;
-        let call = Call::new::<v1::ReadConfigRequest>(self.context.clone(), forward::caller(&request));
+        let call = Call::new(self.context.clone(), Caller::of(&request), request.get_ref())?;
         Ok(Response::new(secrets::read_config(&call, request.get_ref())?))
+    }
+
+    async fn check_deployment(
+        &self,
+        request: Request<v1::CheckDeploymentRequest>,
+    ) -> Result<Response<v1::CheckDeploymentResponse>, Status> {
+        forward::check_current(&self.context).await?;
+        let call = Call::new(self.context.clone(), Caller::of(&request), request.get_ref())?;
+        Ok(Response::new(deployments::check(&call, request.into_inner()).await?))
     }
 
     async fn test_source(
@@ -158,8 +187,8 @@ impl Control for ControlHandler {
         request: Request<v1::TestSourceRequest>,
     ) -> Result<Response<v1::TestSourceResponse>, Status> {
         forward::check_current(&self.context).await?;
-        let call = Call::new::<v1::TestSourceRequest>(self.context.clone(), forward::caller(&request));
-        Ok(Response::new(sources::test(call, request.into_inner()).await?))
+        let call = Call::new(self.context.clone(), Caller::of(&request), request.get_ref())?;
+        Ok(Response::new(source_checks::test(call, request.into_inner()).await?))
     }
 
     async fn get_join_token(
@@ -175,6 +204,14 @@ impl Control for ControlHandler {
     async fn step_down(&self, request: Request<v1::StepDownRequest>) -> Result<Response<v1::StepDownResponse>, Status> {
         // The leader answers after its successor has taken over and has recorded that.
         forward::write_on_leader(&self.context, request, CALL_DEADLINE, nodes::step_down).await
+    }
+
+    async fn add_receiver(&self, request: Request<v1::AddReceiverRequest>) -> RpcResult<v1::AddReceiverRequest> {
+        forward::write_on_leader(&self.context, request, forward::LATE_ANSWER_TIMEOUT, receivers::add).await
+    }
+
+    async fn test_receiver(&self, request: Request<v1::TestReceiverRequest>) -> RpcResult<v1::TestReceiverRequest> {
+        forward::write_on_leader(&self.context, request, forward::LATE_ANSWER_TIMEOUT, receivers::test).await
     }
 
     async fn logs(&self, request: Request<v1::LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {

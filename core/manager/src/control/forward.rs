@@ -1,10 +1,10 @@
 //! Handles a write on any manager, and sends its changes to the leader.
 //!
 //! The manager that was called catches up with the leader, prepares the change and sends only the change to the leader
-//! ([`crate::proposal_forwarding`]). If the leader fails, the next leader gets the change, and applies it once. Some calls are
-//! forwarded whole, on behalf of the caller: those that only the leader can handle, and all calls while a manager does
-//! not support format 4 or this one cannot follow the leader. In both cases this manager has applied the change before
-//! it answers, so that the caller can read it here. New secrets need no catching up ([`write_unread`]).
+//! ([`crate::propose::forwarding`]). If the leader fails, the next leader gets the change, and applies it once. Some
+//! calls are forwarded whole, on behalf of the caller: those that only the leader can handle, and all calls while a
+//! manager does not support format 4 or this one cannot follow the leader. In both cases this manager has applied the
+//! change before it answers, so that the caller can read it here. New secrets need no catching up ([`write_unread`]).
 
 use std::future::Future;
 use std::time::Duration;
@@ -20,29 +20,25 @@ use wardroom_api::{Method, Plaintext, Written};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 
-use crate::auth::caller::{Caller, Identity};
-use crate::channel_pool::{Lane, is_late};
+use crate::auth::caller::Caller;
+use crate::auth::team_rules::{self, TeamRule};
 use crate::context::Context;
 use crate::control::call::Call;
-use crate::proposal_forwarding::{PAUSE, was_never_sent};
-use crate::propose_error::ProposeError;
-use crate::raft::{Leadership, Peer, Room};
+use crate::net::Peer;
+use crate::net::channel_pool::{Lane, is_late};
+use crate::propose::forwarding::{PAUSE, was_never_sent};
+use crate::raft::{Leadership, ProposeError, Room};
 use crate::wire::error::{Failure, LEADER};
 
 /// How long a write waits for a leader before it fails.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a read waits for a leader before it fails. This is longer than an election, because a manager that has just
 /// started or has just lost its leader does not know the next leader earlier.
-const READ_PATIENCE: Duration = Duration::from_secs(2);
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long this manager may take to catch up with the leader, before the whole call is forwarded.
-const CATCHING_UP: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for a leader's answer after another manager has taken over.
-pub(super) const LATE_ANSWER: Duration = Duration::from_millis(500);
-
-pub(crate) fn caller<T>(request: &Request<T>) -> Caller {
-    let known = request.extensions().get::<Caller>().cloned();
-    known.unwrap_or_else(|| Caller::new(Identity::Nobody, "unknown"))
-}
+pub(super) const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs a write with `here` on this manager, or lets the leader run it.
 pub(crate) async fn write<M, H>(
@@ -51,21 +47,20 @@ pub(crate) async fn write<M, H>(
     here: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written>,
+    M: Method<Answer: Written> + TeamRule,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
-    let caller = caller(&request);
+    let caller = Caller::of(&request);
     if caller.forwarded || !can_work_here(context).await {
-        return write_on_leader(context, request, LATE_ANSWER, here).await;
+        return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, here).await;
     }
     // Fail early without a leader, so that the error is the same on every path.
     leader(context, caller.forwarded).await?;
-    if context.proposer.catch_up(CATCHING_UP).await.is_err() {
-        return write_on_leader(context, request, LATE_ANSWER, here).await;
+    if context.proposer.catch_up(CATCH_UP_TIMEOUT).await.is_err() {
+        return write_on_leader(context, request, LATE_ANSWER_TIMEOUT, here).await;
     }
-    check_not_removed(context, &caller)?;
     let context = Context { proposer: context.proposer.routed(), ..context.clone() };
-    let written = here(Call::new::<M>(context, caller), request.into_inner()).await;
+    let written = here(Call::new(context, caller, request.get_ref())?, request.into_inner()).await;
     let written = written.map_err(|failure| match failure {
         Failure::NotLeader { .. } => Failure::NoLeader,
         failure => failure,
@@ -73,27 +68,28 @@ where
     Ok(Response::new(written))
 }
 
-/// Like [`write()`], for a change that needs nothing from the state but the checks that the state machine repeats. The leader
-/// need not ask the others first whether it still leads, because only the current leader can commit the change. Another
-/// manager need not catch up, because the leader checks whether the caller was removed.
+/// Like [`write()`], for a change that needs nothing from the state but the checks that the state machine repeats. The
+/// leader need not ask the others first whether it still leads, because only the current leader can commit the change.
+/// Another manager need not catch up, because the leader checks whether the caller was removed.
 pub(crate) async fn write_unread<M, H>(
     context: &Context,
     mut request: Request<M>,
     here: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written>,
+    M: Method<Answer: Written> + TeamRule,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
-    let caller = caller(&request);
+    let caller = Caller::of(&request);
     let known = context.leadership.borrow().clone();
-    if !caller.forwarded && can_work_here(context).await && may_propose_unread(context, &known).await {
-        check_not_removed(context, &caller)?;
+    // Only a current state may refuse a member.
+    let is_allowed = context.replica.read(|state| team_rules::check(state, &caller, request.get_ref()).is_ok());
+    if is_allowed && !caller.forwarded && can_work_here(context).await && may_propose_unread(context, &known).await {
         let unread = Context { proposer: context.proposer.unread(known.term, &caller), ..context.clone() };
         let message = request.get_ref().clone();
         // This copy may wait for a quorum, and plain values must not.
         encrypt_plaintext(context, request.get_mut());
-        match here(Call::new::<M>(unread, caller), message).await {
+        match here(Call::new(unread, caller, &message)?, message).await {
             // The state of this manager may be outdated.
             Err(Failure::NotLeader { .. } | Failure::Refused { .. }) => decrypt_plaintext(context, request.get_mut())?,
             written => return Ok(Response::new(written?)),
@@ -107,22 +103,13 @@ async fn may_propose_unread(context: &Context, known: &Leadership) -> bool {
         return context.proposer.other_leader().is_some() && context.proposer.is_in_contact(known.term);
     }
     // A leader whose disk hangs applies nothing, and another manager takes over.
-    matches!(tokio::time::timeout(CATCHING_UP, context.consensus.apply_committed()).await, Ok(Ok(())))
+    matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, context.consensus.apply_committed()).await, Ok(Ok(())))
 }
 
 /// Whether this manager can handle a write: every manager must accept forwarded proposals, and this one must have disk
 /// space to follow the log.
 async fn can_work_here(context: &Context) -> bool {
     context.replica.read(State::has_format_4) && context.consensus.log.room(0).await == Room::Enough
-}
-
-/// Checks again whether the caller was removed, because the first check ran before this manager had caught up.
-fn check_not_removed(context: &Context, caller: &Caller) -> Result<(), Failure> {
-    let is_removed = |id: &str| context.replica.read(|state| state.subject_removed(id));
-    match caller.subject.as_deref().filter(|id| is_removed(id)) {
-        None => Ok(()),
-        Some(_) => Err(Failure::Denied(format!("Permission denied: {} was removed", caller.identity.actor_name()))),
-    }
 }
 
 /// Runs a write on the leader. Retries within the deadline if the manager that was called is not the leader. Any other
@@ -134,10 +121,10 @@ pub(crate) async fn write_on_leader<M, H>(
     here: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written>,
+    M: Method<Answer: Written> + TeamRule,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
-    let caller = caller(&request);
+    let caller = Caller::of(&request);
     let message = request.into_inner();
     let deadline = Instant::now() + CALL_DEADLINE;
     loop {
@@ -149,7 +136,7 @@ where
                 encrypt_plaintext(context, request.get_mut());
                 let answer = tokio::select! {
                     biased;
-                    answer = context.links.send(&leader, Lane::Urgent, request, remaining) => answer,
+                    answer = context.channels.send(&leader, Lane::Urgent, request, remaining) => answer,
                     () = replaced(context, &leader, late) => return Err(Failure::Unconfirmed.into()),
                 };
                 if answer.as_ref().is_err_and(is_late) {
@@ -179,7 +166,7 @@ pub(super) async fn stream_of_leader<M, T, F>(
     context: &Context,
     caller: &Caller,
     message: &M,
-    patience: Duration,
+    time_limit: Duration,
     open: impl Fn(ControlClient<Channel>, Request<M>) -> F,
 ) -> Result<Option<BoxStream<'static, Result<T, Status>>>, Status>
 where
@@ -187,14 +174,14 @@ where
     T: Send + 'static,
     F: Future<Output = Result<Response<Streaming<T>>, Status>>,
 {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + time_limit;
     loop {
         let Some(leader) = leader(context, caller.forwarded).await? else { return Ok(None) };
-        let (line, attempt) = context.links.attempt(&leader, Lane::Bulk);
+        let (connection, attempt) = context.channels.attempt(&leader, Lane::Bulk);
         // The deadline applies only until the stream opens. As metadata of the call, it would end the stream.
         let mut request = caller.vouch(Request::new(message.clone()));
         encrypt_plaintext(context, request.get_mut());
-        let opening = tokio::time::timeout_at(deadline, open(channel::control(line), request)).await;
+        let opening = tokio::time::timeout_at(deadline, open(channel::control(connection), request)).await;
         let late = || Failure::Unavailable("the leader did not answer in time; try again".into());
         let opened = opening.map_err(|_elapsed| late())?;
         attempt.answered();
@@ -217,14 +204,14 @@ async fn run_here<M, H>(
     here: &impl Fn(Call, M) -> H,
 ) -> Result<M::Answer, Failure>
 where
-    M: Method,
+    M: Method + TeamRule,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     if !caller.forwarded {
-        return here(Call::new::<M>(context.clone(), caller.clone()), message).await;
+        return here(Call::new(context.clone(), caller.clone(), &message)?, message).await;
     }
     decrypt_plaintext(context, &mut message)?;
-    let mut answer = here(Call::new::<M>(context.clone(), caller.clone()), message).await?;
+    let mut answer = here(Call::new(context.clone(), caller.clone(), &message)?, message).await?;
     encrypt_plaintext(context, &mut answer);
     Ok(answer)
 }
@@ -252,19 +239,20 @@ pub(super) fn decrypt_plaintext(context: &Context, message: &mut impl Plaintext)
 }
 
 /// Waits until a read here includes every change that was confirmed before. Fails after a short wait if there is no
-/// leader, or only one without a quorum. Also fails if this manager cannot catch up, for example because its disk is full;
-/// the error names this manager.
+/// leader, or only one without a quorum. Also fails if this manager cannot catch up, for example because its disk is
+/// full; the error names this manager.
 pub(crate) async fn check_current(context: &Context) -> Result<(), Failure> {
-    let caught_up = context.proposer.catch_up(READ_PATIENCE).await;
+    let caught_up = context.proposer.catch_up(READ_TIMEOUT).await;
     let Err(error) = caught_up else { return Ok(()) };
-    let (hostname, seen) = (&context.config.hostname, context.replica.index());
+    let hostname = &context.config.hostname;
+    let seen = context.replica.index();
     // A manager that was away for long needs space for the leader's snapshot.
     let has_no_room = || context.consensus.log_status().unsaved_snapshot_bytes > 0;
     Err(match error {
         ProposeError::NotLeader { .. } => Failure::NoLeader,
         _ if context.consensus.log.is_full() || has_no_room() => Failure::precondition(format!(
-            "the disk of manager {hostname} is almost full, and it has applied no change since index {seen}; free space \
-             there, or ask another manager"
+            "the disk of manager {hostname} is almost full, and it has applied no change since index {seen}; free \
+             space there, or ask another manager"
         )),
         _ => Failure::Unavailable(format!(
             "manager {hostname} has applied only the changes up to index {seen} yet; try again, or ask another manager"
@@ -283,7 +271,7 @@ fn is_decided(context: &Context, known: &Leadership) -> bool {
 async fn leader(context: &Context, forwarded: bool) -> Result<Option<Peer>, Failure> {
     let mut leadership = context.leadership.clone();
     let known = leadership.wait_for(|known| forwarded || is_decided(context, known));
-    let known = match tokio::time::timeout(ELECTION_PATIENCE, known).await {
+    let known = match tokio::time::timeout(ELECTION_TIMEOUT, known).await {
         Ok(Ok(known)) => known.clone(),
         Ok(Err(_)) | Err(_) => return Err(Failure::NoLeader),
     };

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use wardroom_ca::{IssueError, IssueRequest, Role, Root};
 use wardroom_state::State;
-use wardroom_state::cluster::Cluster;
-use wardroom_state::node::{Certificate, Node, Role as NodeRole};
+use wardroom_state::model::cluster::Cluster;
+use wardroom_state::model::node::{Certificate, Node, Role as NodeRole};
 use wardroom_state::validate::CERTIFICATE_LIFE_MIN_MS;
 
 use crate::context::Context;
+use crate::net::trust;
 use crate::root_ca::{self, RootError};
-use crate::trust;
 use crate::wire::error::Failure;
 
 /// The cluster's current root, ready to issue certificates.

@@ -8,16 +8,23 @@ use std::ops::Bound;
 
 use v1::object::Kind as Body;
 use wardroom_api::{EncodedList, v1};
-use wardroom_state::holding::HoldingKey;
-use wardroom_state::ids::{NodeId, RotationId, SecretId, TaskId};
+use wardroom_state::model::holding::HoldingKey;
+use wardroom_state::model::ids::{NodeId, RotationId, SecretId, TaskId};
 use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::{Objects, State};
 
+use crate::auth::member::Member;
+use crate::control::teams::hidden::hide;
 use crate::wire;
 use crate::wire::error::Failure;
 
 /// `now_ms` is the cluster's time.
-pub(crate) fn list(state: &State, request: &v1::ListRequest, now_ms: i64) -> Result<EncodedList, Failure> {
+pub(crate) fn list(
+    state: &State,
+    member: Option<Member<'_>>,
+    request: &v1::ListRequest,
+    now_ms: i64,
+) -> Result<EncodedList, Failure> {
     let kind = request.kind();
     if kind == v1::Kind::Unspecified {
         return Err(Failure::invalid("name the kind of objects to list"));
@@ -25,14 +32,15 @@ pub(crate) fn list(state: &State, request: &v1::ListRequest, now_ms: i64) -> Res
     let mut list = EncodedList::default();
     list.answer.index = state.index();
     if request.summary && kind == v1::Kind::Secret {
-        let (objects, left_out) = secret_summary(state, now_ms);
-        (list.answer.objects, list.answer.left_out) = (objects, Some(left_out));
+        let (objects, left_out) = wire::secret_summary(state, now_ms);
+        list.answer.objects = objects;
+        list.answer.left_out = Some(left_out);
         return Ok(list);
     }
     let narrow = ListFilter::of(state, request)?;
     let is_paged = request.limit > 0 || !request.name_prefix.is_empty() || !request.name_parts.is_empty();
     if is_paged && request.references.is_empty() && kind != v1::Kind::Audit {
-        page(state, kind, request, &narrow, &mut list)?;
+        page(state, member, kind, request, &narrow, &mut list)?;
         return Ok(list);
     }
     let objects = if request.references.is_empty() {
@@ -44,15 +52,20 @@ pub(crate) fn list(state: &State, request: &v1::ListRequest, now_ms: i64) -> Res
         let earlier = state.earlier_changes().records.iter();
         let earlier = earlier.filter(|record| record.sequence > request.after_sequence).map(wire::audit);
         // The cluster has the hashes that verify both chains, from the same index.
+        let earlier = earlier.filter(|object| narrow.takes(state, object));
         wire::objects(state, v1::Kind::Cluster, 0).chain(earlier).for_each(|object| list.push(&object));
     }
-    objects.filter(|object| narrow.takes(object)).for_each(|object| list.push(&object));
+    for mut object in objects.filter(|object| narrow.takes(state, object)) {
+        hide(member, &mut object);
+        list.push(&object);
+    }
     Ok(list)
 }
 
 /// Adds the objects after the place that the request names, up to its limit.
 fn page(
     state: &State,
+    member: Option<Member<'_>>,
     kind: v1::Kind,
     request: &v1::ListRequest,
     narrow: &ListFilter,
@@ -72,7 +85,7 @@ fn page(
     let all: Box<dyn Iterator<Item = v1::Object>> = match kind {
         v1::Kind::Secret => {
             let named = state.secrets_by_name(&prefix, after).filter(|it| is_named(&it.name));
-            Box::new(named.map(wire::secret))
+            Box::new(named.map(|found| wire::secret(state, found)))
         }
         v1::Kind::Service => {
             let named = state.services_by_name(&prefix, after).filter(|it| is_named(&it.spec.name));
@@ -98,28 +111,20 @@ fn page(
                 holding_key(after).ok_or_else(|| Failure::invalid("this is not the end of a page of holdings"))?;
             Box::new(later(state.holdings(), &after).map(|(key, found)| wire::holding(state, key, found)))
         }
-        v1::Kind::Cluster | v1::Kind::Audit | v1::Kind::Unspecified => wire::objects(state, kind, 0),
+        v1::Kind::Cluster | v1::Kind::Monitoring | v1::Kind::Teams | v1::Kind::Audit | v1::Kind::Unspecified => {
+            wire::objects(state, kind, 0)
+        }
     };
-    let (mut objects, mut previous) = (all.filter(|object| narrow.takes(object)), None);
-    for object in objects.by_ref().take(limit) {
+    let mut objects = all.filter(|object| narrow.takes(state, object));
+    let mut previous = None;
+    for mut object in objects.by_ref().take(limit) {
+        hide(member, &mut object);
         list.push(&object);
         previous = Some(object);
     }
     list.answer.next =
         previous.filter(|_| objects.next().is_some()).map(|previous| place(&previous)).unwrap_or_default();
     Ok(())
-}
-
-/// The secrets that may need attention, and the numbers of all others.
-pub(crate) fn secret_summary(state: &State, now_ms: i64) -> (Vec<v1::Object>, v1::SecretsLeftOut) {
-    let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
-    let summary = state.secret_summary(now_ms);
-    let left_out = v1::SecretsLeftOut {
-        all: count(summary.left_out),
-        current: count(summary.left_out_current),
-        alike: summary.alike.into_iter().map(|(id, others)| (id.to_string(), count(others))).collect(),
-    };
-    (summary.included.into_iter().map(wire::secret).collect(), left_out)
 }
 
 fn later<'a, K: Ord, V>(entries: &'a Objects<K, V>, after: &K) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
@@ -137,18 +142,21 @@ fn place(object: &v1::Object) -> String {
 }
 
 /// The key of the holding with this id, `node/task/secret/version/target`. An empty text is before all holdings.
-fn holding_key(id: &str) -> Option<HoldingKey> {
+pub(super) fn holding_key(id: &str) -> Option<HoldingKey> {
     let mut parts = if id.is_empty() { "///0/" } else { id }.splitn(5, '/');
-    let (node, task, secret) = (NodeId::new(parts.next()?), TaskId::new(parts.next()?), SecretId::new(parts.next()?));
+    let node = NodeId::new(parts.next()?);
+    let task = TaskId::new(parts.next()?);
+    let secret = SecretId::new(parts.next()?);
     Some(HoldingKey { node, task, secret, version: parts.next()?.parse().ok()?, target: parts.next()?.to_owned() })
 }
 
 /// Resolves each reference to one object. Lists each object once, in the order of the references.
 fn referenced(state: &State, kind: v1::Kind, references: &[String]) -> Result<Vec<v1::Object>, Failure> {
-    let (mut found, mut ids) = (Vec::with_capacity(references.len()), BTreeSet::new());
+    let mut found = Vec::with_capacity(references.len());
+    let mut ids = BTreeSet::new();
     for reference in references {
         let object = match kind {
-            v1::Kind::Secret => wire::secret(state.for_reading().secret(reference)?),
+            v1::Kind::Secret => wire::secret(state, state.for_reading().secret(reference)?),
             v1::Kind::Service => wire::service(state, state.for_reading().service(reference)?),
             v1::Kind::Node => wire::node(state, state.for_reading().node(reference)?),
             v1::Kind::Operator => wire::operator(state, state.for_reading().operator(reference)?),
@@ -158,7 +166,12 @@ fn referenced(state: &State, kind: v1::Kind, references: &[String]) -> Result<Ve
                 let rotation = state.rotations().get(&RotationId::new(reference.as_str()));
                 wire::rotation(state, rotation.ok_or_else(missing)?)
             }
-            v1::Kind::Cluster | v1::Kind::Holding | v1::Kind::Audit | v1::Kind::Unspecified => {
+            v1::Kind::Cluster
+            | v1::Kind::Monitoring
+            | v1::Kind::Teams
+            | v1::Kind::Holding
+            | v1::Kind::Audit
+            | v1::Kind::Unspecified => {
                 return Err(Failure::invalid("objects of this kind have no names; list them all"));
             }
         };
@@ -174,6 +187,7 @@ struct ListFilter {
     service: Option<String>,
     secret: Option<String>,
     node: Option<String>,
+    audit: v1::AuditFilter,
 }
 
 impl ListFilter {
@@ -184,10 +198,11 @@ impl ListFilter {
         let secret =
             given(&request.secret).map(|text| state.for_reading().secret(&text).map(|found| found.id.to_string()));
         let node = given(&request.node).map(|text| state.for_reading().node(&text).map(|found| found.id.to_string()));
-        Ok(Self { service: service.transpose()?, secret: secret.transpose()?, node: node.transpose()? })
+        let audit = request.audit.clone().unwrap_or_default();
+        Ok(Self { service: service.transpose()?, secret: secret.transpose()?, node: node.transpose()?, audit })
     }
 
-    fn takes(&self, object: &v1::Object) -> bool {
+    fn takes(&self, state: &State, object: &v1::Object) -> bool {
         let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|wanted| wanted == id);
         match &object.kind {
             Some(Body::Task(task)) => {
@@ -197,6 +212,9 @@ impl ListFilter {
                     && self.secret.as_ref().is_none_or(uses)
             }
             Some(Body::Holding(holding)) => is(&self.secret, &holding.secret_id) && is(&self.node, &holding.node_id),
+            Some(Body::Audit(record)) => {
+                self.audit.takes(record, |id| Some(state.nodes().get(&NodeId::new(id))?.hostname.as_str()))
+            }
             Some(Body::Rotation(rotation)) => is(&self.secret, &rotation.secret_id),
             Some(Body::Service(service)) => {
                 let granted =
@@ -213,23 +231,23 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
     use wardroom_state::command::{Command, UpdateSecret};
-    use wardroom_state::service::{Mode, OnChange};
+    use wardroom_state::model::service::{Mode, OnChange};
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
 
     fn list(state: &State, request: &v1::ListRequest, now_ms: i64) -> Result<v1::ListResponse, Failure> {
-        super::list(state, request, now_ms).map(EncodedList::decode)
+        super::list(state, None, request, now_ms).map(EncodedList::decode)
     }
 
-    fn scene() -> TestCluster {
-        let mut scene = TestCluster::with_workers(2);
-        scene.secret("alpha");
-        scene.secret("beta");
-        scene.service("web", Mode::Replicated(2), vec![TestCluster::grant("alpha", OnChange::Swap)]);
-        scene.service("db", Mode::Replicated(1), vec![TestCluster::grant("beta", OnChange::Swap)]);
-        scene.schedule();
-        scene
+    fn cluster() -> TestCluster {
+        let mut cluster = TestCluster::with_workers(2);
+        cluster.secret("alpha");
+        cluster.secret("beta");
+        cluster.service("web", Mode::Replicated(2), vec![TestCluster::grant("alpha", OnChange::Swap)]);
+        cluster.service("db", Mode::Replicated(1), vec![TestCluster::grant("beta", OnChange::Swap)]);
+        cluster.schedule();
+        cluster
     }
 
     fn name(object: v1::Object) -> String {
@@ -243,9 +261,9 @@ mod tests {
         }
     }
 
-    fn names(scene: &TestCluster, request: &v1::ListRequest) -> Result<Vec<String>, String> {
-        let response = list(&scene.state, request, scene.now_ms).map_err(|failure| failure.to_string())?;
-        assert_eq!(response.index, scene.state.index());
+    fn names(cluster: &TestCluster, request: &v1::ListRequest) -> Result<Vec<String>, String> {
+        let response = list(&cluster.state, request, cluster.now_ms).map_err(|failure| failure.to_string())?;
+        assert_eq!(response.index, cluster.state.index());
         let mut names: Vec<_> = response.objects.into_iter().map(name).collect();
         names.sort();
         Ok(names)
@@ -257,40 +275,42 @@ mod tests {
 
     #[test]
     fn references_are_resolved_as_in_docker() {
-        let scene = scene();
-        let by = |text: &str| names(&scene, &v1::ListRequest { references: vec![text.into()], ..of(v1::Kind::Secret) });
+        let cluster = cluster();
+        let by =
+            |text: &str| names(&cluster, &v1::ListRequest { references: vec![text.into()], ..of(v1::Kind::Secret) });
         assert_eq!(by("ALPHA"), Ok(vec!["alpha".into()]));
         assert_eq!(by("nope"), Err("secret nope not found".into()));
-        assert_eq!(names(&scene, &of(v1::Kind::Node)).unwrap().len(), 3);
+        assert_eq!(names(&cluster, &of(v1::Kind::Node)).unwrap().len(), 3);
     }
 
     #[test]
     fn tasks_and_holdings_can_be_filtered() {
-        let scene = scene();
-        let tasks = names(&scene, &v1::ListRequest { service: "web".into(), ..of(v1::Kind::Task) });
+        let cluster = cluster();
+        let tasks = names(&cluster, &v1::ListRequest { service: "web".into(), ..of(v1::Kind::Task) });
         assert_eq!(tasks, Ok(vec!["web.1".into(), "web.2".into()]));
-        let holdings = names(&scene, &v1::ListRequest { secret: "beta".into(), ..of(v1::Kind::Holding) });
+        let holdings = names(&cluster, &v1::ListRequest { secret: "beta".into(), ..of(v1::Kind::Holding) });
         assert_eq!(holdings, Ok(vec!["beta db.1".into()]));
         let on_node =
-            names(&scene, &v1::ListRequest { node: "w1".into(), service: "web".into(), ..of(v1::Kind::Task) });
+            names(&cluster, &v1::ListRequest { node: "w1".into(), service: "web".into(), ..of(v1::Kind::Task) });
         assert_eq!(on_node.unwrap().len(), 1);
     }
 
     #[test]
     fn a_filter_for_a_missing_object_is_an_error() {
-        let scene = scene();
-        let tasks = names(&scene, &v1::ListRequest { service: "nope".into(), ..of(v1::Kind::Task) });
+        let cluster = cluster();
+        let tasks = names(&cluster, &v1::ListRequest { service: "nope".into(), ..of(v1::Kind::Task) });
         assert_eq!(tasks, Err("service nope not found".into()));
     }
 
     #[test]
     fn pages_have_every_object_once_while_others_change() {
         for kind in [v1::Kind::Secret, v1::Kind::Service, v1::Kind::Node, v1::Kind::Task, v1::Kind::Holding] {
-            let mut scene = scene();
-            let mut all = names(&scene, &of(kind)).unwrap();
-            let (mut after, mut read) = (String::new(), Vec::new());
+            let mut cluster = cluster();
+            let mut all = names(&cluster, &of(kind)).unwrap();
+            let mut after = String::new();
+            let mut read = Vec::new();
             loop {
-                let page = list(&scene.state, &v1::ListRequest { limit: 1, after, ..of(kind) }, 0).unwrap();
+                let page = list(&cluster.state, &v1::ListRequest { limit: 1, after, ..of(kind) }, 0).unwrap();
                 assert!(page.objects.len() <= 1);
                 read.extend(page.objects.into_iter().map(name));
                 if page.next.is_empty() {
@@ -298,7 +318,7 @@ mod tests {
                 }
                 after = page.next;
                 // Before the place where the next page begins.
-                scene.secret(&format!("aaa-{}", read.len()));
+                cluster.secret(&format!("aaa-{}", read.len()));
             }
             read.sort();
             all.sort();
@@ -308,24 +328,33 @@ mod tests {
 
     #[test]
     fn a_list_can_be_filtered_by_names() {
-        let mut scene = scene();
-        scene.secret("Alpha-2");
+        let mut cluster = cluster();
+        cluster.secret("Alpha-2");
         let named = |prefix: &str, parts: &[&str]| {
             let name_parts = parts.iter().map(|&part| part.to_owned()).collect();
-            names(&scene, &v1::ListRequest { name_prefix: prefix.into(), name_parts, ..of(v1::Kind::Secret) }).unwrap()
+            names(&cluster, &v1::ListRequest { name_prefix: prefix.into(), name_parts, ..of(v1::Kind::Secret) })
+                .unwrap()
         };
         assert_eq!(named("AL", &[]), ["Alpha-2", "alpha"]);
         assert_eq!(named("", &["-2", "ET"]), ["Alpha-2", "beta"]);
         assert_eq!(named("b", &["-2"]), [""; 0]);
     }
 
+    #[derive(Debug, PartialEq, Eq)]
+    struct Findings {
+        texts: Vec<String>,
+        secrets: usize,
+        current_secrets: usize,
+    }
+
     /// What a client finds: what needs attention, and how many secrets there are.
-    fn findings(scene: &TestCluster, summary: bool, now_ms: i64) -> (Vec<String>, usize, usize) {
+    fn findings(cluster: &TestCluster, summary: bool, now_ms: i64) -> Findings {
         use wardroom_api::v1::watch_message::Body::Snapshot;
 
-        let (mut snapshot, facts) = (v1::Snapshot::default(), [v1::Kind::Rotation, v1::Kind::Holding]);
+        let mut snapshot = v1::Snapshot::default();
+        let facts = [v1::Kind::Rotation, v1::Kind::Holding];
         for kind in [v1::Kind::Node, v1::Kind::Secret, v1::Kind::Service, v1::Kind::Task].into_iter().chain(facts) {
-            let answer = list(&scene.state, &v1::ListRequest { summary, ..of(kind) }, now_ms).unwrap();
+            let answer = list(&cluster.state, &v1::ListRequest { summary, ..of(kind) }, now_ms).unwrap();
             snapshot.objects.extend(answer.objects);
             snapshot.left_out = snapshot.left_out.or(answer.left_out);
         }
@@ -333,49 +362,54 @@ mod tests {
         view.apply(&v1::WatchMessage { index: 1, body: Some(Snapshot(snapshot)) });
         let entries = wardroom_view::attention::attention(&view, now_ms);
         let texts = entries.iter().map(|entry| format!("{:?} {}", entry.severity, entry.text())).collect();
-        (texts, view.secret_count(), view.current_secret_count())
+        Findings { texts, secrets: view.secret_count(), current_secrets: view.current_secret_count() }
     }
 
     #[test]
     fn a_summary_has_all_secrets_that_need_attention() {
-        let mut scene = scene();
-        let check = |scene: &TestCluster, expected: &str| {
-            let now_ms = scene.now_ms;
-            let (whole, summary) = (findings(scene, false, now_ms), findings(scene, true, now_ms));
+        let mut cluster = cluster();
+        let check = |cluster: &TestCluster, expected: &str| {
+            let now_ms = cluster.now_ms;
+            let whole = findings(cluster, false, now_ms);
+            let summary = findings(cluster, true, now_ms);
             assert_eq!(whole, summary);
-            assert!(whole.0.iter().any(|text| text.contains(expected)), "{expected}: {whole:?}");
+            assert!(whole.texts.iter().any(|text| text.contains(expected)), "{expected}: {whole:?}");
         };
-        scene.secret("one");
-        check(&scene, "one v1 is used by no service");
+        cluster.secret("one");
+        check(&cluster, "one v1 is used by no service");
         for number in 0..30 {
-            scene.secret(&format!("unused-{number}"));
+            cluster.secret(&format!("unused-{number}"));
         }
-        check(&scene, "31 secrets are used by no service");
-        scene.secret("source/vault");
+        check(&cluster, "31 secrets are used by no service");
+        cluster.secret("source/vault");
         let policy = |name: &str| {
-            let (secret, max_age_ms) = (SecretId::new(name), Some(1_000));
-            let (labels, keep_versions, lease_ms, expected) = (None, None, None, None);
+            let secret = SecretId::new(name);
+            let max_age_ms = Some(1_000);
+            let labels = None;
+            let keep_versions = None;
+            let lease_ms = None;
+            let expected = None;
             Command::UpdateSecret(UpdateSecret { secret, labels, max_age_ms, keep_versions, lease_ms, expected })
         };
-        scene.apply(policy("alpha"));
-        scene.apply(policy("one"));
-        scene.wait_ms(2_000);
-        check(&scene, "one v1 is");
+        cluster.apply(policy("alpha"));
+        cluster.apply(policy("one"));
+        cluster.wait_ms(2_000);
+        check(&cluster, "one v1 is");
         for number in 0..20 {
-            scene.apply(policy(&format!("unused-{number}")));
+            cluster.apply(policy(&format!("unused-{number}")));
         }
-        check(&scene, "22 secrets are older than their policy allows");
-        check(&scene, "10 secrets are used by no service");
-        scene.apply(Command::RevokeSecret { secret: SecretId::new("unused-25"), version: None, expected: None });
-        check(&scene, "9 secrets are used by no service");
-        let summary = scene.state.secret_summary(scene.now_ms);
+        check(&cluster, "22 secrets are older than their policy allows");
+        check(&cluster, "10 secrets are used by no service");
+        cluster.apply(Command::RevokeSecret { secret: SecretId::new("unused-25"), version: None, expected: None });
+        check(&cluster, "9 secrets are used by no service");
+        let summary = cluster.state.secret_summary(cluster.now_ms);
         assert!(summary.included.len() < 30 && summary.left_out > 3, "{summary:?}");
     }
 
     #[test]
     fn an_object_that_is_named_twice_is_listed_once() {
         let references = vec!["alpha".into(), "ALPHA".into(), "beta".into()];
-        let listed = names(&scene(), &v1::ListRequest { references, ..of(v1::Kind::Secret) });
+        let listed = names(&cluster(), &v1::ListRequest { references, ..of(v1::Kind::Secret) });
         assert_eq!(listed.unwrap().len(), 2);
     }
 }

@@ -1,21 +1,26 @@
 //! Keeps programs of operators away from managers.
 //!
 //! A process runs as the user of the daemon, which is usually root. On a manager it could use the local socket and read
-//! the manager's keys, so every operator would be an administrator. The same is true for containers with access to their
-//! machine. So services of operators run such programs on workers only, unless an administrator has allowed it.
-//! A config can be such a program, so operators do not change the configs of services that may run one on a manager.
+//! the manager's keys, so every operator would be an administrator. The same is true for containers with access to
+//! their machine. So services of operators run such programs on workers only, unless an administrator has allowed it. A
+//! config can be such a program, so operators do not change the configs of services that may run one on a manager.
+//!
+//! The members of a team have narrower limits, which `teams::service_limits` checks first.
 
 use wardroom_state::State;
-use wardroom_state::constraint::Constraint;
-use wardroom_state::ids::SecretId;
-use wardroom_state::operator::OperatorRole;
-use wardroom_state::service::{Grant, RunSpec, ServiceSpec};
+use wardroom_state::model::constraint::Constraint;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::operator::OperatorRole;
+use wardroom_state::model::service::{Grant, RunSpec, ServiceSpec};
 use wardroom_state::validate::CONFIG;
 
 use crate::auth::authorize;
 use crate::auth::caller::{Caller, Identity};
+use crate::auth::denial::Denial;
+use crate::auth::member::Member;
 use crate::control::call::Call;
-use crate::reconcile::placement::satisfies;
+use crate::control::teams::service_limits;
+use crate::placement::satisfies;
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -25,13 +30,28 @@ pub(super) fn check(call: &Call, spec: ServiceSpec, before: Option<&ServiceSpec>
     limited.map_err(|reason| call.denied(reason))
 }
 
+/// Refuses a member's rollback to a spec that the member could not set, such as one with a secret that an admin has
+/// taken away.
+pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &ServiceSpec) -> Result<(), Failure> {
+    let checked = call.replica.read(|state| {
+        let Some(member) = Member::of(state, &call.caller) else { return Ok(()) };
+        if service_limits::limited(member, previous.clone(), Some(current))? == *previous {
+            return Ok(());
+        }
+        let reason = "its previous spec could reach the workers of other teams; update it instead";
+        Err(member.denial(format!("roll back service {}", current.name), reason))
+    });
+    checked.map_err(|reason| call.denied(reason))
+}
+
 /// Refuses to let an operator change a config that a program on a manager reads.
 pub(super) fn check_config(call: &Call, secret: &SecretId) -> Result<(), Failure> {
     let checked = call.replica.read(|state| may_change_config(state, &call.caller, secret));
     checked.map_err(|reason| call.denied(reason))
 }
 
-fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), String> {
+fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), Denial> {
+    Member::of(state, caller).map_or(Ok(()), |member| service_limits::check_config(member, secret))?;
     let config = state.secret_name(secret).strip_prefix(CONFIG);
     let Some(config) = config.filter(|_| is_limited(state, caller)) else { return Ok(()) };
     let controls_manager = |spec: &&ServiceSpec| {
@@ -44,8 +64,8 @@ fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Resul
         state.services_with(secret).flat_map(|service| std::iter::once(&service.spec).chain(&service.previous));
     match specs.find(controls_manager) {
         Some(spec) => {
-            let deed = format!("change config {config}, because service {} may run it on a manager", spec.name);
-            Err(refusal(caller, &deed))
+            let action = format!("change config {config}, because service {} may run it on a manager", spec.name);
+            Err(denial(caller, &action))
         }
         None => Ok(()),
     }
@@ -55,21 +75,24 @@ fn is_limited(state: &State, caller: &Caller) -> bool {
     matches!(caller.identity, Identity::Operator(OperatorRole::Operator, _)) && !state.operators_on_managers()
 }
 
-fn refusal(caller: &Caller, deed: &str) -> String {
-    let reason = authorize::check_admin(caller, deed).err().unwrap_or_default();
-    format!("{reason}; or allow it with `wardroom swarm update --operators-on-managers`")
+fn denial(caller: &Caller, action: &str) -> Denial {
+    Denial::OperatorOnManager(Box::new(authorize::not_an_admin(caller, action)))
 }
 
 fn configs<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Grant> {
     spec.grants.iter().filter(|grant| state.secret_name(&grant.secret).starts_with(CONFIG))
 }
 
-fn limited(
+pub(super) fn limited(
     state: &State,
     caller: &Caller,
     mut spec: ServiceSpec,
     before: Option<&ServiceSpec>,
-) -> Result<ServiceSpec, String> {
+) -> Result<ServiceSpec, Denial> {
+    if let Some(member) = Member::of(state, caller) {
+        // The nodes of a team are workers.
+        return service_limits::limited(member, spec, before);
+    }
     let is_for_workers = |spec: &ServiceSpec| spec.constraints.iter().any(Constraint::is_for_workers);
     // An administrator, or an earlier version, has allowed this program on managers.
     let is_allowed = |before: &ServiceSpec| {
@@ -91,11 +114,11 @@ fn limited(
     let could_run = has_node(&spec);
     spec.constraints.push(Constraint::for_workers());
     if could_run && !has_node(&spec) {
-        let deed = format!(
+        let action = format!(
             "run a process, or a container with access to its machine, on a manager, and no worker fits service {}",
             spec.name
         );
-        return Err(refusal(caller, &deed));
+        return Err(denial(caller, &action));
     }
     Ok(spec)
 }
@@ -124,8 +147,8 @@ mod tests {
         wire::service_spec(&State::default(), spec, &[]).unwrap()
     }
 
-    fn process(word: &str) -> ServiceSpec {
-        spec(v1::RunSpec { command: vec![word.into()], ..Default::default() })
+    fn process(program: &str) -> ServiceSpec {
+        spec(v1::RunSpec { command: vec![program.into()], ..Default::default() })
     }
 
     fn container(change: impl FnOnce(&mut v1::RunSpec)) -> ServiceSpec {
@@ -135,17 +158,17 @@ mod tests {
         spec(run)
     }
 
-    fn is_limited(scene: &TestCluster, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> bool {
-        let limited = limited(&scene.state, &caller(OperatorRole::Operator), spec.clone(), before).unwrap();
+    fn is_limited(cluster: &TestCluster, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> bool {
+        let limited = limited(&cluster.state, &caller(OperatorRole::Operator), spec.clone(), before).unwrap();
         limited != *spec
     }
 
     #[test]
     fn programs_of_operators_that_control_their_machine_run_on_workers_only() {
-        let mut scene = TestCluster::with_workers(1);
-        let limited_spec = limited(&scene.state, &caller(OperatorRole::Operator), process("a"), None).unwrap();
+        let mut cluster = TestCluster::with_workers(1);
+        let limited_spec = limited(&cluster.state, &caller(OperatorRole::Operator), process("a"), None).unwrap();
         assert_eq!(limited_spec.constraints, [Constraint::for_workers()]);
-        assert_eq!(limited(&scene.state, &caller(OperatorRole::Admin), process("a"), None), Ok(process("a")));
+        assert_eq!(limited(&cluster.state, &caller(OperatorRole::Admin), process("a"), None), Ok(process("a")));
 
         let mount = |kind: v1::MountKind, options: &[&str]| v1::Mount {
             kind: kind.into(),
@@ -167,62 +190,63 @@ mod tests {
             (options(|options| options.cap_add = vec!["SYS_ADMIN".into()]), true),
             (options(|options| options.pid_mode = "host".into()), true),
         ] {
-            assert_eq!(is_limited(&scene, &spec, None), expected, "{spec:?}");
+            assert_eq!(is_limited(&cluster, &spec, None), expected, "{spec:?}");
         }
-        scene.apply(Command::AllowOperatorsOnManagers { allowed: true });
-        assert!(!is_limited(&scene, &process("a"), None));
+        cluster.apply(Command::AllowOperatorsOnManagers { allowed: true });
+        assert!(!is_limited(&cluster, &process("a"), None));
     }
 
     #[test]
     fn an_operator_can_scale_an_administrators_service_but_not_change_its_program() {
-        let scene = TestCluster::with_workers(1);
+        let cluster = TestCluster::with_workers(1);
         let before = process("a");
         let mut scaled = before.clone();
         scaled.run.force += 1;
         scaled.labels.insert("a".into(), "b".into());
-        assert!(!is_limited(&scene, &scaled, Some(&before)));
-        assert!(is_limited(&scene, &process("b"), Some(&before)));
+        assert!(!is_limited(&cluster, &scaled, Some(&before)));
+        assert!(is_limited(&cluster, &process("b"), Some(&before)));
         // The constraint of a limited service cannot be removed.
         let limited = ServiceSpec { constraints: vec![Constraint::for_workers()], ..before.clone() };
-        assert!(is_limited(&scene, &before, Some(&limited)));
+        assert!(is_limited(&cluster, &before, Some(&limited)));
     }
 
     #[test]
     fn without_a_suitable_worker_the_call_is_denied() {
-        let scene = TestCluster::with_workers_that(0, |node| node.runs_tasks = true);
-        let denied = limited(&scene.state, &caller(OperatorRole::Operator), process("a"), None).unwrap_err();
+        let cluster = TestCluster::with_workers_that(0, |node| node.runs_tasks = true);
+        let denied =
+            limited(&cluster.state, &caller(OperatorRole::Operator), process("a"), None).unwrap_err().to_string();
         assert!(denied.starts_with("Permission denied: operator ada may not run a process,"), "{denied}");
         assert!(denied.ends_with("`wardroom swarm update --operators-on-managers`"), "{denied}");
     }
 
     #[test]
     fn an_operator_cannot_change_the_configs_of_a_program_on_a_manager() {
-        use wardroom_state::service::{Mode, OnChange};
+        use wardroom_state::model::service::{Mode, OnChange};
 
-        let mut scene = TestCluster::with_workers_that(1, |node| node.runs_tasks = true);
+        let mut cluster = TestCluster::with_workers_that(1, |node| node.runs_tasks = true);
         let grant =
             |secret: &str, target: &str| Grant { target: target.into(), ..TestCluster::grant(secret, OnChange::Swap) };
         for secret in ["config/job", "config/other", "db"] {
-            scene.secret(secret);
+            cluster.secret(secret);
         }
-        scene.service("web", Mode::Replicated(1), vec![grant("config/job", "job"), grant("db", "db")]);
-        let may = |scene: &TestCluster, role, secret: &str| {
-            may_change_config(&scene.state, &caller(role), &SecretId::new(secret))
+        cluster.service("web", Mode::Replicated(1), vec![grant("config/job", "job"), grant("db", "db")]);
+        let may = |cluster: &TestCluster, role, secret: &str| {
+            may_change_config(&cluster.state, &caller(role), &SecretId::new(secret))
         };
-        let denied = may(&scene, OperatorRole::Operator, "config/job").unwrap_err();
+        let denied = may(&cluster, OperatorRole::Operator, "config/job").unwrap_err().to_string();
         assert!(denied.contains("may not change config job, because service web"), "{denied}");
         for (role, secret) in [
             (OperatorRole::Admin, "config/job"),
             (OperatorRole::Operator, "config/other"),
             (OperatorRole::Operator, "db"),
         ] {
-            assert_eq!(may(&scene, role, secret), Ok(()), "{secret}");
+            assert_eq!(may(&cluster, role, secret), Ok(()), "{secret}");
         }
 
-        let before = scene.state.find_service("web").unwrap().spec.clone();
+        let before = cluster.state.find_service("web").unwrap().spec.clone();
         let with = |grants| ServiceSpec { grants, ..before.clone() };
-        assert!(is_limited(&scene, &with(vec![grant("config/other", "job")]), Some(&before)));
-        assert!(is_limited(&scene, &with(vec![grant("db", "job")]), Some(&before)));
-        assert!(!is_limited(&scene, &with(vec![grant("config/job", "job")]), Some(&before)));
+        assert!(is_limited(&cluster, &with(vec![grant("config/other", "job")]), Some(&before)));
+        assert!(is_limited(&cluster, &with(vec![grant("db", "job")]), Some(&before)));
+        assert!(!is_limited(&cluster, &with(vec![grant("config/job", "job")]), Some(&before)));
     }
 }

@@ -2,7 +2,7 @@
 
 use wardroom_keys::KeyStatus;
 use wardroom_state::State;
-use wardroom_state::keys::SealedUnlockKey;
+use wardroom_state::model::keys::SealedUnlockKey;
 
 /// Age at which a DEK is replaced, in milliseconds: 90 days.
 const DEK_AGE_MS: i64 = 90 * 86_400_000;
@@ -16,7 +16,7 @@ pub(crate) struct KeyProgress {
     /// Current step of the running DEK rotation. Empty if there is none.
     pub(crate) step: &'static str,
     /// Why the keys do not match the state yet.
-    pub(crate) trouble: String,
+    pub(crate) error: String,
     /// Number of steps done since the start. A change makes the reporter read the keys again.
     pub(crate) done: u64,
 }
@@ -29,7 +29,7 @@ pub(super) enum KeyStep {
     /// Create a new DEK, which fulfils the order with this number.
     Begin { order: u64 },
     /// Continue a DEK rotation that has begun, maybe before a restart.
-    GoOn,
+    Continue,
     /// Nothing to do, at least until this time.
     Wait { until_ms: Option<i64> },
 }
@@ -53,7 +53,7 @@ pub(super) fn decide(state: &State, keys: &KeyStatus, records: u64, now_ms: i64)
         return KeyStep::Rewrap(wanted);
     }
     if keys.pending_dek_epoch.is_some() {
-        return KeyStep::GoOn;
+        return KeyStep::Continue;
     }
     let ordered = state.keys().last_order;
     if keys.dek_order < ordered {

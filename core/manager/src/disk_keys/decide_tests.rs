@@ -37,90 +37,99 @@ fn open() -> Command {
     Command::SetLock { autolock: false, unlock_key: None, expected: None }
 }
 
-fn scene(commands: Vec<Command>) -> TestCluster {
-    let mut scene = TestCluster::with_managers(1);
+fn cluster(commands: Vec<Command>) -> TestCluster {
+    let mut cluster = TestCluster::with_managers(1);
     for command in commands {
-        scene.apply(command);
+        cluster.apply(command);
     }
-    scene
+    cluster
 }
 
-fn rewraps(scene: &TestCluster, keys: &KeyStatus) -> Option<(u32, bool, bool)> {
-    match decide(&scene.state, keys, 0, 0) {
-        KeyStep::Rewrap(KeyringTarget { epoch, locks, sealed }) => Some((epoch, locks, sealed.is_some())),
+#[derive(Debug, PartialEq, Eq)]
+struct Rewrap {
+    epoch: u32,
+    locks: bool,
+    has_key: bool,
+}
+
+fn rewraps(cluster: &TestCluster, keys: &KeyStatus) -> Option<Rewrap> {
+    match decide(&cluster.state, keys, 0, 0) {
+        KeyStep::Rewrap(KeyringTarget { epoch, locks, sealed }) => {
+            Some(Rewrap { epoch, locks, has_key: sealed.is_some() })
+        }
         _ => None,
     }
 }
 
 #[test]
 fn a_new_unlock_key_comes_first_and_the_order_after_it() {
-    let scene = scene(vec![lock(2), keep(2)]);
-    assert_eq!(rewraps(&scene, &keys()), Some((2, true, true)));
+    let cluster = cluster(vec![lock(2), keep(2)]);
+    assert_eq!(rewraps(&cluster, &keys()), Some(Rewrap { epoch: 2, locks: true, has_key: true }));
     let rewrapped = KeyStatus { kek_epoch: 2, autolock: true, ..keys() };
-    assert_eq!(decide(&scene.state, &rewrapped, 0, 0), KeyStep::Begin { order: 1 });
+    assert_eq!(decide(&cluster.state, &rewrapped, 0, 0), KeyStep::Begin { order: 1 });
     let begun = KeyStatus { pending_dek_epoch: Some(2), pending_dek_order: Some(1), ..rewrapped };
-    assert_eq!(decide(&scene.state, &begun, 0, 0), KeyStep::GoOn);
+    assert_eq!(decide(&cluster.state, &begun, 0, 0), KeyStep::Continue);
     let finished = KeyStatus { dek_epoch: 2, dek_order: 1, ..rewrapped };
     let until_ms = Some(due_ms(&finished));
-    assert_eq!(decide(&scene.state, &finished, 0, 0), KeyStep::Wait { until_ms });
+    assert_eq!(decide(&cluster.state, &finished, 0, 0), KeyStep::Wait { until_ms });
 }
 
 #[test]
 fn a_new_unlock_key_does_not_wait_for_a_rotation_to_end() {
-    let scene = scene(vec![lock(2), keep(2), lock(3), keep(3)]);
+    let cluster = cluster(vec![lock(2), keep(2), lock(3), keep(3)]);
     let under_way =
         KeyStatus { kek_epoch: 2, autolock: true, pending_dek_epoch: Some(2), pending_dek_order: Some(1), ..keys() };
-    assert_eq!(rewraps(&scene, &under_way), Some((3, true, true)));
+    assert_eq!(rewraps(&cluster, &under_way), Some(Rewrap { epoch: 3, locks: true, has_key: true }));
 }
 
 #[test]
 fn a_manager_that_was_down_gets_the_newest_key_and_one_new_dek() {
-    let scene = scene(vec![lock(2), keep(2), lock(3), keep(3), lock(4), keep(4), Command::OrderDek]);
+    let cluster = cluster(vec![lock(2), keep(2), lock(3), keep(3), lock(4), keep(4), Command::OrderDek]);
     let back = KeyStatus { kek_epoch: 2, autolock: true, dek_order: 1, ..keys() };
-    assert_eq!(rewraps(&scene, &back), Some((4, true, true)));
+    assert_eq!(rewraps(&cluster, &back), Some(Rewrap { epoch: 4, locks: true, has_key: true }));
     let rewrapped = KeyStatus { kek_epoch: 4, ..back };
-    assert_eq!(decide(&scene.state, &rewrapped, 0, 0), KeyStep::Begin { order: 4 });
+    assert_eq!(decide(&cluster.state, &rewrapped, 0, 0), KeyStep::Begin { order: 4 });
 }
 
 #[test]
 fn an_unconfirmed_unlock_key_is_not_used() {
-    let scene = scene(vec![lock(2)]);
+    let cluster = cluster(vec![lock(2)]);
     let until_ms = Some(due_ms(&keys()));
-    assert_eq!(decide(&scene.state, &keys(), 0, 0), KeyStep::Wait { until_ms });
-    let mut scene = scene;
-    scene.apply(open());
-    assert_eq!(decide(&scene.state, &keys(), 0, 0), KeyStep::Wait { until_ms });
+    assert_eq!(decide(&cluster.state, &keys(), 0, 0), KeyStep::Wait { until_ms });
+    let mut cluster = cluster;
+    cluster.apply(open());
+    assert_eq!(decide(&cluster.state, &keys(), 0, 0), KeyStep::Wait { until_ms });
 }
 
 #[test]
 fn an_unconfirmed_unlock_key_does_not_block_other_changes() {
     let locked = KeyStatus { kek_epoch: 2, autolock: true, dek_order: 1, ..keys() };
-    let opened = scene(vec![lock(2), keep(2), lock(3), open()]);
-    assert_eq!(rewraps(&opened, &locked), Some((2, false, false)));
+    let opened = cluster(vec![lock(2), keep(2), lock(3), open()]);
+    assert_eq!(rewraps(&opened, &locked), Some(Rewrap { epoch: 2, locks: false, has_key: false }));
     // This manager was down while the others changed to the key of epoch 3.
-    let rotated = scene(vec![lock(2), keep(2), lock(3), keep(3), lock(4)]);
-    assert_eq!(rewraps(&rotated, &locked), Some((3, true, true)));
+    let rotated = cluster(vec![lock(2), keep(2), lock(3), keep(3), lock(4)]);
+    assert_eq!(rewraps(&rotated, &locked), Some(Rewrap { epoch: 3, locks: true, has_key: true }));
 }
 
 #[test]
 fn turning_autolock_off_keeps_the_current_unlock_key() {
-    let scene = scene(vec![lock(2), keep(2), open()]);
+    let cluster = cluster(vec![lock(2), keep(2), open()]);
     let locked = KeyStatus { kek_epoch: 2, autolock: true, dek_order: 1, ..keys() };
-    assert_eq!(rewraps(&scene, &locked), Some((2, false, false)));
+    assert_eq!(rewraps(&cluster, &locked), Some(Rewrap { epoch: 2, locks: false, has_key: false }));
 }
 
 #[test]
 fn a_keyring_that_is_newer_than_the_state_is_not_changed() {
-    let scene = scene(vec![lock(2), keep(2), open()]);
+    let cluster = cluster(vec![lock(2), keep(2), open()]);
     let ahead = KeyStatus { kek_epoch: 3, autolock: true, dek_order: 1, ..keys() };
-    assert_eq!(rewraps(&scene, &ahead), None);
+    assert_eq!(rewraps(&cluster, &ahead), None);
 }
 
 #[test]
 fn an_old_or_much_used_dek_is_replaced_without_an_order() {
-    let scene = scene(Vec::new());
+    let cluster = cluster(Vec::new());
     let keys = keys();
-    let at = |records, now_ms| decide(&scene.state, &keys, records, now_ms);
+    let at = |records, now_ms| decide(&cluster.state, &keys, records, now_ms);
     let waits = KeyStep::Wait { until_ms: Some(90 * DAY_MS) };
     assert_eq!(at(10, 90 * DAY_MS - 1), waits);
     assert_eq!(at(10, 90 * DAY_MS), KeyStep::Begin { order: 0 });

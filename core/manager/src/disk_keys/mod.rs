@@ -1,11 +1,11 @@
 //! Keeps this manager's keyring, log, snapshots and node key in line with the replicated state.
 //!
-//! The leader records the progress of every manager. So the cluster knows which key a manager that is down needs, and which
-//! changes it has not made yet.
+//! The leader records the progress of every manager. So the cluster knows which key a manager that is down needs, and
+//! which changes it has not made yet.
 //!
 //! ```text
-//! state (unlock key, orders) ─> decide ─> rewrap: the keyring under the unlock key in force, one file, one step
-//!                                   └───> rotate: keyring begun ─> log rolled ─> snapshot ─> purge ─> node key ─> finished
+//! state ─> decide ─> rewrap: the keyring under the unlock key in force, one file, one step
+//!              └───> rotate: keyring begun ─> log rolled ─> snapshot ─> purge ─> node key ─> finished
 //! progress ─> status ─> record (leader) ─> state
 //! ```
 //!
@@ -27,12 +27,12 @@ use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::event::ObjectKey;
-use wardroom_state::ids::NodeId;
-use wardroom_state::keys::ManagerKeys;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::keys::ManagerKeys;
 
-use crate::StatusTable;
 use crate::context::Context;
 use crate::replica::{Applied, next_change, skip};
+use crate::status_table::StatusTable;
 
 pub(crate) use decide::{KeyProgress, due_ms};
 
@@ -59,10 +59,10 @@ impl KeyUpdater {
         loop {
             skip(&mut self.applied);
             caught_up(&self.context).await;
-            let step = look(&self.context);
+            let step = next_step(&self.context);
             let done = match step {
                 KeyStep::Wait { until_ms } if is_at_rest => {
-                    self.tell("", String::new());
+                    self.update_progress("", String::new());
                     self.wait(until_ms).await;
                     continue;
                 }
@@ -72,18 +72,18 @@ impl KeyUpdater {
                 }
                 KeyStep::Rewrap(wanted) => rotate::rewrap(&self.context, &wanted),
                 KeyStep::Begin { order } => rotate::begin(&self.context, order),
-                KeyStep::GoOn => {
+                KeyStep::Continue => {
                     // A new unlock key must not wait for a DEK rotation. The rotation continues afterwards.
                     tokio::select! {
                         biased;
                         () = wants_rewrap(&self.context, &mut self.applied) => continue,
-                        done = rotate::go_on(&self.context, &self.progress) => done,
+                        done = rotate::continue_rotation(&self.context, &self.progress) => done,
                     }
                 }
             };
             match done {
-                Ok(()) => self.progress.send_modify(|told| told.done += 1),
-                Err(reason) => self.failed(reason, &mut is_at_rest).await,
+                Ok(()) => self.progress.send_modify(|current| current.done += 1),
+                Err(error) => self.failed(error.to_string(), &mut is_at_rest).await,
             }
         }
     }
@@ -92,14 +92,14 @@ impl KeyUpdater {
         tracing::error!(%reason, "could not update this manager's keys; retrying");
         *is_at_rest = false;
         let step = self.progress.borrow().step;
-        self.tell(step, reason);
+        self.update_progress(step, reason);
         tokio::time::sleep(PAUSE).await;
     }
 
-    fn tell(&self, step: &'static str, trouble: String) {
-        tell(&self.progress, |told| {
-            told.step = step;
-            told.trouble = trouble;
+    fn update_progress(&self, step: &'static str, error: String) {
+        update_progress(&self.progress, |current| {
+            current.step = step;
+            current.error = error;
         });
     }
 
@@ -107,24 +107,25 @@ impl KeyUpdater {
     async fn wait(&mut self, until_ms: Option<i64>) {
         tokio::select! {
             biased;
-            () = about_keys(&mut self.applied) => {}
+            () = next_key_change(&mut self.applied) => {}
             () = until(&self.context, until_ms) => {}
         }
     }
 }
 
 /// Publishes the progress if it has changed.
-fn tell(progress: &watch::Sender<KeyProgress>, change: impl FnOnce(&mut KeyProgress)) {
-    progress.send_if_modified(|told| {
-        let before = told.clone();
-        change(told);
-        *told != before
+fn update_progress(progress: &watch::Sender<KeyProgress>, change: impl FnOnce(&mut KeyProgress)) {
+    progress.send_if_modified(|current| {
+        let before = current.clone();
+        change(current);
+        *current != before
     });
 }
 
 /// Finds the next step from the current state.
-fn look(context: &Context) -> KeyStep {
-    let (keys, records) = (context.keyring.status(), context.consensus.log.records());
+fn next_step(context: &Context) -> KeyStep {
+    let keys = context.keyring.status();
+    let records = context.consensus.log.records();
     let now_ms = context.clock.now_ms();
     context.replica.read(|state| decide(state, &keys, records, now_ms))
 }
@@ -142,15 +143,15 @@ async fn caught_up(context: &Context) {
 
 async fn wants_rewrap(context: &Context, applied: &mut Receiver<Arc<Applied>>) {
     loop {
-        about_keys(applied).await;
-        if matches!(look(context), KeyStep::Rewrap(_)) {
+        next_key_change(applied).await;
+        if matches!(next_step(context), KeyStep::Rewrap(_)) {
             return;
         }
     }
 }
 
 /// Waits for a change that may concern keys. Never returns once the replica is gone.
-async fn about_keys(applied: &mut Receiver<Arc<Applied>>) {
+async fn next_key_change(applied: &mut Receiver<Arc<Applied>>) {
     if !next_change(applied, |applied| applied.touches(|key| *key == ObjectKey::Cluster)).await {
         std::future::pending::<()>().await;
     }
@@ -174,10 +175,10 @@ pub(crate) async fn record(context: Context) {
     let mut applied = context.replica.subscribe();
     loop {
         skip(&mut applied);
-        let words = table.borrow_and_update().clone();
-        let news = context.replica.read(|state| unrecorded(state, &words));
+        let statuses = table.borrow_and_update().clone();
+        let changed = context.replica.read(|state| unrecorded(state, &statuses));
         let mut is_done = true;
-        for (node, keys) in news {
+        for (node, keys) in changed {
             let command = Command::RecordKeys { node, keys };
             if let Err(reason) = context.proposer.propose_as_system(command).await {
                 tracing::debug!(%reason, "could not record a manager's keys yet");
@@ -198,27 +199,28 @@ async fn wait(
 ) -> bool {
     tokio::select! {
         biased;
-        told = table.changed() => told.is_ok(),
-        () = about_keys(applied) => true,
+        current = table.changed() => current.is_ok(),
+        () = next_key_change(applied) => true,
         () = tokio::time::sleep(RECORD_PAUSE), if !is_done => true,
     }
 }
 
 /// The keys in the managers' statuses that differ from the state. Statuses of nodes that are not managers are ignored.
 fn unrecorded(state: &State, table: &StatusTable) -> Vec<(NodeId, ManagerKeys)> {
-    let said = table.statuses();
-    let said = said.filter_map(|(node, status)| Some((NodeId::new(node), keys_of(status.keys.as_ref()?)?)));
-    said.filter(|(node, keys)| {
-        let is_manager = state.managers().any(|manager| manager.id == *node);
-        let known = state.keys().managers.get(node);
-        is_manager && known.is_none_or(|known| !says_the_same(known, keys))
-    })
-    .collect()
+    let reported = table.statuses();
+    let reported = reported.filter_map(|(node, status)| Some((NodeId::new(node), keys_of(status.keys.as_ref()?)?)));
+    reported
+        .filter(|(node, keys)| {
+            let is_manager = state.managers().any(|manager| manager.id == *node);
+            let known = state.keys().managers.get(node);
+            is_manager && known.is_none_or(|known| !has_same_keys(known, keys))
+        })
+        .collect()
 }
 
-fn says_the_same(known: &ManagerKeys, said: &ManagerKeys) -> bool {
+fn has_same_keys(known: &ManagerKeys, reported: &ManagerKeys) -> bool {
     let timeless = |keys: &ManagerKeys| ManagerKeys { at_ms: 0, ..keys.clone() };
-    timeless(known) == timeless(said)
+    timeless(known) == timeless(reported)
 }
 
 /// Converts the keys of a status. `None` if the manager runs an incompatible version.
@@ -240,38 +242,38 @@ mod record_tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::StatusEntry;
     use crate::reconcile::cluster_fixture::TestCluster;
+    use crate::status_table::StatusEntry;
 
-    fn says(node: &str, kek_epoch: u32) -> StatusTable {
+    fn table_with(node: &str, kek_epoch: u32) -> StatusTable {
         let keys =
             v1::KeyStatus { kek_epoch, dek_epoch: 1, dek_check: "01020304".to_owned(), ..v1::KeyStatus::default() };
         let status = v1::ManagerStatus { keys: Some(keys), ..v1::ManagerStatus::default() };
         let mut table = StatusTable::default();
-        table.words.insert(node.to_owned(), (1, StatusEntry::Status(Arc::new(status))));
+        table.entries.insert(node.to_owned(), (1, StatusEntry::Status(Arc::new(status))));
         table
     }
 
     #[test]
     fn known_keys_are_not_recorded_again() {
-        let mut scene = TestCluster::with_managers(2);
-        let news = unrecorded(&scene.state, &says("m2", 1));
-        assert_eq!(news.len(), 1);
-        assert_eq!((news[0].1.kek_epoch, news[0].1.dek_check), (1, [1, 2, 3, 4]));
-        let (node, keys) = news[0].clone();
-        scene.apply(Command::RecordKeys { node, keys });
-        assert_eq!(unrecorded(&scene.state, &says("m2", 1)), []);
-        assert_eq!(unrecorded(&scene.state, &says("m2", 2)).len(), 1);
+        let mut cluster = TestCluster::with_managers(2);
+        let changed = unrecorded(&cluster.state, &table_with("m2", 1));
+        assert_eq!(changed.len(), 1);
+        assert_eq!((changed[0].1.kek_epoch, changed[0].1.dek_check), (1, [1, 2, 3, 4]));
+        let (node, keys) = changed[0].clone();
+        cluster.apply(Command::RecordKeys { node, keys });
+        assert_eq!(unrecorded(&cluster.state, &table_with("m2", 1)), []);
+        assert_eq!(unrecorded(&cluster.state, &table_with("m2", 2)).len(), 1);
     }
 
     #[test]
     fn only_managers_that_answer_have_keys_to_record() {
-        let scene = TestCluster::with_managers(2);
+        let cluster = TestCluster::with_managers(2);
         for node in ["w1", "nobody"] {
-            assert_eq!(unrecorded(&scene.state, &says(node, 1)), [], "{node}");
+            assert_eq!(unrecorded(&cluster.state, &table_with(node, 1)), [], "{node}");
         }
-        let mut table = says("m2", 1);
-        table.words.insert("m2".to_owned(), (2, StatusEntry::Lost("gone".to_owned())));
-        assert_eq!(unrecorded(&scene.state, &table), []);
+        let mut table = table_with("m2", 1);
+        table.entries.insert("m2".to_owned(), (2, StatusEntry::Lost("gone".to_owned())));
+        assert_eq!(unrecorded(&cluster.state, &table), []);
     }
 }

@@ -3,22 +3,46 @@
 //! All new writes use the new DEK, and a new snapshot replaces the data that the old one encrypts. Entries under the
 //! old DEK can be removed only after they are committed, so a manager without a quorum keeps both keys.
 
+use std::io;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::timeout;
 use wardroom_keys::failpoint::reach;
-use wardroom_keys::{Keyring, UnlockKey};
+use wardroom_keys::{Keyring, UnlockKey, UnsealError};
 
 use super::decide::KeyringTarget;
-use super::{KeyProgress, tell};
+use super::{KeyProgress, update_progress};
 use crate::context::Context;
+use crate::raft::CompactionError;
 
 /// How long a snapshot or a purge may take before it is requested again, because a full disk drops the request.
-const PATIENCE: Duration = Duration::from_secs(20);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Why a step has failed. The manager's status shows it until the step succeeds.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeyStepError {
+    #[error("cannot write the keyring: {0}; free space on this manager's disk")]
+    WriteKeyring(#[source] io::Error),
+    #[error("cannot write the node's key: {0}; free space on this manager's disk")]
+    WriteNodeKey(#[source] io::Error),
+    #[error("cannot decrypt the unlock key of epoch {epoch}: {source}")]
+    OpenUnlockKey { epoch: u32, source: UnsealError },
+    #[error("data was written with the old DEK meanwhile")]
+    OldDekInUse,
+    #[error("a snapshot was not taken within {} s; check the free space on this manager's \
+        disk", STEP_TIMEOUT.as_secs())]
+    SnapshotTimeout,
+    #[error("the old log was not purged within {} s; check the free space on this manager's \
+        disk", STEP_TIMEOUT.as_secs())]
+    PurgeTimeout,
+    #[error(transparent)]
+    Compaction(#[from] CompactionError),
+}
 
 /// Stores the keyring with the required unlock key and autolock setting. The change is durable when this function
 /// returns. The node key is changed right after it. If a crash comes in between, the next start finishes the change.
-pub(super) fn rewrap(context: &Context, wanted: &KeyringTarget) -> Result<(), String> {
+pub(super) fn rewrap(context: &Context, wanted: &KeyringTarget) -> Result<(), KeyStepError> {
     let key = wanted.sealed.as_ref().map(|sealed| open(context, wanted.epoch, sealed));
     let key = key.transpose()?;
     reach("kek.saving");
@@ -28,7 +52,7 @@ pub(super) fn rewrap(context: &Context, wanted: &KeyringTarget) -> Result<(), St
             true
         })
     });
-    saved.map_err(|error| format!("cannot write the keyring: {error}; free space on this manager's disk"))?;
+    saved.map_err(KeyStepError::WriteKeyring)?;
     reach("kek.saved");
     tracing::info!(
         epoch = wanted.epoch,
@@ -45,29 +69,33 @@ fn change(context: &Context, keyring: &mut Keyring, wanted: &KeyringTarget, key:
     }
 }
 
-fn open(context: &Context, epoch: u32, sealed: &[u8]) -> Result<UnlockKey, String> {
+fn open(context: &Context, epoch: u32, sealed: &[u8]) -> Result<UnlockKey, KeyStepError> {
     let root = context.keyring.sealing_root();
     let opened = root.open_unlock_key(&context.config.cluster_id, epoch, sealed);
-    opened.map_err(|error| format!("cannot decrypt the unlock key of epoch {epoch}: {error}"))
+    opened.map_err(|source| KeyStepError::OpenUnlockKey { epoch, source })
 }
 
 /// Adds a new DEK to the keyring, which keeps the old one too. The change is durable when this function returns.
-pub(super) fn begin(context: &Context, order: u64) -> Result<(), String> {
+pub(super) fn begin(context: &Context, order: u64) -> Result<(), KeyStepError> {
     let now_ms = context.clock.now_ms();
     let begun = context.consensus.run_blocking(|| {
         let fresh = |keyring: &mut Keyring| keyring.begin_dek_rotation(&*context.random, order, now_ms);
         context.keyring.change(fresh)
     });
-    begun.map_err(|error| format!("cannot write the keyring: {error}; free space on this manager's disk"))?;
+    begun.map_err(KeyStepError::WriteKeyring)?;
     reach("dek.begun");
     tracing::info!(epoch = context.keyring.dek().epoch(), order, "a new DEK is in use");
     Ok(())
 }
 
 /// Continues a rotation from the step that an earlier attempt reached, until the end.
-pub(super) async fn go_on(context: &Context, progress: &watch::Sender<KeyProgress>) -> Result<(), String> {
-    let step = |name| tell(progress, |told| told.step = name);
-    let (consensus, epoch) = (&context.consensus, context.keyring.dek().epoch());
+pub(super) async fn continue_rotation(
+    context: &Context,
+    progress: &watch::Sender<KeyProgress>,
+) -> Result<(), KeyStepError> {
+    let step = |name| update_progress(progress, |current| current.step = name);
+    let consensus = &context.consensus;
+    let epoch = context.keyring.dek().epoch();
     step("roll");
     loop {
         let old = consensus.start_segment_under_new_key().await?;
@@ -78,12 +106,14 @@ pub(super) async fn go_on(context: &Context, progress: &watch::Sender<KeyProgres
         }
         if old.is_some() || !consensus.snapshot_is_under(epoch) {
             step("snapshot");
-            in_time(consensus.snapshot_under(epoch, old.unwrap_or(0)), "a snapshot was not taken").await?;
+            let taken = timeout(STEP_TIMEOUT, consensus.snapshot_under(epoch, old.unwrap_or(0))).await;
+            taken.map_err(|_elapsed| KeyStepError::SnapshotTimeout)??;
             reach("dek.snapshot");
         }
         let Some(upto) = old else { break };
         step("purge");
-        in_time(consensus.purge(upto), "the old log was not purged").await?;
+        let purged = timeout(STEP_TIMEOUT, consensus.purge(upto)).await;
+        purged.map_err(|_elapsed| KeyStepError::PurgeTimeout)??;
         reach("dek.purged");
     }
     step("node key");
@@ -96,26 +126,19 @@ pub(super) async fn go_on(context: &Context, progress: &watch::Sender<KeyProgres
 }
 
 /// Encrypts the node's TLS key with the current DEK, or stores it unencrypted if autolock is off.
-pub(super) fn rest_node_key(context: &Context) -> Result<(), String> {
-    let rested = context.consensus.run_blocking(|| context.keyring.rest_node_key());
-    rested.map_err(|error| format!("cannot write the node's key: {error}; free space on this manager's disk"))
+pub(super) fn rest_node_key(context: &Context) -> Result<(), KeyStepError> {
+    let stored = context.consensus.run_blocking(|| context.keyring.rest_node_key());
+    stored.map_err(KeyStepError::WriteNodeKey)
 }
 
-fn finish(context: &Context, epoch: u32) -> Result<(), String> {
+fn finish(context: &Context, epoch: u32) -> Result<(), KeyStepError> {
     let destroy = || context.keyring.change(|keyring| keyring.finish_dek_rotation(&*context.random));
     match context.consensus.when_all_is_under(epoch, destroy) {
-        None => Err("data was written with the old DEK meanwhile".to_owned()),
-        Some(Err(error)) => Err(format!("cannot write the keyring: {error}; free space on this manager's disk")),
+        None => Err(KeyStepError::OldDekInUse),
+        Some(Err(error)) => Err(KeyStepError::WriteKeyring(error)),
         Some(Ok(_)) => {
             tracing::info!(epoch, "destroyed the previous DEK, which is no longer needed");
             Ok(())
         }
     }
-}
-
-async fn in_time(work: impl Future<Output = Result<(), String>>, what: &str) -> Result<(), String> {
-    let done = tokio::time::timeout(PATIENCE, work).await;
-    done.unwrap_or_else(|_elapsed| {
-        Err(format!("{what} within {} s; check the free space on this manager's disk", PATIENCE.as_secs()))
-    })
 }

@@ -7,13 +7,13 @@ use tonic::Status;
 use wardroom_api::v1;
 use wardroom_keys::{TransitError, TransitOffer, TransitSealer};
 use wardroom_state::command::{Command, Receipt};
-use wardroom_state::ids::NodeId;
+use wardroom_state::model::ids::NodeId;
 
 use crate::context::Context;
+use crate::context::wakeups::{self, ChangedTasks};
 use crate::dispatcher::assignments::{Sent, receipts_for_unsent_files};
 use crate::dispatcher::delivery;
 use crate::dispatcher::instructions::removed;
-use crate::dispatcher::wakeups::{self, ChangedTasks};
 use crate::wire::limits;
 
 /// One worker's stream of assignments. No messages are queued: a slow worker's next message contains all changes since
@@ -44,7 +44,7 @@ impl AssignmentStream {
     ) -> Result<impl Stream<Item = Result<v1::AssignmentsMessage, Status>> + use<>, TransitError> {
         let offer = TransitOffer::new(&*context.random);
         let offered = offer.public().to_vec();
-        let changes = context.offices.wakeups.assignments.open(&node);
+        let changes = context.tables.wakeups.assignments.open(&node);
         let feed = Self {
             context,
             node,
@@ -76,8 +76,9 @@ impl AssignmentStream {
                 changed = wakeups::next(&mut self.changes) => Some(changed),
             };
             let changed = changed.map(|changed| if self.is_unsettled { ChangedTasks::All } else { changed });
-            let (node, sent) = (&self.node, &mut self.sent);
-            let looked = self.context.replica.read(|state| {
+            let node = &self.node;
+            let sent = &mut self.sent;
+            let compared = self.context.replica.read(|state| {
                 if !state.nodes().contains_key(node) {
                     return Err(removed(node));
                 }
@@ -86,8 +87,8 @@ impl AssignmentStream {
                     (sent.step(state, node, &tasks), receipts_for_unsent_files(state, &tasks, sent))
                 }))
             });
-            let (step, unseen) = match looked {
-                Ok(looked) => looked?,
+            let (step, unseen) = match compared {
+                Ok(compared) => compared?,
                 Err(removed) => return Some(Err(removed)),
             };
             self.is_unsettled = !self.settle(unseen).await;

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::Receipt;
-use wardroom_state::holding::{HoldingKey, HoldingState};
-use wardroom_state::ids::{NodeId, SecretId, TaskId, VersionId};
-use wardroom_state::secret::SealedValue;
-use wardroom_state::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::holding::{HoldingKey, HoldingState};
+use wardroom_state::model::ids::{NodeId, SecretId, TaskId, VersionId};
+use wardroom_state::model::secret::SealedValue;
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
-use crate::dispatcher::wakeups::ChangedTasks;
-use crate::reconcile::runners;
-use crate::reconcile::stale_values::may_use_old_value;
+use crate::context::wakeups::ChangedTasks;
+use crate::runner;
+use crate::stale_values::may_use_old_value;
 use crate::wire::{self, SameNames};
 
 /// A version for a worker without its value, and the value as stored in the state.
@@ -33,8 +33,15 @@ pub(crate) struct Sent {
 struct SentTask {
     /// `None` if the worker does not need the task any more.
     assignment: Option<v1::TaskAssignment>,
-    /// Every file that was ever sent with it: secret, version, target.
-    told: BTreeSet<(SecretId, u32, String)>,
+    /// Every file that was ever sent with it.
+    files: BTreeSet<SentFile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SentFile {
+    secret: SecretId,
+    version: u32,
+    target: String,
 }
 
 /// One message to send.
@@ -114,7 +121,7 @@ fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<Uns
         secret_id: file.secret.to_string(),
         number: file.version,
         sealed: Vec::new(),
-        lease_ms: runners::lease_ms(state, node, secret.lease_ms),
+        lease_ms: runner::lease_ms(state, node, secret.lease_ms),
         template_driver: wire::template_driver(secret.template).to_owned(),
     };
     Some((assignment, sealed))
@@ -125,7 +132,7 @@ fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<Uns
 pub(crate) fn receipts_for_unsent_files(state: &State, tasks: &BTreeSet<TaskId>, sent: &Sent) -> Vec<Receipt> {
     let holdings = tasks.iter().flat_map(|task| state.holdings_of_task(task));
     let unseen =
-        holdings.filter(|(key, holding)| holding.owed && holding.state == HoldingState::Pending && !sent.has_told(key));
+        holdings.filter(|(key, holding)| holding.owed && holding.state == HoldingState::Pending && !sent.has_sent(key));
     unseen
         .map(|(key, _)| Receipt {
             task: key.task.clone(),
@@ -167,7 +174,7 @@ impl Sent {
         }
         for id in tasks {
             if let Some(task) = state.tasks().get(id).filter(|task| task.node.as_ref() == Some(node)) {
-                self.look(state, node, task, &mut update);
+                self.compare(state, node, task, &mut update);
             } else if let Some(before) = self.tasks.remove(id) {
                 update.tasks_removed.extend(before.assignment.map(|_| id.clone()));
                 update.tasks_forgotten.push(id.clone());
@@ -189,7 +196,7 @@ impl Sent {
     }
 
     /// Adds to the message how a task that the state lists differs from what the worker was sent.
-    fn look(&mut self, state: &State, node: &NodeId, task: &Task, update: &mut AssignmentUpdate) {
+    fn compare(&mut self, state: &State, node: &NodeId, task: &Task, update: &mut AssignmentUpdate) {
         let sent = self.tasks.entry(task.id.clone()).or_default();
         if !concerns_the_worker(state, task) {
             let before = std::mem::take(sent);
@@ -209,15 +216,19 @@ impl Sent {
         }
         if sent.assignment.as_ref() != Some(&assignment) {
             let files = task.files.iter();
-            sent.told.extend(files.map(|file| (file.secret.clone(), file.version, file.target.clone())));
+            sent.files.extend(files.map(|file| SentFile {
+                secret: file.secret.clone(),
+                version: file.version,
+                target: file.target.clone(),
+            }));
             sent.assignment = Some(assignment.clone());
             update.tasks.push(assignment);
         }
     }
 
-    fn has_told(&self, key: &HoldingKey) -> bool {
-        let file = (key.secret.clone(), key.version, key.target.clone());
-        self.tasks.get(&key.task).is_some_and(|task| task.told.contains(&file))
+    fn has_sent(&self, key: &HoldingKey) -> bool {
+        let file = SentFile { secret: key.secret.clone(), version: key.version, target: key.target.clone() };
+        self.tasks.get(&key.task).is_some_and(|task| task.files.contains(&file))
     }
 }
 

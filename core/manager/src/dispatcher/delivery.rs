@@ -54,8 +54,8 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
     use wardroom_keys::{SecretBytes, SeededRandom, TransitOffer, TransitOpener};
-    use wardroom_state::ids::{TaskId, VersionId};
-    use wardroom_state::secret::SealedValue;
+    use wardroom_state::model::ids::{TaskId, VersionId};
+    use wardroom_state::model::secret::SealedValue;
 
     use super::*;
 

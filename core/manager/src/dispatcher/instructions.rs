@@ -9,13 +9,13 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::{Node, Role};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{Node, Role};
 
 use crate::context::Context;
-use crate::dispatcher::heartbeat_ms;
-use crate::dispatcher::wakeups::{self, ChangedTasks};
-use crate::trust::roots_pem;
+use crate::context::sessions::heartbeat_ms;
+use crate::context::wakeups::{self, ChangedTasks};
+use crate::net::trust::roots_pem;
 
 /// One node's stream of instructions. The open stream is the session. When it ends, the node looks for the leader.
 pub(crate) struct InstructionStream {
@@ -25,7 +25,7 @@ pub(crate) struct InstructionStream {
     over: CancellationToken,
     /// The changes that a message may contain.
     changes: broadcast::Receiver<ChangedTasks>,
-    told: Option<v1::SessionMessage>,
+    last_sent: Option<v1::SessionMessage>,
     /// The state's format when the session began.
     format: u8,
 }
@@ -38,13 +38,13 @@ impl InstructionStream {
         session_id: String,
         over: CancellationToken,
     ) -> impl Stream<Item = Result<v1::SessionMessage, Status>> {
-        let changes = context.offices.wakeups.instructions.open(&node);
+        let changes = context.tables.wakeups.instructions.open(&node);
         let format = context.replica.read(State::format);
-        let station = Self { context, node, session_id, over, changes, told: None, format };
-        stream::unfold(Some(station), |station| async {
-            let mut station = station?;
-            match station.next().await? {
-                Ok(message) => Some((Ok(message), Some(station))),
+        let stream = Self { context, node, session_id, over, changes, last_sent: None, format };
+        stream::unfold(Some(stream), |stream| async {
+            let mut stream = stream?;
+            match stream.next().await? {
+                Ok(message) => Some((Ok(message), Some(stream))),
                 Err(status) => Some((Err(status), None)),
             }
         })
@@ -58,17 +58,17 @@ impl InstructionStream {
             // The node has sent data that the old format could not store. End the session, so that the node sends it
             // again.
             if self.context.replica.read(State::format) > self.format {
-                self.context.offices.sessions.drop_node(&self.node);
+                self.context.tables.sessions.drop_node(&self.node);
                 return None;
             }
             let own = &self.context.config.advertise;
             let message = self.context.replica.read(|state| message(state, &self.node, &self.session_id, own));
             let Some(message) = message else {
-                self.context.offices.sessions.drop_node(&self.node);
+                self.context.tables.sessions.drop_node(&self.node);
                 return Some(Err(removed(&self.node)));
             };
-            if self.told.as_ref() != Some(&message) {
-                self.told = Some(message.clone());
+            if self.last_sent.as_ref() != Some(&message) {
+                self.last_sent = Some(message.clone());
                 return Some(Ok(message));
             }
         }
@@ -123,57 +123,57 @@ fn managers(state: &State, own: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use wardroom_state::command::Command;
-    use wardroom_state::node::Certificate;
+    use wardroom_state::model::node::Certificate;
 
     use super::*;
     use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
-    fn told(scene: &TestCluster) -> v1::SessionMessage {
-        message(&scene.state, &node_id("w1"), "s", "m1:1").expect("w1 is a node")
+    fn instructions(cluster: &TestCluster) -> v1::SessionMessage {
+        message(&cluster.state, &node_id("w1"), "s", "m1:1").expect("w1 is a node")
     }
 
     #[test]
     fn the_desired_role_is_manager_from_promotion_until_the_vote_is_lost() {
-        let mut scene = TestCluster::with_managers(3);
+        let mut cluster = TestCluster::with_managers(3);
         let desire = |role, raft_id| Command::SetDesiredRole { node: node_id("w1"), role, raft_id };
         let set = |role| Command::SetRole { node: node_id("w1"), role, certificate: None };
-        assert_eq!(told(&scene).desired_role(), v1::Role::Worker);
-        scene.apply(desire(Role::Manager, 9));
-        assert_eq!(told(&scene).desired_role(), v1::Role::Manager);
-        scene.apply(set(Role::Manager));
-        assert_eq!(told(&scene).desired_role(), v1::Role::Manager);
-        scene.apply(desire(Role::Worker, 0));
-        assert_eq!(told(&scene).desired_role(), v1::Role::Manager, "w1 still has a vote");
-        scene.apply(set(Role::Worker));
-        assert_eq!(told(&scene).desired_role(), v1::Role::Worker);
+        assert_eq!(instructions(&cluster).desired_role(), v1::Role::Worker);
+        cluster.apply(desire(Role::Manager, 9));
+        assert_eq!(instructions(&cluster).desired_role(), v1::Role::Manager);
+        cluster.apply(set(Role::Manager));
+        assert_eq!(instructions(&cluster).desired_role(), v1::Role::Manager);
+        cluster.apply(desire(Role::Worker, 0));
+        assert_eq!(instructions(&cluster).desired_role(), v1::Role::Manager, "w1 still has a vote");
+        cluster.apply(set(Role::Worker));
+        assert_eq!(instructions(&cluster).desired_role(), v1::Role::Worker);
     }
 
     #[test]
     fn the_managers_addresses_start_with_this_manager() {
-        let mut scene = TestCluster::with_managers(3);
-        assert_eq!(told(&scene).managers, ["m1:1", "m2:1", "m3:1"]);
-        scene.apply(Command::SetNodeAddress { node: node_id("m3"), address: "other:1".into() });
-        assert_eq!(told(&scene).managers, ["m1:1", "m2:1", "other:1"]);
+        let mut cluster = TestCluster::with_managers(3);
+        assert_eq!(instructions(&cluster).managers, ["m1:1", "m2:1", "m3:1"]);
+        cluster.apply(Command::SetNodeAddress { node: node_id("m3"), address: "other:1".into() });
+        assert_eq!(instructions(&cluster).managers, ["m1:1", "m2:1", "other:1"]);
     }
 
     #[test]
     fn a_certificate_of_another_root_must_be_renewed() {
-        let mut scene = TestCluster::with_managers(1);
+        let mut cluster = TestCluster::with_managers(1);
         let issued_by = |issuer: &str| Command::SetCertificate {
             node: node_id("w1"),
             certificate: Certificate { issuer: issuer.into(), ..Certificate::default() },
         };
-        scene.apply(issued_by("k1"));
-        assert!(!told(&scene).renew, "the scene's root is k1");
-        scene.apply(issued_by("k0"));
-        assert!(told(&scene).renew);
+        cluster.apply(issued_by("k1"));
+        assert!(!instructions(&cluster).renew, "the root of the test cluster is k1");
+        cluster.apply(issued_by("k0"));
+        assert!(instructions(&cluster).renew);
     }
 
     #[test]
     fn a_removed_node_gets_only_the_removal_error() {
-        let mut scene = TestCluster::with_managers(1);
-        scene.apply(Command::RemoveNode { node: node_id("w1"), force: true });
-        assert_eq!(message(&scene.state, &node_id("w1"), "s", "m1:1"), None);
+        let mut cluster = TestCluster::with_managers(1);
+        cluster.apply(Command::RemoveNode { node: node_id("w1"), force: true });
+        assert_eq!(message(&cluster.state, &node_id("w1"), "s", "m1:1"), None);
         let text = removed(&node_id("w1"));
         assert_eq!(text.message(), "Permission denied: node w1 was removed from swarm");
     }

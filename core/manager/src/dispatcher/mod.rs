@@ -8,8 +8,6 @@ mod assignments;
 mod assignments_tests;
 mod delivery;
 mod instructions;
-pub(crate) mod logs;
-pub(crate) mod sessions;
 pub(crate) mod wakeups;
 
 use std::collections::BTreeMap;
@@ -25,25 +23,23 @@ use wardroom_api::v1;
 use wardroom_api::v1::dispatcher_server::{Dispatcher, DispatcherServer};
 use wardroom_state::State;
 use wardroom_state::command::{Actor, Command};
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::{Node, NodeState};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{Node, NodeState};
 
+use crate::auth::caller::Caller;
 use crate::context::Context;
-use crate::control::forward;
+use crate::context::sessions::SessionError;
+use crate::context::sessions::heartbeat_ms;
 use crate::dispatcher::assignment_stream::AssignmentStream;
 use crate::dispatcher::instructions::InstructionStream;
-use crate::dispatcher::sessions::SessionError;
-use crate::wire;
-use crate::wire::Reported;
 use crate::wire::error::Failure;
+use crate::wire::{self, Reported};
 
 /// Largest message with assignments, in bytes. One message contains all values of a node, so this limit is higher than
 /// for other messages. Workers use the same limit.
 const ASSIGNMENT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long a worker may take to name the request that it answers.
-const FIRST_BATCH: Duration = Duration::from_secs(10);
-/// Heartbeat period if the cluster's settings have none.
-const HEARTBEAT_MS: u64 = 5_000;
+const FIRST_BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn service(context: &Context) -> DispatcherServer<DispatcherHandler> {
     DispatcherServer::new(DispatcherHandler { context: context.clone() })
@@ -51,19 +47,22 @@ pub(crate) fn service(context: &Context) -> DispatcherServer<DispatcherHandler> 
         .max_encoding_message_size(ASSIGNMENT_BYTES_MAX)
 }
 
-/// The workers' heartbeat period, from the cluster's settings.
-pub(crate) fn heartbeat_ms(state: &State) -> u64 {
-    state.cluster().map(|cluster| cluster.heartbeat_ms).filter(|ms| *ms > 0).unwrap_or(HEARTBEAT_MS)
-}
-
 pub(crate) struct DispatcherHandler {
     context: Context,
+}
+
+/// A call of a worker whose session is valid.
+struct SessionCall {
+    node: NodeId,
+    actor: Actor,
+    /// Cancelled when the session ends.
+    over: CancellationToken,
 }
 
 impl DispatcherHandler {
     /// The worker that calls, which must be a node of this cluster.
     fn node<T>(&self, request: &Request<T>) -> Result<(NodeId, Actor), Failure> {
-        let caller = forward::caller(request);
+        let caller = Caller::of(request);
         let node = caller.identity.node_id().map(NodeId::new);
         let known = node.filter(|node| self.context.replica.read(|state| state.nodes().contains_key(node)));
         let name = caller.identity.actor_name();
@@ -89,15 +88,11 @@ impl DispatcherHandler {
         Failure::NotLeader { leader: other.map(|leader| leader.address) }
     }
 
-    fn in_session<T>(
-        &self,
-        request: &Request<T>,
-        session: &str,
-    ) -> Result<(NodeId, Actor, CancellationToken), Failure> {
+    fn in_session<T>(&self, request: &Request<T>, session: &str) -> Result<SessionCall, Failure> {
         let (node, actor) = self.node(request)?;
-        let heard = self.context.offices.sessions.hear(&node, session, Instant::now());
+        let heard = self.context.tables.sessions.hear(&node, session, Instant::now());
         let over = heard.map_err(|error| self.refuse(&node, error))?;
-        Ok((node, actor, over))
+        Ok(SessionCall { node, actor, over })
     }
 
     /// Confirms with a quorum that this manager leads, before a worker gets any data. A leader that was disconnected or
@@ -119,12 +114,12 @@ impl DispatcherHandler {
 
     /// Records the node's platform and engine, for placement constraints. The number and size of entries are limited,
     /// because they go into the Raft log.
-    async fn note_facts(&self, node: &NodeId, actor: &Actor, said: &BTreeMap<String, String>) {
+    async fn note_facts(&self, node: &NodeId, actor: &Actor, reported: &BTreeMap<String, String>) {
         let is_short = |(key, value): &(&String, &String)| key.len() + value.len() <= 256;
-        let facts = said.iter().filter(is_short).take(64);
+        let facts = reported.iter().filter(is_short).take(64);
         let facts: BTreeMap<String, String> = facts.map(|(key, value)| (key.clone(), value.clone())).collect();
-        let is_news = |state: &State| state.has_format_4() && *state.node_facts(node) != facts;
-        if !self.context.replica.read(is_news) {
+        let has_changed = |state: &State| state.has_format_4() && *state.node_facts(node) != facts;
+        if !self.context.replica.read(has_changed) {
             return;
         }
         let command = Command::SetNodeFacts { node: node.clone(), facts };
@@ -134,19 +129,19 @@ impl DispatcherHandler {
     }
 
     /// Records that the node is ready, with its hostname and version.
-    async fn note(&self, node: &NodeId, actor: Actor, said: &v1::SessionRequest) -> Result<(), Failure> {
+    async fn note(&self, node: &NodeId, actor: Actor, reported: &v1::SessionRequest) -> Result<(), Failure> {
         let known = self.context.replica.read(|state| state.nodes().get(node).cloned());
-        if known.as_ref().is_some_and(|known| differs(known, said)) {
+        if known.as_ref().is_some_and(|known| differs(known, reported)) {
             let command = Command::DescribeNode {
                 node: node.clone(),
-                hostname: said.hostname.clone(),
-                version: said.version.clone(),
+                hostname: reported.hostname.clone(),
+                version: reported.version.clone(),
             };
             if let Err(error) = self.context.proposer.propose(actor.clone(), command).await {
                 tracing::warn!(%node, %error, "could not record a node's hostname and version");
             }
         }
-        self.note_facts(node, &actor, &said.facts).await;
+        self.note_facts(node, &actor, &reported.facts).await;
         if known.is_some_and(|known| known.state == NodeState::Ready && known.message.is_empty()) {
             return Ok(());
         }
@@ -157,8 +152,8 @@ impl DispatcherHandler {
 }
 
 /// Whether the hostname or version has changed. A request without a hostname has no such data.
-fn differs(known: &Node, said: &v1::SessionRequest) -> bool {
-    !said.hostname.is_empty() && (known.hostname != said.hostname || known.version != said.version)
+fn differs(known: &Node, reported: &v1::SessionRequest) -> bool {
+    !reported.hostname.is_empty() && (known.hostname != reported.hostname || known.version != reported.version)
 }
 
 #[tonic::async_trait]
@@ -169,7 +164,7 @@ impl Dispatcher for DispatcherHandler {
 
     async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<Self::SessionStream>, Status> {
         let (node, actor) = self.node(&request)?;
-        let sessions = &self.context.offices.sessions;
+        let sessions = &self.context.tables.sessions;
         sessions.admit(&node, Instant::now()).map_err(|error| self.refuse(&node, error))?;
         self.confirm().await?;
         let session_id = self.context.new_id();
@@ -178,7 +173,8 @@ impl Dispatcher for DispatcherHandler {
             sessions.drop_node(&node);
             return Err(failure.into());
         }
-        let (context, stop) = (self.context.clone(), self.context.stop.clone());
+        let context = self.context.clone();
+        let stop = self.context.stop.clone();
         let messages = InstructionStream::open(context, node, session_id, over);
         Ok(Response::new(messages.take_until(stop.cancelled_owned()).boxed()))
     }
@@ -198,11 +194,11 @@ impl Dispatcher for DispatcherHandler {
         &self,
         request: Request<v1::AssignmentsRequest>,
     ) -> Result<Response<Self::AssignmentsStream>, Status> {
-        let (node, _, over) = self.in_session(&request, &request.get_ref().session_id)?;
+        let SessionCall { node, over, .. } = self.in_session(&request, &request.get_ref().session_id)?;
         // Confirm the leader again, because the complete message must be based on the current state.
         self.confirm().await?;
         let request = request.into_inner();
-        let inventoried = self.context.offices.sessions.inventoried(&node, &request.session_id);
+        let inventoried = self.context.tables.sessions.inventoried(&node, &request.session_id);
         let inventoried = inventoried.map_err(|error| self.refuse(&node, error))?;
         let feed = AssignmentStream::open(self.context.clone(), node, over, inventoried, &request.transit_key);
         let feed = feed.map_err(|error| Failure::invalid(error.to_string()))?;
@@ -213,9 +209,9 @@ impl Dispatcher for DispatcherHandler {
         &self,
         request: Request<v1::LogRequestsRequest>,
     ) -> Result<Response<Self::LogRequestsStream>, Status> {
-        let (node, _, over) = self.in_session(&request, &request.get_ref().session_id)?;
+        let SessionCall { node, over, .. } = self.in_session(&request, &request.get_ref().session_id)?;
         let session = request.into_inner().session_id;
-        let requests = self.context.offices.logs.requests(node, session, over);
+        let requests = self.context.tables.logs.requests(node, session, over);
         let stop = self.context.stop.clone().cancelled_owned();
         Ok(Response::new(requests.take_until(stop).boxed()))
     }
@@ -226,20 +222,21 @@ impl Dispatcher for DispatcherHandler {
     ) -> Result<Response<v1::PublishLogsResponse>, Status> {
         let (node, _) = self.node(&request)?;
         let mut batches = request.into_inner();
-        let first = tokio::time::timeout(FIRST_BATCH, batches.message()).await;
+        let first = tokio::time::timeout(FIRST_BATCH_TIMEOUT, batches.message()).await;
         let first = first
             .map_err(|_elapsed| Status::deadline_exceeded("no log lines arrived in time; open a new stream"))??;
         let first = first.ok_or_else(|| Failure::invalid("the first batch is missing; it must name its request"))?;
-        let heard = self.context.offices.sessions.hear(&node, &first.session_id, Instant::now());
+        let heard = self.context.tables.sessions.hear(&node, &first.session_id, Instant::now());
         let over = heard.map_err(|error| self.refuse(&node, error))?;
-        self.context.offices.logs.publish(&node, first, batches, over).await?;
+        self.context.tables.logs.publish(&node, first, batches, over).await?;
         Ok(Response::new(v1::PublishLogsResponse {}))
     }
 
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportResponse>, Status> {
-        let (node, actor, _) = self.in_session(&request, &request.get_ref().session_id)?;
+        let SessionCall { node, actor, .. } = self.in_session(&request, &request.get_ref().session_id)?;
         let report = request.into_inner();
-        let (session, inventory) = (report.session_id.clone(), report.inventory);
+        let session = report.session_id.clone();
+        let inventory = report.inventory;
         if report.tasks.is_empty() && report.receipts.is_empty() && report.reads.is_empty() && !inventory {
             return Ok(Response::new(v1::ReportResponse { index: self.context.replica.index() }));
         }
@@ -247,7 +244,7 @@ impl Dispatcher for DispatcherHandler {
         let command = self.report_command(node.clone(), reported, inventory);
         let committed = self.context.proposer.propose(actor, command).await.map_err(Failure::from)?;
         if inventory {
-            self.context.offices.sessions.note_inventory(&node, &session);
+            self.context.tables.sessions.note_inventory(&node, &session);
         }
         Ok(Response::new(v1::ReportResponse { index: committed.index }))
     }

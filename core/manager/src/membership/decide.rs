@@ -2,18 +2,23 @@
 //! impossible now is skipped, so that a manager that does not answer does not block the others.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use tokio::time::{Instant, timeout_at};
 use wardroom_keys::failpoint::is_planted;
 use wardroom_state::State;
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::{Node, NodeState, Role};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{Node, NodeState, Role};
 
 use crate::context::Context;
-use crate::peer::StatusTable;
-use crate::raft::{Members, Peer};
+use crate::net::Peer;
+use crate::raft::Members;
+use crate::status_table::StatusTable;
 
 /// Most entries that a learner may lack when it gets a vote. It receives them together with the change.
 const CLOSE: u64 = 64;
+/// How long a demotion waits for the statuses of the other managers.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,8 +51,8 @@ pub(crate) enum Change {
         raft_id: u64,
         peer: Peer,
     },
-    /// Transfer the leadership, because this manager has to leave, or its disk is almost full. The next leader removes a
-    /// manager that leaves.
+    /// Transfer the leadership, because this manager has to leave, or its disk is almost full. The next leader removes
+    /// a manager that leaves.
     HandOver,
 }
 
@@ -105,13 +110,17 @@ impl MembershipView {
 
     /// Whether more than half of these voters answer.
     pub(crate) fn has_quorum<'a>(&self, voters: impl Iterator<Item = &'a Peer>) -> bool {
-        let (left, of) = self.count(voters);
-        left > of / 2
+        self.count(voters).is_quorum()
     }
 
     /// How many of these voters answer, and how many there are.
-    pub(crate) fn count<'a>(&self, voters: impl Iterator<Item = &'a Peer>) -> (usize, usize) {
-        voters.fold((0, 0), |(left, of), peer| (left + usize::from(self.answers(peer)), of + 1))
+    pub(crate) fn count<'a>(&self, voters: impl Iterator<Item = &'a Peer>) -> VoterCount {
+        let mut count = VoterCount { reachable: 0, all: 0 };
+        for peer in voters {
+            count.reachable += usize::from(self.answers(peer));
+            count.all += 1;
+        }
+        count
     }
 
     /// All voters except one.
@@ -125,27 +134,27 @@ impl MembershipView {
 }
 
 /// Returns the next change; `None` if there is nothing to do. `waiting`: subjects whose last change failed recently.
-pub(crate) fn decide(state: &State, outlook: &MembershipView, waiting: &BTreeSet<String>) -> Option<Change> {
-    let scene = Scene::of(state, outlook)?;
+pub(crate) fn decide(state: &State, view: &MembershipView, waiting: &BTreeSet<String>) -> Option<Change> {
+    let comparison = Comparison::of(state, view)?;
     let steps: [&dyn Fn() -> Vec<Change>; 9] = [
         &|| {
-            if outlook.joint { vec![Change::Settle] } else { Vec::new() }
+            if view.joint { vec![Change::Settle] } else { Vec::new() }
         },
-        &|| scene.roles(),
-        &|| scene.arrivals(),
-        &|| scene.addresses(),
-        &|| scene.learners_to_drop(),
-        &|| scene.voters_to_remove(),
-        &|| scene.learners_to_promote(),
-        &|| scene.newcomers(),
-        &|| scene.hand_over(),
+        &|| comparison.roles(),
+        &|| comparison.arrivals(),
+        &|| comparison.addresses(),
+        &|| comparison.learners_to_drop(),
+        &|| comparison.voters_to_remove(),
+        &|| comparison.learners_to_promote(),
+        &|| comparison.newcomers(),
+        &|| comparison.hand_over(),
     ];
     for step in steps {
         let free = |change: &Change| !waiting.contains(&change.subject());
         if let Some(change) = step().into_iter().find(free) {
             return Some(change);
         }
-        if outlook.joint {
+        if view.joint {
             // No other change is possible until this one is finished.
             return None;
         }
@@ -153,21 +162,34 @@ pub(crate) fn decide(state: &State, outlook: &MembershipView, waiting: &BTreeSet
     None
 }
 
-struct Scene<'a> {
+#[derive(Clone, Copy)]
+pub(crate) struct VoterCount {
+    reachable: usize,
+    all: usize,
+}
+
+impl VoterCount {
+    fn is_quorum(self) -> bool {
+        self.reachable > self.all / 2
+    }
+}
+
+/// The actual members beside the wanted ones.
+struct Comparison<'a> {
     state: &'a State,
-    outlook: &'a MembershipView,
+    view: &'a MembershipView,
     /// The nodes that should be managers, by Raft id.
     wanted: BTreeMap<u64, &'a Node>,
 }
 
-impl<'a> Scene<'a> {
+impl<'a> Comparison<'a> {
     /// Returns `None` if the state does not list this leader. That happens just after a cluster was initialized or
     /// restored, until the change that adds the leader is applied.
-    fn of(state: &'a State, outlook: &'a MembershipView) -> Option<Self> {
+    fn of(state: &'a State, view: &'a MembershipView) -> Option<Self> {
         state.cluster()?;
-        state.managers().find(|node| node.raft_id == outlook.me)?;
+        state.managers().find(|node| node.raft_id == view.me)?;
         let wanted = state.managers().filter(|node| node.desired_role == Role::Manager);
-        Some(Self { state, outlook, wanted: wanted.map(|node| (node.raft_id, node)).collect() })
+        Some(Self { state, view, wanted: wanted.map(|node| (node.raft_id, node)).collect() })
     }
 
     fn is_wanted(&self, raft_id: u64, peer: &Peer) -> bool {
@@ -179,8 +201,8 @@ impl<'a> Scene<'a> {
     fn roles(&self) -> Vec<Change> {
         let set = |node: &Node| Change::SetRole { node: node.id.clone(), role: node.desired_role };
         let arrived = |node: &&Node| match node.desired_role {
-            Role::Manager => self.outlook.voters.contains_key(&node.raft_id),
-            Role::Worker => self.outlook.member(node.raft_id).is_none(),
+            Role::Manager => self.view.voters.contains_key(&node.raft_id),
+            Role::Worker => self.view.member(node.raft_id).is_none(),
         };
         // Includes a worker whose promotion was cancelled, because it may still have been added to Raft.
         let changing = |node: &&Node| (node.role, node.desired_role) != (Role::Manager, Role::Manager);
@@ -189,14 +211,14 @@ impl<'a> Scene<'a> {
 
     fn arrivals(&self) -> Vec<Change> {
         let arrived = self.wanted.iter().filter(|(raft_id, node)| {
-            !node.runs_tasks && node.state == NodeState::Unknown && self.outlook.voters.contains_key(raft_id)
+            !node.runs_tasks && node.state == NodeState::Unknown && self.view.voters.contains_key(raft_id)
         });
         arrived.map(|(_, node)| Change::Welcome { node: node.id.clone() }).collect()
     }
 
     fn addresses(&self) -> Vec<Change> {
         let moved = self.wanted.iter().filter_map(|(raft_id, node)| {
-            let known = self.outlook.member(*raft_id)?;
+            let known = self.view.member(*raft_id)?;
             let moved = known.node_id == node.id.as_str() && known.address != node.address && !node.address.is_empty();
             moved.then(|| Change::Readdress { raft_id: *raft_id, peer: peer(node) })
         });
@@ -204,27 +226,27 @@ impl<'a> Scene<'a> {
     }
 
     fn learners_to_drop(&self) -> Vec<Change> {
-        let learners = self.outlook.learners.iter();
+        let learners = self.view.learners.iter();
         let unwanted = learners.filter(|(raft_id, peer)| !self.is_wanted(**raft_id, peer));
         unwanted.map(|(raft_id, _)| Change::DropLearner { raft_id: *raft_id }).collect()
     }
 
     /// Unwanted voters whose removal leaves a quorum. The leader itself is not removed but transfers the leadership.
     fn voters_to_remove(&self) -> Vec<Change> {
-        let outlook = self.outlook;
-        let unwanted = outlook.voters.iter().filter(|(raft_id, peer)| {
-            **raft_id != outlook.me && !self.is_wanted(**raft_id, peer) && outlook.has_quorum(outlook.others(**raft_id))
+        let view = self.view;
+        let unwanted = view.voters.iter().filter(|(raft_id, peer)| {
+            **raft_id != view.me && !self.is_wanted(**raft_id, peer) && view.has_quorum(view.others(**raft_id))
         });
         unwanted.map(|(raft_id, _)| Change::RemoveVoter { raft_id: *raft_id }).collect()
     }
 
     fn learners_to_promote(&self) -> Vec<Change> {
-        let outlook = self.outlook;
-        let ready = outlook.learners.iter().filter(|(raft_id, peer)| {
+        let view = self.view;
+        let ready = view.learners.iter().filter(|(raft_id, peer)| {
             self.is_wanted(**raft_id, peer)
-                && outlook.close.contains(raft_id)
-                && outlook.answers(peer)
-                && outlook.has_quorum(outlook.voters.values().chain([*peer]))
+                && view.close.contains(raft_id)
+                && view.answers(peer)
+                && view.has_quorum(view.voters.values().chain([*peer]))
         });
         ready.map(|(raft_id, _)| Change::Promote { raft_id: *raft_id }).collect()
     }
@@ -233,22 +255,22 @@ impl<'a> Scene<'a> {
         let absent = self
             .wanted
             .iter()
-            .filter(|(raft_id, node)| self.outlook.member(**raft_id).is_none() && !node.address.is_empty());
+            .filter(|(raft_id, node)| self.view.member(**raft_id).is_none() && !node.address.is_empty());
         absent.map(|(raft_id, node)| Change::AddLearner { raft_id: *raft_id, peer: peer(node) }).collect()
     }
 
     fn hand_over(&self) -> Vec<Change> {
-        let outlook = self.outlook;
-        let Some(me) = outlook.voters.get(&outlook.me) else { return Vec::new() };
-        let goes = !self.is_wanted(outlook.me, me);
-        let is_full = outlook.full.contains(&me.node_id) && !is_planted("membership.full-leader-stays");
+        let view = self.view;
+        let Some(me) = view.voters.get(&view.me) else { return Vec::new() };
+        let goes = !self.is_wanted(view.me, me);
+        let is_full = view.full.contains(&me.node_id) && !is_planted("membership.full-leader-stays");
         let can_lead = |(raft_id, peer): (&u64, &Peer)| {
-            *raft_id != outlook.me
+            *raft_id != view.me
                 && self.is_wanted(*raft_id, peer)
-                && outlook.answers(peer)
-                && (goes || !outlook.full.contains(&peer.node_id))
+                && view.answers(peer)
+                && (goes || !view.full.contains(&peer.node_id))
         };
-        if (goes || is_full) && outlook.voters.iter().any(can_lead) { vec![Change::HandOver] } else { Vec::new() }
+        if (goes || is_full) && view.voters.iter().any(can_lead) { vec![Change::HandOver] } else { Vec::new() }
     }
 }
 
@@ -277,25 +299,33 @@ pub(crate) fn membership_view(context: &Context) -> MembershipView {
     MembershipView::new(context.config.raft_id, context.consensus.members(), reachable, full)
 }
 
-/// Whether the cluster would keep a quorum without that manager. Removing a manager without a vote is always safe.
-pub(crate) fn quorum_without(context: &Context, node: &NodeId) -> Result<(), QuorumRisk> {
-    without(&membership_view(context), node)
+/// Whether the cluster would keep a quorum without that manager. Removing a manager without a vote is always safe. A
+/// manager that has just started has not heard the others yet, so it waits a moment for them.
+pub(crate) async fn quorum_without(context: &Context, node: &NodeId) -> Result<(), QuorumRisk> {
+    let mut statuses = context.managers.subscribe();
+    let deadline = Instant::now() + STATUS_TIMEOUT;
+    loop {
+        let outcome = without(&membership_view(context), node);
+        if outcome.is_ok() || !matches!(timeout_at(deadline, statuses.changed()).await, Ok(Ok(()))) {
+            return outcome;
+        }
+    }
 }
 
-fn without(outlook: &MembershipView, node: &NodeId) -> Result<(), QuorumRisk> {
-    let voter = outlook.voters.iter().find(|(_, peer)| peer.node_id == node.as_str());
+fn without(view: &MembershipView, node: &NodeId) -> Result<(), QuorumRisk> {
+    let voter = view.voters.iter().find(|(_, peer)| peer.node_id == node.as_str());
     let Some((raft_id, _)) = voter else { return Ok(()) };
-    let (left, of) = outlook.count(outlook.others(*raft_id));
-    if left > of / 2 { Ok(()) } else { Err(QuorumRisk { left, of }) }
+    let count = view.count(view.others(*raft_id));
+    if count.is_quorum() { Ok(()) } else { Err(QuorumRisk { left: count.reachable, of: count.all }) }
 }
 
 #[cfg(test)]
 mod quorum_tests {
     use super::*;
-    use crate::Peer;
-    use crate::StatusEntry;
+    use crate::net::Peer;
+    use crate::status_table::StatusEntry;
 
-    fn outlook(voters: &[&str], reachable: &[&str]) -> MembershipView {
+    fn view(voters: &[&str], reachable: &[&str]) -> MembershipView {
         let peer = |name: &&str| Peer { address: String::new(), node_id: (*name).to_owned() };
         MembershipView {
             me: 1,
@@ -306,7 +336,7 @@ mod quorum_tests {
     }
 
     fn risk(voters: &[&str], reachable: &[&str], node: &str) -> Option<(usize, usize)> {
-        let risk = without(&outlook(voters, reachable), &NodeId::new(node)).err();
+        let risk = without(&view(voters, reachable), &NodeId::new(node)).err();
         risk.map(|risk| (risk.left, risk.of))
     }
 
@@ -324,8 +354,8 @@ mod quorum_tests {
     #[test]
     fn a_manager_without_a_status_counts_as_not_answering() {
         let mut table = StatusTable::default();
-        table.words.insert("b".into(), (1, StatusEntry::Status(std::sync::Arc::default())));
-        table.words.insert("c".into(), (2, StatusEntry::Lost("gone".into())));
+        table.entries.insert("b".into(), (1, StatusEntry::Status(std::sync::Arc::default())));
+        table.entries.insert("c".into(), (2, StatusEntry::Lost("gone".into())));
         assert_eq!(reachable("a", &table), ["a", "b"].map(str::to_owned).into());
     }
 }

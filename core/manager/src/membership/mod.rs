@@ -16,46 +16,73 @@ use std::time::Duration;
 use decide::{Change, MembershipView, decide, membership_view};
 use tokio::sync::broadcast::Receiver;
 use tokio::time::{Instant, timeout};
-use wardroom_api::{channel, v1};
+use tonic::Status;
+use wardroom_api::{Backoff, channel, v1};
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::event::ObjectKey;
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::{NodeState, Role};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{NodeState, Role};
 
-use crate::channel_pool::Lane;
 use crate::context::Context;
-use crate::raft::{Changes, MemberChange, Peer};
+use crate::net::Peer;
+use crate::net::channel_pool::Lane;
+use crate::raft::{ChangeMembersError, Changes, MemberChange, ProposeError, StopReason};
 use crate::replica::{Applied, next_change};
 
 pub(crate) use decide::{QuorumRisk, quorum_without};
 pub(crate) use step_down::{StepDownError, step_down};
 
 /// Longest duration of one change. After that the loop decides again.
-const STEP: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new manager may take to answer before it is added.
-const PROBE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a change was not made. The loop tries it again after a pause.
+#[derive(Debug, thiserror::Error)]
+enum ChangeError {
+    #[error("no answer from {address}")]
+    NoAnswer { address: String },
+    #[error("{}", .0.message())]
+    Call(#[from] Box<Status>),
+    #[error("{address} sent no status")]
+    NoStatus { address: String },
+    #[error("{address} runs with Raft id {found} and not {expected}; remove its data directory and join it again")]
+    OtherRaftId { address: String, found: u64, expected: u64 },
+    #[error("{address} follows another leader, {leader}")]
+    OtherLeader { address: String, leader: String },
+    #[error("no quorum confirmed the membership change within {} s", CHANGE_TIMEOUT.as_secs())]
+    NoQuorum,
+    #[error(transparent)]
+    StepDown(#[from] StepDownError),
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    #[error(transparent)]
+    Members(#[from] ChangeMembersError),
+    #[error(transparent)]
+    Stopped(#[from] StopReason),
+}
 
 /// Runs for one term. Returns only if the replica is gone; the caller drops the future when the term ends.
 pub(crate) async fn lead(context: Context) {
     let context = &context;
     let mut wakes = WakeEvents::new(context);
-    let mut trials = Backoff::default();
+    let mut retries = Retries::default();
     loop {
         let seen = membership_view(context);
         let now = Instant::now();
-        let waiting = trials.waiting(now);
+        let waiting = retries.waiting(now);
         let held = is_held(context);
         let decided = context.replica.read(|state| decide(state, &seen, &waiting));
         let Some(change) = decided.filter(|_| !held) else {
-            if !wakes.next(context, &seen, trials.next(now)).await {
+            if !wakes.next(context, &seen, retries.next(now)).await {
                 return;
             }
             continue;
         };
-        if let Err(reason) = try_out(context, &change).await {
+        if let Err(reason) = check_possible(context, &change).await {
             tracing::info!(?change, %reason, "cannot change the membership yet; retrying");
-            trials.failed(change.subject(), Instant::now());
+            retries.failed(change.subject(), Instant::now());
             continue;
         }
         // The state may have changed meanwhile: a forced new cluster may have removed the manager that answered.
@@ -66,11 +93,11 @@ pub(crate) async fn lead(context: Context) {
         match carry_out(context, &change, &seen).await {
             Ok(()) => {
                 tracing::info!(?change, "changed the membership");
-                trials.succeeded(&change.subject());
+                retries.succeeded(&change.subject());
             }
             Err(reason) => {
                 tracing::info!(?change, %reason, "cannot change the membership yet; retrying");
-                trials.failed(change.subject(), Instant::now());
+                retries.failed(change.subject(), Instant::now());
             }
         }
     }
@@ -79,13 +106,13 @@ pub(crate) async fn lead(context: Context) {
 /// Whether changes must wait. After a forced new cluster no manager may join before the state has removed the old
 /// managers.
 fn is_held(context: &Context) -> bool {
-    if !context.mark.is_set() {
+    if !context.new_cluster_marker.is_set() {
         return false;
     }
     let me = context.config.node_id.as_str();
     let others = context.replica.read(|state| state.managers().any(|node| node.id.as_str() != me));
     if !others {
-        context.mark.remove();
+        context.new_cluster_marker.remove();
     }
     others
 }
@@ -93,7 +120,7 @@ fn is_held(context: &Context) -> bool {
 /// The events after which the loop decides again.
 struct WakeEvents {
     applied: Receiver<Arc<Applied>>,
-    managers: tokio::sync::watch::Receiver<crate::StatusTable>,
+    managers: tokio::sync::watch::Receiver<crate::status_table::StatusTable>,
     raft: Changes,
 }
 
@@ -113,7 +140,7 @@ impl WakeEvents {
             tokio::select! {
                 biased;
                 open = next_change(&mut self.applied, |applied| applied.touches(concerns)) => return open,
-                told = self.managers.changed() => match told {
+                changed = self.managers.changed() => match changed {
                     Ok(()) if membership_view(context) != *seen => return true,
                     Ok(()) => {}
                     Err(_) => return false,
@@ -131,18 +158,18 @@ impl WakeEvents {
 }
 
 /// Checks whether a change can be made at all, if that needs a connection.
-async fn try_out(context: &Context, change: &Change) -> Result<(), String> {
+async fn check_possible(context: &Context, change: &Change) -> Result<(), ChangeError> {
     let Change::AddLearner { raft_id, peer } = change else {
         return Ok(());
     };
-    let answered = timeout(PROBE, probe(context, *raft_id, peer)).await;
-    answered.unwrap_or_else(|_elapsed| Err(format!("no answer from {}", peer.address)))
+    let answered = timeout(PROBE_TIMEOUT, probe(context, *raft_id, peer)).await;
+    answered.unwrap_or_else(|_elapsed| Err(ChangeError::NoAnswer { address: peer.address.clone() }))
 }
 
-async fn carry_out(context: &Context, change: &Change, seen: &MembershipView) -> Result<(), String> {
+async fn carry_out(context: &Context, change: &Change, seen: &MembershipView) -> Result<(), ChangeError> {
     match change {
         Change::HandOver => {
-            let handed = step_down(context, None).await.map_err(|error| error.to_string())?;
+            let handed = step_down(context, None).await?;
             tracing::info!(
                 leader = %handed.leader.node_id,
                 "transferred the leadership, because this manager leaves or its disk is almost full"
@@ -172,47 +199,51 @@ fn set_role(state: &State, node: &NodeId, role: Role) -> Command {
     Command::All(vec![set_role, Command::SetNodeAddress { node: node.clone(), address }])
 }
 
-async fn propose(context: &Context, command: Command) -> Result<(), String> {
-    let proposed = context.proposer.propose_as_system(command).await;
-    proposed.map(|_| ()).map_err(|error| error.to_string())
+async fn propose(context: &Context, command: Command) -> Result<(), ChangeError> {
+    context.proposer.propose_as_system(command).await?;
+    Ok(())
 }
 
 /// Checks that a new manager answers, has the identity and Raft id that the state gives it, and follows no other
 /// leader. Otherwise adding it could take a member away from another quorum.
-async fn probe(context: &Context, raft_id: u64, peer: &Peer) -> Result<(), String> {
-    let (line, attempt) = context.links.attempt(peer, Lane::Urgent);
-    let mut client = channel::peer(line);
+async fn probe(context: &Context, raft_id: u64, peer: &Peer) -> Result<(), ChangeError> {
+    let (connection, attempt) = context.channels.attempt(peer, Lane::Urgent);
+    let mut client = channel::peer(connection);
     let answer = client.follow(v1::FollowRequest {}).await;
     attempt.answered();
-    let mut feed = answer.map_err(|status| status.message().to_owned())?.into_inner();
-    let word = feed.message().await.map_err(|status| status.message().to_owned())?;
-    let word = word.ok_or_else(|| format!("{} sent no status", peer.address))?;
+    let mut feed = answer.map_err(Box::new)?.into_inner();
+    let status = feed.message().await.map_err(Box::new)?;
+    let status = status.ok_or_else(|| ChangeError::NoStatus { address: peer.address.clone() })?;
     let term = context.leadership.borrow().term;
     let voters = context.consensus.members().voters;
-    let ours = |leader: &str| voters.values().any(|voter| voter.node_id == leader);
-    is_free(&word, raft_id, term, ours).map_err(|reason| format!("{} {reason}", peer.address))
+    let is_voter = |leader: &str| voters.values().any(|voter| voter.node_id == leader);
+    check_is_free(&peer.address, &status, raft_id, term, is_voter)
 }
 
-/// Whether a new manager belongs to no other cluster. It may still name an earlier leader of this cluster that
+/// Checks that a new manager belongs to no other cluster. It may still name an earlier leader of this cluster that
 /// contacted it and did not add it.
-fn is_free(word: &v1::ManagerStatus, raft_id: u64, term: u64, ours: impl Fn(&str) -> bool) -> Result<(), String> {
-    if word.raft_id != raft_id {
-        return Err(format!(
-            "runs with Raft id {} and not {raft_id}; remove its data directory and join it again",
-            word.raft_id
-        ));
+fn check_is_free(
+    address: &str,
+    status: &v1::ManagerStatus,
+    raft_id: u64,
+    term: u64,
+    is_voter: impl Fn(&str) -> bool,
+) -> Result<(), ChangeError> {
+    let address = address.to_owned();
+    if status.raft_id != raft_id {
+        return Err(ChangeError::OtherRaftId { address, found: status.raft_id, expected: raft_id });
     }
-    if word.leader.is_empty() || (ours(&word.leader) && word.term <= term) {
+    if status.leader.is_empty() || (is_voter(&status.leader) && status.term <= term) {
         return Ok(());
     }
-    Err(format!("follows another leader, {}", word.leader))
+    Err(ChangeError::OtherLeader { address, leader: status.leader.clone() })
 }
 
-async fn change_members(context: &Context, change: &Change, seen: &MembershipView) -> Result<(), String> {
+async fn change_members(context: &Context, change: &Change, seen: &MembershipView) -> Result<(), ChangeError> {
     let consensus = &context.consensus;
     let mut moved = consensus.changes();
     let changing = async {
-        let _turn = consensus.turn().await;
+        let _guard = consensus.membership_lock().await;
         let change = match change.clone() {
             // Afterwards only the newest configuration is in force.
             Change::Settle => MemberChange::ReplaceAllVoters(consensus.members().voters.into_keys().collect()),
@@ -233,43 +264,39 @@ async fn change_members(context: &Context, change: &Change, seen: &MembershipVie
         }
         Ok(())
     };
-    let changed = timeout(STEP, changing).await;
-    changed.unwrap_or_else(|_elapsed| {
-        Err(format!("no quorum confirmed the membership change within {} s", STEP.as_secs()))
-    })
+    let changed = timeout(CHANGE_TIMEOUT, changing).await;
+    changed.unwrap_or(Err(ChangeError::NoQuorum))
 }
 
-const FIRST: Duration = Duration::from_millis(250);
-const LONGEST: Duration = Duration::from_secs(10);
+/// The pauses before a failed change is tried again.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 
 /// The failed changes, by subject.
 #[derive(Debug, Default)]
-pub(crate) struct Backoff(BTreeMap<String, Trial>);
+pub(crate) struct Retries(BTreeMap<String, Retry>);
 
 #[derive(Debug)]
-struct Trial {
-    pause: Duration,
+struct Retry {
+    backoff: Backoff,
     again: Instant,
 }
 
-impl Backoff {
+impl Retries {
     /// The subjects that must not be tried yet.
     pub(crate) fn waiting(&self, now: Instant) -> BTreeSet<String> {
-        let early = self.0.iter().filter(|(_, trial)| trial.again > now);
+        let early = self.0.iter().filter(|(_, retry)| retry.again > now);
         early.map(|(subject, _)| subject.clone()).collect()
     }
 
     /// When the next subject may be tried again. Subjects whose pause is over do not count, because the loop has
     /// considered them. Pass the `now` given to [`Self::waiting`], or a pause that ends in between would be missed.
     pub(crate) fn next(&self, now: Instant) -> Option<Instant> {
-        self.0.values().map(|trial| trial.again).filter(|again| *again > now).min()
+        self.0.values().map(|retry| retry.again).filter(|again| *again > now).min()
     }
 
     pub(crate) fn failed(&mut self, subject: String, now: Instant) {
-        let before = self.0.get(&subject).map(|trial| trial.pause);
-        let pause = before.map_or(FIRST, |pause| (pause * 2).min(LONGEST));
-        let again = now + pause;
-        self.0.insert(subject, Trial { pause, again });
+        let retry = self.0.entry(subject).or_insert(Retry { backoff: BACKOFF, again: now });
+        retry.again = now + retry.backoff.fail();
     }
 
     pub(crate) fn succeeded(&mut self, subject: &str) {
@@ -284,14 +311,15 @@ mod tests {
     #[test]
     fn a_new_manager_may_name_an_earlier_leader_but_not_one_of_another_quorum() {
         let is_free = |raft_id: u64, leader: &str, term: u64| {
-            let word = v1::ManagerStatus { raft_id, leader: leader.to_owned(), term, ..v1::ManagerStatus::default() };
-            super::is_free(&word, 9, 5, |node| ["ada", "bob"].contains(&node))
+            let status = v1::ManagerStatus { raft_id, leader: leader.to_owned(), term, ..v1::ManagerStatus::default() };
+            super::check_is_free("m9:1", &status, 9, 5, |node| ["ada", "bob"].contains(&node))
+                .map_err(|error| error.to_string())
         };
         assert_eq!(is_free(9, "", 0), Ok(()));
         assert_eq!(is_free(9, "ada", 5), Ok(()));
         assert_eq!(is_free(9, "bob", 4), Ok(()), "bob led in an earlier term");
-        assert_eq!(is_free(9, "bob", 6), Err("follows another leader, bob".to_owned()));
-        assert_eq!(is_free(9, "cleo", 4), Err("follows another leader, cleo".to_owned()));
+        assert_eq!(is_free(9, "bob", 6), Err("m9:1 follows another leader, bob".to_owned()));
+        assert_eq!(is_free(9, "cleo", 4), Err("m9:1 follows another leader, cleo".to_owned()));
         assert!(is_free(8, "", 0).is_err_and(|reason| reason.contains("Raft id 8 and not 9")));
     }
 }
@@ -302,21 +330,21 @@ mod backoff_tests {
 
     #[tokio::test(start_paused = true)]
     async fn pauses_double_up_to_a_limit_and_are_reset_by_a_success() {
-        let mut trials = Backoff::default();
+        let mut retries = Retries::default();
         let mut pauses = Vec::new();
         for _ in 0..8 {
             let now = Instant::now();
-            trials.failed("2".to_owned(), now);
-            assert_eq!(trials.waiting(now), ["2".to_owned()].into());
-            let again = trials.next(now).expect("a failed change is retried");
+            retries.failed("2".to_owned(), now);
+            assert_eq!(retries.waiting(now), ["2".to_owned()].into());
+            let again = retries.next(now).expect("a failed change is retried");
             pauses.push((again - now).as_millis());
             tokio::time::advance(again - now).await;
-            assert_eq!(trials.waiting(Instant::now()), BTreeSet::new());
-            assert_eq!(trials.next(again), None);
+            assert_eq!(retries.waiting(Instant::now()), BTreeSet::new());
+            assert_eq!(retries.next(again), None);
         }
         assert_eq!(pauses, [250, 500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000]);
-        trials.succeeded("2");
-        trials.failed("2".to_owned(), Instant::now());
-        assert_eq!(trials.next(Instant::now()), Some(Instant::now() + FIRST));
+        retries.succeeded("2");
+        retries.failed("2".to_owned(), Instant::now());
+        assert_eq!(retries.next(Instant::now()), Some(Instant::now() + BACKOFF.pause()));
     }
 }

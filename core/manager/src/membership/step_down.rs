@@ -11,18 +11,19 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::Role;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::Role;
 
-use crate::channel_pool::Lane;
 use crate::context::Context;
 use crate::membership::decide::{MembershipView, membership_view};
-use crate::raft::{Members, Peer};
+use crate::net::Peer;
+use crate::net::channel_pool::Lane;
+use crate::raft::Members;
 
 /// Longest duration of a handover. After that this manager continues to lead.
 const DEADLINE: Duration = Duration::from_secs(4);
 /// How long the successor may take to confirm that it starts an election.
-const ASKING: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The new leader, and how long changes were held back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,32 +47,32 @@ pub(crate) enum StepDownError {
     NotReachable(String),
     #[error("no other manager answers; start one first")]
     NobodyReachable,
-    #[error("manager {heir} did not start an election ({reason}); try again, or choose another one")]
-    Declined { heir: String, reason: String },
+    #[error("manager {successor} did not start an election ({reason}); try again, or choose another one")]
+    Declined { successor: String, reason: String },
     #[error(
-        "manager {heir} did not take over within {} s and this manager still leads; \
+        "manager {successor} did not take over within {} s and this manager still leads; \
          see `wardroom raft status`, then try again",
         DEADLINE.as_secs()
     )]
-    NotInTime { heir: String },
+    NotInTime { successor: String },
 }
 
-/// Hands the leadership to the given manager, or to the one that lacks the fewest entries. A manager with an almost full
-/// disk is the last choice.
+/// Hands the leadership to the given manager, or to the one that lacks the fewest entries. A manager with an almost
+/// full disk is the last choice.
 pub(crate) async fn step_down(context: &Context, to: Option<NodeId>) -> Result<Handover, StepDownError> {
     let deadline = Instant::now() + DEADLINE;
-    let not_in_time = |heir: &Peer| StepDownError::NotInTime { heir: hostname(context, &heir.node_id) };
-    let turn = timeout_at(deadline, context.consensus.turn()).await;
-    let (raft_id, heir) = find_successor(context, to.as_ref())?;
-    let Ok(_turn) = turn else {
-        return Err(not_in_time(&heir));
+    let not_in_time = |successor: &Peer| StepDownError::NotInTime { successor: hostname(context, &successor.node_id) };
+    let membership_lock = timeout_at(deadline, context.consensus.membership_lock()).await;
+    let (raft_id, successor) = find_successor(context, to.as_ref())?;
+    let Ok(_guard) = membership_lock else {
+        return Err(not_in_time(&successor));
     };
-    let handing = hand_over(context, raft_id, &heir);
-    timeout_at(deadline, handing).await.unwrap_or_else(|_elapsed| Err(not_in_time(&heir)))
+    let handing = hand_over(context, raft_id, &successor);
+    timeout_at(deadline, handing).await.unwrap_or_else(|_elapsed| Err(not_in_time(&successor)))
 }
 
 /// Transfers the leadership. If the future is dropped, this manager continues to lead.
-async fn hand_over(context: &Context, raft_id: u64, heir: &Peer) -> Result<Handover, StepDownError> {
+async fn hand_over(context: &Context, raft_id: u64, successor: &Peer) -> Result<Handover, StepDownError> {
     let mut leadership = context.leadership.clone();
     let term = leadership.borrow_and_update().term;
     // Send most entries before changes are held back.
@@ -81,7 +82,7 @@ async fn hand_over(context: &Context, raft_id: u64, heir: &Peer) -> Result<Hando
     let _quiet = context.consensus.silence_leader();
     caught_up(context, raft_id).await?;
     tokio::time::sleep(silence_needed(context).await).await;
-    ask(context, heir, term).await?;
+    ask(context, successor, term).await?;
     let led = leadership.wait_for(|known| known.term > term && known.leader.is_some()).await;
     let leader = led.ok().and_then(|known| known.leader.clone());
     let leader = leader.ok_or(StepDownError::NotLeader { leader: None })?;
@@ -93,14 +94,15 @@ fn find_successor(context: &Context, to: Option<&NodeId>) -> Result<(u64, Peer),
     if !leadership.mine {
         return Err(StepDownError::NotLeader { leader: leadership.leader });
     }
-    let (outlook, members) = (membership_view(context), context.consensus.members());
-    context.replica.read(|state| choose(state, &outlook, &members, to))
+    let view = membership_view(context);
+    let members = context.consensus.members();
+    context.replica.read(|state| choose(state, &view, &members, to))
 }
 
 /// Chooses the successor. It only computes, so that every refusal can be tested.
 fn choose(
     state: &State,
-    outlook: &MembershipView,
+    view: &MembershipView,
     members: &Members,
     to: Option<&NodeId>,
 ) -> Result<(u64, Peer), StepDownError> {
@@ -109,10 +111,10 @@ fn choose(
         let node = state.nodes().get(&NodeId::new(peer.node_id.as_str()));
         node.is_none_or(|node| node.desired_role == Role::Manager)
     };
-    let answers = |peer: &Peer| outlook.reachable.contains(&peer.node_id);
-    let others = || outlook.voters.iter().filter(|(raft_id, _)| **raft_id != outlook.me);
+    let answers = |peer: &Peer| view.reachable.contains(&peer.node_id);
+    let others = || view.voters.iter().filter(|(raft_id, _)| **raft_id != view.me);
     if let Some(to) = to {
-        let me = outlook.voters.get(&outlook.me);
+        let me = view.voters.get(&view.me);
         if me.is_some_and(|me| me.node_id == to.as_str()) {
             return Err(StepDownError::LeadsAlready(name(to.as_str())));
         }
@@ -128,7 +130,7 @@ fn choose(
     }
     let able = others().filter(|(_, peer)| stays(peer) && answers(peer));
     let nearest = able.min_by_key(|(raft_id, peer)| {
-        (outlook.full.contains(&peer.node_id), members.lag(**raft_id).unwrap_or(u64::MAX), **raft_id)
+        (view.full.contains(&peer.node_id), members.lag(**raft_id).unwrap_or(u64::MAX), **raft_id)
     });
     let (raft_id, peer) = nearest.ok_or(StepDownError::NobodyReachable)?;
     Ok((*raft_id, peer.clone()))
@@ -158,10 +160,10 @@ async fn silence_needed(context: &Context) -> Duration {
     own.max(lease + Duration::from_millis(timing.heartbeat_ms))
 }
 
-async fn ask(context: &Context, heir: &Peer, term: u64) -> Result<(), StepDownError> {
-    let answer = context.links.call(heir, Lane::Urgent, v1::ElectRequest { term }, ASKING).await;
+async fn ask(context: &Context, successor: &Peer, term: u64) -> Result<(), StepDownError> {
+    let answer = context.channels.call(successor, Lane::Urgent, v1::ElectRequest { term }, CALL_TIMEOUT).await;
     answer.map(drop).map_err(|status| StepDownError::Declined {
-        heir: hostname(context, &heir.node_id),
+        successor: hostname(context, &successor.node_id),
         reason: status.message().to_owned(),
     })
 }

@@ -1,6 +1,9 @@
-//! Publishes this manager's status to the other managers, and follows theirs.
+//! Serves the calls between managers that are not Raft's: statuses, forwarded proposals, keys and lock events.
+//!
+//! This file publishes this manager's status to the other managers, and follows theirs.
 
-mod status_table;
+pub(crate) mod key_transfer;
+pub(crate) mod lock_audit;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,22 +18,44 @@ use wardroom_api::v1::peer_server::{Peer as PeerService, PeerServer};
 use wardroom_api::{channel, v1};
 
 use crate::auth::caller::Caller;
-use crate::channel_pool::{ChannelPool, Lane};
 use crate::context::Context;
-use crate::key_transfer;
-use crate::lock_audit;
-use crate::raft::Peer;
+use crate::net::Peer;
+use crate::net::channel_pool::{ChannelPool, Lane};
 
-pub use self::status_table::{ManagerStatuses, StatusEntry, StatusTable};
+use crate::status_table::{ManagerStatuses, StatusEntry};
 
 /// Interval after which an unchanged status is sent again, to show that the manager is running.
-const REPEAT: Duration = Duration::from_secs(2);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a stream may be silent before its manager counts as lost.
-const SILENCE: Duration = Duration::from_secs(6);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(6);
 /// The format of the first version whose repeated status has a new time.
 const FIRST_WITH_TIME: u32 = 5;
 /// Pause before a lost stream is opened again.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// Why this manager starts no election although it was asked to.
+#[derive(Debug, thiserror::Error)]
+enum ElectionRefusal {
+    #[error("only the leader may ask for an election")]
+    NotFromLeader,
+    #[error("term {requested} is not the current term, {current}")]
+    OtherTerm { requested: u64, current: u64 },
+}
+
+/// Why the statuses of another manager do not arrive.
+#[derive(Debug, thiserror::Error)]
+enum FollowError {
+    #[error("no answer from {address}")]
+    NoAnswer { address: String },
+    #[error("{}", .0.message())]
+    Call(#[from] Box<Status>),
+    #[error("{address} sent the status of another manager")]
+    OtherManager { address: String },
+    #[error("the manager stopped")]
+    Stopped,
+    #[error("no status for {} s", STATUS_TIMEOUT.as_secs())]
+    Silent,
+}
 
 struct PeerHandler {
     status: watch::Receiver<v1::ManagerStatus>,
@@ -45,17 +70,17 @@ pub(crate) fn service(status: watch::Receiver<v1::ManagerStatus>, context: &Cont
 impl PeerHandler {
     /// Checks that the current leader asks for the election, and asks in its own term. Any other request would cost the
     /// cluster its leader.
-    fn check_election_request(&self, request: &Request<v1::ElectRequest>) -> Result<(), String> {
+    fn check_election_request(&self, request: &Request<v1::ElectRequest>) -> Result<(), ElectionRefusal> {
         let known = self.context.leadership.borrow().clone();
         let caller = request.extensions().get::<Caller>().filter(|caller| !caller.forwarded);
         let caller = caller.and_then(|caller| caller.identity.node_id());
         let leader = known.leader.as_ref().map(|leader| leader.node_id.as_str());
         if caller.is_none() || caller != leader {
-            return Err("only the leader may ask for an election".to_owned());
+            return Err(ElectionRefusal::NotFromLeader);
         }
         let asked = request.get_ref().term;
         if asked != known.term {
-            return Err(format!("term {asked} is not the current term, {}", known.term));
+            return Err(ElectionRefusal::OtherTerm { requested: asked, current: known.term });
         }
         Ok(())
     }
@@ -66,7 +91,8 @@ impl PeerService for PeerHandler {
     type FollowStream = futures_util::stream::BoxStream<'static, Result<v1::ManagerStatus, Status>>;
 
     async fn follow(&self, _: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
-        let (stop, clock) = (self.context.stop.clone(), Arc::clone(&self.context.clock));
+        let stop = self.context.stop.clone();
+        let clock = Arc::clone(&self.context.clock);
         let feed = repeated(self.status.clone()).take_until(stop.cancelled_owned());
         // Also a repeated status tells what this manager's clock shows now.
         let timed = feed.map(move |status| Ok(v1::ManagerStatus { at_ms: clock.now_ms(), ..status }));
@@ -74,7 +100,7 @@ impl PeerService for PeerHandler {
     }
 
     async fn elect(&self, request: Request<v1::ElectRequest>) -> Result<Response<v1::ElectResponse>, Status> {
-        self.check_election_request(&request).map_err(Status::failed_precondition)?;
+        self.check_election_request(&request).map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;
         tracing::info!(term = request.get_ref().term, "the leader steps down in favour of this manager");
         if !self.context.consensus.elect().await {
             return Err(Status::unavailable("this manager has stopped"));
@@ -98,12 +124,19 @@ impl PeerService for PeerHandler {
 /// Streams each new status. Repeats the last one if nothing has changed for a while.
 fn repeated(status: watch::Receiver<v1::ManagerStatus>) -> impl Stream<Item = v1::ManagerStatus> + Send {
     futures_util::stream::unfold((status, true), |(mut status, first)| async move {
-        if !first && matches!(tokio::time::timeout(REPEAT, status.changed()).await, Ok(Err(_))) {
+        if !first && matches!(tokio::time::timeout(REPEAT_INTERVAL, status.changed()).await, Ok(Err(_))) {
             return None;
         }
-        let word = status.borrow_and_update().clone();
-        Some((word, (status, false)))
+        let latest = status.borrow_and_update().clone();
+        Some((latest, (status, false)))
     })
+}
+
+/// A manager that moves to another address is followed anew.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PeerKey {
+    node_id: String,
+    address: String,
 }
 
 /// Follows the statuses of this manager and of every other member.
@@ -111,18 +144,18 @@ pub(crate) async fn follow_all(
     managers: ManagerStatuses,
     own: watch::Receiver<v1::ManagerStatus>,
     mut members: watch::Receiver<Vec<Peer>>,
-    links: ChannelPool,
+    channels: ChannelPool,
 ) {
     let me = own.borrow().node_id.clone();
     // Dropping a task stops it.
-    let mut following: BTreeMap<(String, String), AbortOnDropHandle<()>> = BTreeMap::new();
+    let mut following: BTreeMap<PeerKey, AbortOnDropHandle<()>> = BTreeMap::new();
     let mut own = WatchStream::new(own);
     loop {
         let current = members.borrow_and_update().clone();
-        let key = |peer: &Peer| (peer.node_id.clone(), peer.address.clone());
+        let key = |peer: &Peer| PeerKey { node_id: peer.node_id.clone(), address: peer.address.clone() };
         following.retain(|known, _| current.iter().any(|peer| key(peer) == *known));
         for peer in current.iter().filter(|peer| peer.node_id != me) {
-            let start = || tokio::spawn(follow(managers.clone(), peer.clone(), links.clone()));
+            let start = || tokio::spawn(follow(managers.clone(), peer.clone(), channels.clone()));
             following.entry(key(peer)).or_insert_with(|| AbortOnDropHandle::new(start()));
         }
         let known = current.iter().map(|peer| peer.node_id.as_str()).chain([me.as_str()]).collect();
@@ -131,32 +164,32 @@ pub(crate) async fn follow_all(
             tokio::select! {
                 biased;
                 changed = members.changed() => if changed.is_ok() { break } else { return },
-                Some(word) = own.next() => managers.note(&me, StatusEntry::Status(Arc::new(word))),
+                Some(latest) = own.next() => managers.note(&me, StatusEntry::Status(Arc::new(latest))),
             }
         }
     }
 }
 
-async fn follow(managers: ManagerStatuses, peer: Peer, links: ChannelPool) {
+async fn follow(managers: ManagerStatuses, peer: Peer, channels: ChannelPool) {
     loop {
-        let reason = follow_once(&managers, &peer, &links).await;
-        managers.note(&peer.node_id, StatusEntry::Lost(reason));
+        let reason = follow_once(&managers, &peer, &channels).await;
+        managers.note(&peer.node_id, StatusEntry::Lost(reason.to_string()));
         tokio::time::sleep(PAUSE).await;
     }
 }
 
 /// Follows one manager until its stream ends, and returns the reason.
-async fn follow_once(managers: &ManagerStatuses, peer: &Peer, links: &ChannelPool) -> String {
+async fn follow_once(managers: &ManagerStatuses, peer: &Peer, channels: &ChannelPool) -> FollowError {
     // Open a connection for urgent calls too, so that a later election does not have to wait for a handshake.
-    if let Err(reason) = warm(peer, links).await {
+    if let Err(reason) = warm(peer, channels).await {
         return reason;
     }
-    let mut feed = match open(peer, links, Lane::Bulk).await {
+    let mut feed = match open(peer, channels, Lane::Bulk).await {
         Ok(feed) => feed,
         Err(reason) => return reason,
     };
     loop {
-        match tokio::time::timeout(SILENCE, feed.message()).await {
+        match tokio::time::timeout(STATUS_TIMEOUT, feed.message()).await {
             Ok(Ok(Some(status))) if status.node_id == peer.node_id => {
                 // Managers of older versions repeat an old time.
                 if status.format >= FIRST_WITH_TIME {
@@ -164,26 +197,26 @@ async fn follow_once(managers: &ManagerStatuses, peer: &Peer, links: &ChannelPoo
                 }
                 managers.note(&peer.node_id, StatusEntry::Status(Arc::new(status)));
             }
-            Ok(Ok(Some(_))) => return format!("{} sent the status of another manager", peer.address),
-            Ok(Ok(None)) => return "the manager stopped".to_owned(),
-            Ok(Err(status)) => return status.message().to_owned(),
-            Err(_elapsed) => return format!("no status for {} s", SILENCE.as_secs()),
+            Ok(Ok(Some(_))) => return FollowError::OtherManager { address: peer.address.clone() },
+            Ok(Ok(None)) => return FollowError::Stopped,
+            Ok(Err(status)) => return FollowError::Call(Box::new(status)),
+            Err(_elapsed) => return FollowError::Silent,
         }
     }
 }
 
-async fn open(peer: &Peer, links: &ChannelPool, lane: Lane) -> Result<Streaming<v1::ManagerStatus>, String> {
-    let (carrier, attempt) = links.attempt(peer, lane);
-    let mut client = channel::peer(carrier);
-    let opened = tokio::time::timeout(SILENCE, client.follow(v1::FollowRequest {})).await;
-    let answer = opened.map_err(|_elapsed| format!("no answer from {}", peer.address))?;
+async fn open(peer: &Peer, channels: &ChannelPool, lane: Lane) -> Result<Streaming<v1::ManagerStatus>, FollowError> {
+    let (connection, attempt) = channels.attempt(peer, lane);
+    let mut client = channel::peer(connection);
+    let opened = tokio::time::timeout(STATUS_TIMEOUT, client.follow(v1::FollowRequest {})).await;
+    let answer = opened.map_err(|_elapsed| FollowError::NoAnswer { address: peer.address.clone() })?;
     attempt.answered();
-    let feed = answer.map_err(|status| status.message().to_owned())?;
+    let feed = answer.map_err(Box::new)?;
     Ok(feed.into_inner())
 }
 
-async fn warm(peer: &Peer, links: &ChannelPool) -> Result<(), String> {
-    open(peer, links, Lane::Urgent).await.map(drop)
+async fn warm(peer: &Peer, channels: &ChannelPool) -> Result<(), FollowError> {
+    open(peer, channels, Lane::Urgent).await.map(drop)
 }
 
 #[cfg(test)]
@@ -192,15 +225,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unchanged_status_is_repeated() {
-        let (words, status) = watch::channel(v1::ManagerStatus::default());
+        let (sender, status) = watch::channel(v1::ManagerStatus::default());
         let mut feed = Box::pin(repeated(status));
-        assert_eq!(feed.next().await.map(|word| word.applied), Some(0));
-        words.send_modify(|word| word.applied = 7);
-        assert_eq!(feed.next().await.map(|word| word.applied), Some(7));
+        assert_eq!(feed.next().await.map(|latest| latest.applied), Some(0));
+        sender.send_modify(|latest| latest.applied = 7);
+        assert_eq!(feed.next().await.map(|latest| latest.applied), Some(7));
         let before = tokio::time::Instant::now();
-        assert_eq!(feed.next().await.map(|word| word.applied), Some(7));
-        assert_eq!(before.elapsed(), REPEAT);
-        drop(words);
+        assert_eq!(feed.next().await.map(|latest| latest.applied), Some(7));
+        assert_eq!(before.elapsed(), REPEAT_INTERVAL);
+        drop(sender);
         assert!(feed.next().await.is_none());
     }
 }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 
-use super::Consensus;
-use super::types::{MemberChange, Peer};
-use crate::propose_error::ProposeError;
+use crate::net::Peer;
+use crate::raft::Consensus;
+use crate::raft::propose_error::ProposeError;
+use crate::raft::stop_reason::StopReason;
+use crate::raft::types::MemberChange;
 
 /// Raft's membership at one moment, as known to this manager.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +48,20 @@ pub enum InitializeError {
     #[error(transparent)]
     Bootstrap(#[from] ProposeError),
     #[error("this manager has stopped ({0}); see its log for the reason")]
-    Stopped(String),
+    Stopped(StopReason),
+}
+
+/// Why Raft did not change its membership.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChangeMembersError {
+    #[error("this manager no longer leads")]
+    NotLeader,
+    #[error("the previous membership change is not committed yet")]
+    InProgress,
+    #[error(transparent)]
+    Invalid(Box<ChangeMembershipError<u64>>),
+    #[error(transparent)]
+    Stopped(StopReason),
 }
 
 impl Consensus {
@@ -57,12 +72,13 @@ impl Consensus {
         self.raft.initialize(members).await.map_err(|error| match error {
             RaftError::APIError(Raw::NotAllowed(_)) => InitializeError::NotPristine,
             RaftError::APIError(Raw::NotInMembers(refused)) => InitializeError::NotAMember(refused.node_id),
-            RaftError::Fatal(fatal) => InitializeError::Stopped(fatal.to_string()),
+            RaftError::Fatal(fatal) => InitializeError::Stopped(fatal.into()),
         })
     }
 
     pub(crate) fn members(&self) -> Members {
-        let (data, server) = (self.raft.data_metrics(), self.raft.server_metrics());
+        let data = self.raft.data_metrics();
+        let server = self.raft.server_metrics();
         let stored = Arc::clone(&server.borrow().membership_config);
         let membership = stored.membership();
         let configs = membership.get_joint_config();
@@ -90,16 +106,15 @@ impl Consensus {
     }
 
     /// Makes one change to the membership, and returns once it is committed.
-    pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), String> {
-        match self.raft.change_membership(change, false).await {
-            Ok(_) => Ok(()),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
-                Err("this manager no longer leads".to_owned())
-            }
-            Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)))) => {
-                Err("the previous membership change is not committed yet".to_owned())
-            }
-            Err(error) => Err(error.to_string()),
-        }
+    pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), ChangeMembersError> {
+        let changed = self.raft.change_membership(change, false).await;
+        changed.map(drop).map_err(|error| match error {
+            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ChangeMembersError::NotLeader,
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(refused)) => match refused {
+                ChangeMembershipError::InProgress(_) => ChangeMembersError::InProgress,
+                invalid => ChangeMembersError::Invalid(Box::new(invalid)),
+            },
+            RaftError::Fatal(fatal) => ChangeMembersError::Stopped(fatal.into()),
+        })
     }
 }

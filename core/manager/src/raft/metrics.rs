@@ -1,5 +1,6 @@
 //! Converts openraft's metrics into plain values, and wakes readers when they change.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,9 +9,11 @@ use openraft::{RaftMetrics, ServerState};
 use tokio::sync::watch;
 use wardroom_api::v1;
 
-use super::log_store::{LogStore, Pointers};
-use super::types::{LeaderId, LogId, Peer, StoredMembership, Vote};
-use crate::Timing;
+use crate::config::Timing;
+use crate::net::Peer;
+use crate::raft::stop_reason::StopReason;
+use crate::raft::storage::log_store::{LogStore, Pointers};
+use crate::raft::types::{LeaderId, LogId, StoredMembership, Vote};
 
 /// The current leader, as this manager knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,7 +45,7 @@ pub(crate) struct RaftStatus {
     /// On the leader: milliseconds since a quorum last answered.
     pub(crate) quorum_acked_ms_ago: Option<u64>,
     membership: Arc<StoredMembership>,
-    matched: Vec<(u64, u64)>,
+    matched: BTreeMap<u64, u64>,
 }
 
 impl RaftStatus {
@@ -93,8 +96,8 @@ impl RaftStatus {
         self.membership.membership().get_node(&self.leader?).cloned()
     }
 
-    /// How much longer this leader may rely on its quorum's last answer: until two election timeouts after it. `None` if
-    /// there was no recent answer.
+    /// How much longer this leader may rely on its quorum's last answer: until two election timeouts after it. `None`
+    /// if there was no recent answer.
     pub(crate) fn confirmation_left(&self, timing: Timing) -> Option<Duration> {
         let left = (2 * timing.election_max_ms).checked_sub(self.quorum_acked_ms_ago?);
         left.filter(|left| *left > 0).map(Duration::from_millis)
@@ -124,8 +127,10 @@ impl RaftStatus {
 
     /// On the leader: the last entry that each other manager has acknowledged.
     pub(crate) fn followers(&self) -> Vec<v1::Follower> {
-        let others = self.matched.iter().filter(|(raft_id, _)| *raft_id != self.me);
-        others.map(|&(raft_id, matched)| v1::Follower { raft_id, node_id: self.node_id_of(raft_id), matched }).collect()
+        let others = self.matched.iter().filter(|(raft_id, _)| **raft_id != self.me);
+        others
+            .map(|(&raft_id, &matched)| v1::Follower { raft_id, node_id: self.node_id_of(raft_id), matched })
+            .collect()
     }
 }
 
@@ -140,13 +145,13 @@ pub(crate) struct Changes {
 
 impl Changes {
     /// Waits for the next change. The error is the reason why Raft has stopped.
-    pub(crate) async fn next(&mut self) -> Result<(), String> {
+    pub(crate) async fn next(&mut self) -> Result<(), StopReason> {
         self.next_of(true).await
     }
 
-    /// Like [`Self::next`]. Each entry causes several changes of the data, and each heartbeat one, so ask for them only if
-    /// they matter.
-    pub(crate) async fn next_of(&mut self, with_data: bool) -> Result<(), String> {
+    /// Like [`Self::next`]. Each entry causes several changes of the data, and each heartbeat one, so ask for them only
+    /// if they matter.
+    pub(crate) async fn next_of(&mut self, with_data: bool) -> Result<(), StopReason> {
         let changed = tokio::select! {
             biased;
             changed = self.server.changed() => changed,
@@ -157,8 +162,8 @@ impl Changes {
         let running = self.whole.borrow().running_state.clone();
         match (running, changed) {
             (Ok(()), Ok(())) => Ok(()),
-            (Err(reason), _) => Err(reason.to_string()),
-            (Ok(()), Err(_)) => Err("raft ended".to_owned()),
+            (Err(reason), _) => Err(reason.into()),
+            (Ok(()), Err(_)) => Err(StopReason::Ended),
         }
     }
 }
@@ -171,9 +176,11 @@ mod tests {
 
     #[tokio::test]
     async fn an_entry_wakes_only_those_who_ask_for_data() {
-        let (data, server) = (watch::Sender::<RaftDataMetrics<u64>>::default(), watch::Sender::default());
-        let (whole, lost, full) =
-            (watch::Sender::new(RaftMetrics::new_initial(1)), watch::Sender::new(None), watch::Sender::new(false));
+        let data = watch::Sender::<RaftDataMetrics<u64>>::default();
+        let server = watch::Sender::default();
+        let whole = watch::Sender::new(RaftMetrics::new_initial(1));
+        let lost = watch::Sender::new(None);
+        let full = watch::Sender::new(false);
         let mut changes = Changes {
             whole: whole.subscribe(),
             data: data.subscribe(),
@@ -181,10 +188,10 @@ mod tests {
             lost: lost.subscribe(),
             full: full.subscribe(),
         };
-        data.send_modify(|data| data.last_log = Some(super::super::encode::position(1, 1, 1)));
-        assert_eq!(changes.next_of(false).now_or_never(), None);
-        assert_eq!(changes.next_of(true).now_or_never(), Some(Ok(())));
+        data.send_modify(|data| data.last_log = Some(crate::raft::storage::encode::position(1, 1, 1)));
+        assert!(changes.next_of(false).now_or_never().is_none());
+        assert!(matches!(changes.next_of(true).now_or_never(), Some(Ok(()))));
         full.send_replace(true);
-        assert_eq!(changes.next_of(false).now_or_never(), Some(Ok(())));
+        assert!(matches!(changes.next_of(false).now_or_never(), Some(Ok(()))));
     }
 }

@@ -11,32 +11,17 @@
 
 #![allow(clippy::result_large_err, reason = "openraft's storage error is that large, and its traits ask for it")]
 
-mod acknowledgements;
-mod append_calls;
-mod compaction;
-mod disk_reserve;
-mod election_timer;
-mod encode;
-mod force_new_cluster;
-mod log_store;
-mod lost_entries;
+mod election;
 mod members;
 mod metrics;
-mod network;
 mod open;
 mod pending;
-mod quorum_check;
-mod service;
-mod snapshot_store;
-mod state_machine;
-mod timing;
+mod propose_error;
+mod recovery;
+mod stop_reason;
+mod storage;
+mod transport;
 mod types;
-mod wire;
-
-#[cfg(test)]
-mod refound_tests;
-#[cfg(test)]
-mod suite_tests;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,68 +34,41 @@ use wardroom_api::v1;
 use wardroom_api::v1::raft_server::RaftServer;
 use wardroom_log::Disk;
 
-use self::acknowledgements::Acknowledgements;
-use self::election_timer::Elections;
-use self::log_store::LogStore;
+use self::election::quorum_check::Silence;
+use self::election::timer::Elections;
+use self::election::timing::AdaptiveTiming;
 use self::pending::Pending;
-use self::quorum_check::Silence;
-use self::snapshot_store::SnapshotStore;
-use self::timing::AdaptiveTiming;
+use self::storage::log_store::LogStore;
+use self::storage::snapshot_store::SnapshotStore;
+use self::transport::acknowledgements::Acknowledgements;
 use self::types::{LeaderId, LogId, Proposed, Raft};
 use crate::failure::ManagerFailure;
-use crate::propose_error::{BYTES_MAX, ProposeError};
-use crate::shared_answer::SharedAnswer;
+use crate::net::Peer;
+use crate::single_flight::SingleFlight;
 
-pub(crate) use self::append_calls::AppendCalls;
-pub(crate) use self::compaction::run as run_snapshots;
-pub(crate) use self::election_timer::run as run_elections;
-pub use self::force_new_cluster::{ForceNewClusterError, NewClusterPosition, NewClusterSource, force_new_cluster};
-pub(crate) use self::log_store::Room;
-pub use self::lost_entries::LostEntries;
+pub(crate) use self::election::quorum_check::run as check_quorum;
+pub(crate) use self::election::timer::run as run_elections;
 pub use self::members::InitializeError;
-pub(crate) use self::members::Members;
+pub(crate) use self::members::{ChangeMembersError, Members};
 pub use self::metrics::Leadership;
 pub(crate) use self::metrics::{Changes, RaftStatus};
 pub use self::open::{OpenError, SnapshotGone};
 pub(crate) use self::open::{Opening, open};
 pub(crate) use self::pending::CommitResult;
-pub(crate) use self::quorum_check::run as check_quorum;
-pub use self::types::Peer;
+pub(crate) use self::propose_error::DEADLINE;
+pub use self::propose_error::{NO_LEADER, ProposeError};
+pub use self::recovery::force_new_cluster::{
+    ForceNewClusterError, NewClusterPosition, NewClusterSource, force_new_cluster,
+};
+pub use self::recovery::lost_entries::LostEntries;
+pub(crate) use self::recovery::new_cluster_marker::NewClusterMarker;
+pub use self::stop_reason::StopReason;
+pub(crate) use self::storage::compaction::{CompactionError, run as run_snapshots};
+pub(crate) use self::storage::log_store::Room;
 pub(crate) use self::types::{MemberChange, Outcome};
-
-/// Part of the last space on a full disk that only small entries may use: those that Raft writes after an election, and
-/// most removals.
-pub(crate) const KEPT_FOR_SMALL_ENTRIES: usize = 256 << 10;
-/// Largest payload of a small entry. Without Raft's own entries after an election there would be no leader, and without
-/// removals no free space.
-const SMALL_ENTRY: usize = 4 << 10;
-/// Most bytes that an entry takes in the log beside its payload.
-pub(crate) const ENTRY_OVERHEAD: usize = 128;
 
 /// Pause before a quorum is asked again to confirm this leader.
 const CONFIRMATION_RETRY: Duration = Duration::from_millis(20);
-
-/// Space that a follower's full disk must have before the follower accepts entries with payloads of these sizes.
-fn needed_space(payloads: impl Iterator<Item = usize> + Clone) -> usize {
-    let kept = if payloads.clone().all(|payload| payload <= SMALL_ENTRY) { 0 } else { KEPT_FOR_SMALL_ENTRIES };
-    payloads.map(|payload| payload + ENTRY_OVERHEAD).sum::<usize>() + kept
-}
-
-/// Whether the entry of a proposal counts as small. Its payload is a few bytes longer than the proposal.
-pub(crate) fn is_small(proposal_bytes: usize) -> bool {
-    proposal_bytes + ENTRY_OVERHEAD <= SMALL_ENTRY
-}
-
-/// Whether a follower with a full disk accepts a proposal. The disk takes `left` more bytes, including those of the `lag`
-/// entries that the follower has not acknowledged yet.
-pub(crate) fn fits_on_full_disk(left: u64, lag: Option<u64>, proposal_bytes: usize) -> bool {
-    let needed = needed_space(std::iter::once(proposal_bytes + ENTRY_OVERHEAD));
-    if is_small(proposal_bytes) {
-        return needed as u64 <= left;
-    }
-    // One entry of the greatest size may be under way.
-    lag.is_some_and(|lag| lag <= 1) && (needed + BYTES_MAX) as u64 <= left
-}
 
 /// This manager's Raft node. Cheap to clone.
 #[derive(Clone)]
@@ -124,8 +82,8 @@ pub(crate) struct Consensus {
     pub(crate) timing: AdaptiveTiming,
     elections: Elections,
     /// Held while the membership or the leader is changed, so that only one such change runs at a time.
-    turn: Arc<Mutex<()>>,
-    confirmations: Arc<SharedAnswer<Result<u64, ProposeError>>>,
+    membership_lock: Arc<Mutex<()>>,
+    confirmations: Arc<SingleFlight<Result<u64, ProposeError>>>,
     /// The last entry in the log when this manager started.
     end_at_start: Option<LogId>,
     pub(crate) acknowledgements: Acknowledgements,
@@ -142,8 +100,8 @@ fn read_index(read: Option<LogId>, end_at_start: Option<LogId>, leader: LeaderId
 impl Consensus {
     /// Waits until no other change of the membership or the leader runs. The next change may start when the guard is
     /// dropped.
-    pub(crate) async fn turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().await
+    pub(crate) async fn membership_lock(&self) -> MutexGuard<'_, ()> {
+        self.membership_lock.lock().await
     }
 
     /// Replicates `bytes`, and returns the entry's index and the result of applying it. Waits for a quorum without a
@@ -152,7 +110,10 @@ impl Consensus {
         match self.raft.client_write(Proposed(bytes)).await {
             Ok(written) => Ok((written.log_id.index, written.data)),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => Err(self.not_leader(to.leader_node)),
-            Err(error) => Err(ProposeError::Stopped(error.to_string())),
+            Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
+                Err(ProposeError::Stopped(StopReason::Membership(Arc::new(error))))
+            }
+            Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(fatal.into())),
         }
     }
 
@@ -168,11 +129,11 @@ impl Consensus {
         self.confirmations.get(self.ask_quorum()).await
     }
 
-    /// Waits until everything that this leader has committed is applied here, without asking the others. Another manager
-    /// may lead already. A change that is committed in this term proves that none did before.
+    /// Waits until everything that this leader has committed is applied here, without asking the others. Another
+    /// manager may lead already. A change that is committed in this term proves that none did before.
     pub(crate) async fn apply_committed(&self) -> Result<(), ProposeError> {
         let committed = self.raft.with_raft_state(|state| state.committed).await;
-        let committed = committed.map_err(|error| ProposeError::Stopped(error.to_string()))?;
+        let committed = committed.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
         self.with_earlier_entries(committed).await.map(drop)
     }
 
@@ -192,26 +153,31 @@ impl Consensus {
                 Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
                     Err(ProposeError::NotLeader { leader: None })
                 }
-                Err(error) => Err(ProposeError::Stopped(error.to_string())),
+                Err(RaftError::Fatal(fatal)) => Err(ProposeError::Stopped(fatal.into())),
             };
         }
     }
 
-    /// Raft lets a leader go on in its term after an orderly stop, but it does not know yet which entries were committed
-    /// before. A read waits for all of them, because each may have been confirmed to a caller.
+    /// Raft lets a leader go on in its term after an orderly stop, but it does not know yet which entries were
+    /// committed before. A read waits for all of them, because each may have been confirmed to a caller.
     async fn with_earlier_entries(&self, read: Option<LogId>) -> Result<u64, ProposeError> {
         let leader = self.raft.server_metrics().borrow().vote.leader_id;
         let index = read_index(read, self.end_at_start, leader);
         let waited = self.raft.wait(None).applied_index_at_least(index, "entries of before the restart").await;
-        waited.map(|_| index.unwrap_or(0)).map_err(|error| ProposeError::Stopped(error.to_string()))
+        waited.map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))?;
+        Ok(index.unwrap_or(0))
     }
 
     /// The gRPC service that answers the Raft messages of the other managers until `stop`.
     pub(crate) fn service(&self, stop: CancellationToken) -> RaftServer<impl v1::raft_server::Raft> {
         let limit = wardroom_api::channel::MESSAGE_BYTES_MAX;
-        RaftServer::new(service::RaftHandler { consensus: self.clone(), stop, has_lost_entries: Arc::default() })
-            .max_decoding_message_size(limit)
-            .max_encoding_message_size(limit)
+        RaftServer::new(transport::service::RaftHandler {
+            consensus: self.clone(),
+            stop,
+            has_lost_entries: Arc::default(),
+        })
+        .max_decoding_message_size(limit)
+        .max_encoding_message_size(limit)
     }
 
     /// Whether Raft leads here in exactly that term. Write at once, with no await in between: losing the lead and
@@ -230,8 +196,10 @@ impl Consensus {
     /// Raft's current status.
     pub(crate) fn view(&self) -> RaftStatus {
         let running = self.raft.metrics().borrow().running_state.is_ok();
-        let (data, server) = (self.raft.data_metrics(), self.raft.server_metrics());
-        let (data, server) = (data.borrow().clone(), server.borrow().clone());
+        let data = self.raft.data_metrics();
+        let server = self.raft.server_metrics();
+        let data = data.borrow().clone();
+        let server = server.borrow().clone();
         let is_lost = self.elections.is_lost(&server.vote);
         RaftStatus::new(running, &data, &server, &self.log, is_lost)
     }
@@ -272,7 +240,7 @@ impl Consensus {
     /// How often a quorum was asked to confirm this leader.
     #[cfg(test)]
     pub(crate) fn confirmations(&self) -> u64 {
-        self.confirmations.asked.load(std::sync::atomic::Ordering::SeqCst)
+        self.confirmations.started.load(std::sync::atomic::Ordering::SeqCst)
     }
 
     /// Closes the log's files without writing the last commit mark, as after a kill.

@@ -7,23 +7,24 @@ use openraft::{Config, SnapshotPolicy};
 use wardroom_keys::SharedKeyring;
 use wardroom_log::{Cut, Identity, Log, LogOptions, RecoverError, SnapshotError, Snapshots};
 
-use super::Consensus;
-use super::acknowledgements::Acknowledgements;
-use super::disk_reserve::DiskReserve;
-use super::election_timer::Elections;
-use super::log_store::LogStore;
-use super::lost_entries::{self, LostEntries};
-use super::network::Network;
-use super::quorum_check::Silence;
-use super::snapshot_store::SnapshotStore;
-use super::state_machine::StateMachine;
-use super::timing::AdaptiveTiming;
-use super::types::{LogId, Raft, StorageError};
-use crate::channel_pool::ChannelPool;
+use crate::config::{ManagerConfig, Seams};
 use crate::failure::ManagerFailure;
-use crate::peer::ManagerStatuses;
+use crate::net::channel_pool::ChannelPool;
+use crate::raft::Consensus;
+use crate::raft::election::quorum_check::Silence;
+use crate::raft::election::timer::Elections;
+use crate::raft::election::timing::AdaptiveTiming;
+use crate::raft::recovery::lost_entries::{self, LostEntries};
+use crate::raft::stop_reason::StopReason;
+use crate::raft::storage::disk_reserve::DiskReserve;
+use crate::raft::storage::log_store::LogStore;
+use crate::raft::storage::snapshot_store::SnapshotStore;
+use crate::raft::storage::state_machine::StateMachine;
+use crate::raft::transport::acknowledgements::Acknowledgements;
+use crate::raft::transport::network::Network;
+use crate::raft::types::{LogId, Raft, StorageError};
 use crate::replica::Replica;
-use crate::{ManagerConfig, Seams};
+use crate::status_table::ManagerStatuses;
 
 /// Time for a snapshot to be sent and installed.
 const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(60);
@@ -34,7 +35,7 @@ const BATCH: u64 = 300;
 pub(crate) struct Opening {
     pub(crate) config: Arc<ManagerConfig>,
     pub(crate) keyring: Arc<SharedKeyring>,
-    pub(crate) links: ChannelPool,
+    pub(crate) channels: ChannelPool,
     pub(crate) replica: Replica,
     pub(crate) managers: ManagerStatuses,
     pub(crate) failure: ManagerFailure,
@@ -58,9 +59,9 @@ pub enum OpenError {
         "the timing settings are invalid ({0}); the heartbeat must be shorter than the shortest election timeout, \
          and that must be shorter than the longest"
     )]
-    Timing(String),
+    Timing(openraft::ConfigError),
     #[error("cannot start Raft from the log and the snapshot: {0}")]
-    Storage(String),
+    Storage(StopReason),
 }
 
 /// The log no longer has entries that only a missing snapshot holds: its file was removed, or replaced by an older one.
@@ -96,7 +97,7 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
     let silence = Silence::default();
     let network = Network {
         me,
-        links: opening.links,
+        channels: opening.channels,
         pause: Duration::from_millis(opening.config.timing.heartbeat_ms),
         timing: timing.clone(),
         managers: opening.managers,
@@ -107,7 +108,7 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
     };
     let end_at_start = log.head().last;
     let raft = Raft::new(me, Arc::new(config), network, log.clone(), machine).await;
-    let raft = raft.map_err(|fatal| OpenError::Storage(fatal.to_string()))?;
+    let raft = raft.map_err(|fatal| OpenError::Storage(fatal.into()))?;
     let consensus = Consensus {
         raft,
         log,
@@ -115,7 +116,7 @@ pub(crate) async fn open(opening: Opening) -> Result<Consensus, OpenError> {
         pending,
         timing,
         elections: Elections::new(),
-        turn: Arc::default(),
+        membership_lock: Arc::default(),
         confirmations: Arc::default(),
         end_at_start,
         acknowledgements,
@@ -135,7 +136,8 @@ pub(super) fn open_disk(
     seams: &Seams,
 ) -> Result<(Log, Snapshots), OpenError> {
     let identity = Identity { cluster: config.cluster_id.clone(), node: config.node_id.clone() };
-    let (disk, random) = (|| Arc::clone(&seams.disk), || Arc::clone(&seams.random));
+    let disk = || Arc::clone(&seams.disk);
+    let random = || Arc::clone(&seams.random);
     lost_entries::check_log_exists(&*seams.disk)?;
     let (log, cut) = Log::open(disk(), identity.clone(), Arc::clone(keyring), random(), LogOptions::default())?;
     if let Some(Cut { segment, offset, bytes }) = cut {
@@ -156,9 +158,8 @@ fn stores(opening: &Opening, timing: AdaptiveTiming) -> Result<(LogStore, Arc<Sn
     Ok((log.map_err(storage)?, snapshots))
 }
 
-#[allow(clippy::needless_pass_by_value)] // shaped for map_err
 fn storage(error: StorageError) -> OpenError {
-    OpenError::Storage(error.to_string())
+    OpenError::Storage(openraft::error::Fatal::StorageError(error).into())
 }
 
 fn settings(config: &ManagerConfig) -> Result<Config, OpenError> {
@@ -171,8 +172,8 @@ fn settings(config: &ManagerConfig) -> Result<Config, OpenError> {
         max_payload_entries: BATCH,
         snapshot_policy: SnapshotPolicy::Never, // `compaction` requests them
         max_in_snapshot_log_to_keep: config.kept_entries,
-        enable_elect: false, // `election_timer` starts elections
+        enable_elect: false, // `election::timer` starts elections
         ..Config::default()
     };
-    settings.validate().map_err(|error| OpenError::Timing(error.to_string()))
+    settings.validate().map_err(OpenError::Timing)
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::types::{LeaderId, Outcome};
+use crate::raft::types::{LeaderId, Outcome};
 
 /// The result of a proposal.
 #[derive(Clone, Debug)]
@@ -31,27 +31,27 @@ pub(crate) struct Pending(Arc<Mutex<Table>>);
 struct Table {
     /// The leader that wrote the last entry applied here.
     leader: LeaderId,
-    waiting: Vec<Waiting>,
+    waiting: Vec<PendingProposal>,
 }
 
-struct Waiting {
+struct PendingProposal {
     proposal: Arc<[u8]>,
     /// The leader that the proposal is sent to.
     leader: LeaderId,
-    tell: oneshot::Sender<CommitResult>,
+    sender: oneshot::Sender<CommitResult>,
 }
 
 impl Pending {
     /// Registers a proposal that is about to be sent to `leader`. No other leader accepts it.
     pub(crate) fn follow(&self, proposal: &Arc<[u8]>, leader: LeaderId) -> oneshot::Receiver<CommitResult> {
-        let (tell, fate) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         let mut table = self.0.lock();
         if table.leader > leader {
-            let _ = tell.send(CommitResult::Lost);
+            let _ = sender.send(CommitResult::Lost);
         } else {
-            table.waiting.push(Waiting { proposal: Arc::clone(proposal), leader, tell });
+            table.waiting.push(PendingProposal { proposal: Arc::clone(proposal), leader, sender });
         }
-        fate
+        result
     }
 
     /// Whether no proposal of this manager waits for its result.
@@ -64,10 +64,10 @@ impl Pending {
         let mut table = self.0.lock();
         table.leader = leader;
         // Equal proposals have an entry each, and only the first one may have changed something.
-        let mut is_told = false;
+        let mut is_matched = false;
         table.settle(|waiting| {
-            if !is_told && *waiting.proposal == *payload && !waiting.tell.is_closed() {
-                is_told = true;
+            if !is_matched && *waiting.proposal == *payload && !waiting.sender.is_closed() {
+                is_matched = true;
                 Some(CommitResult::Applied(index, outcome.clone()))
             } else {
                 (waiting.leader < leader).then_some(CommitResult::Lost)
@@ -85,15 +85,15 @@ impl Pending {
 }
 
 impl Table {
-    fn settle(&mut self, mut fate: impl FnMut(&Waiting) -> Option<CommitResult>) {
+    fn settle(&mut self, mut result: impl FnMut(&PendingProposal) -> Option<CommitResult>) {
         if self.waiting.is_empty() {
             return;
         }
         for waiting in std::mem::take(&mut self.waiting) {
-            match fate(&waiting) {
+            match result(&waiting) {
                 // Ignore the result: the proposer may have stopped waiting.
-                Some(fate) => drop(waiting.tell.send(fate)),
-                None if waiting.tell.is_closed() => {}
+                Some(result) => drop(waiting.sender.send(result)),
+                None if waiting.sender.is_closed() => {}
                 None => self.waiting.push(waiting),
             }
         }
@@ -121,23 +121,23 @@ mod tests {
     #[test]
     fn a_proposal_is_applied_even_if_a_later_leader_commits_it() {
         let pending = Pending::default();
-        let mut fate = pending.follow(&proposal("a"), leader(3));
+        let mut result = pending.follow(&proposal("a"), leader(3));
         apply(&pending, 3, 10, "b");
-        assert!(fate.try_recv().is_err(), "the entry belongs to another proposal");
+        assert!(result.try_recv().is_err(), "the entry belongs to another proposal");
         // The leader of term 3 crashed. The next leader commits the entries that were replicated.
         apply(&pending, 3, 11, "a");
         apply(&pending, 4, 12, "");
-        assert!(matches!(fate.try_recv(), Ok(CommitResult::Applied(11, _))));
+        assert!(matches!(result.try_recv(), Ok(CommitResult::Applied(11, _))));
     }
 
     #[test]
     fn each_of_two_equal_proposals_gets_the_result_of_its_own_entry() {
         let pending = Pending::default();
         drop(pending.follow(&proposal("a"), leader(3)));
-        let mut fates = [(); 2].map(|()| pending.follow(&proposal("a"), leader(3)));
+        let mut results = [(); 2].map(|()| pending.follow(&proposal("a"), leader(3)));
         apply(&pending, 3, 10, "a");
         apply(&pending, 3, 11, "a");
-        let indexes = fates.each_mut().map(|fate| match fate.try_recv() {
+        let indexes = results.each_mut().map(|result| match result.try_recv() {
             Ok(CommitResult::Applied(index, _)) => index,
             other => panic!("{other:?}"),
         });
@@ -147,7 +147,8 @@ mod tests {
     #[test]
     fn a_proposal_is_lost_with_the_first_entry_of_a_later_term() {
         let pending = Pending::default();
-        let (mut old, mut new) = (pending.follow(&proposal("a"), leader(3)), pending.follow(&proposal("b"), leader(4)));
+        let mut old = pending.follow(&proposal("a"), leader(3));
+        let mut new = pending.follow(&proposal("b"), leader(4));
         apply(&pending, 4, 12, "");
         assert!(matches!(old.try_recv(), Ok(CommitResult::Lost)));
         assert!(new.try_recv().is_err(), "its leader may still accept it");
@@ -157,8 +158,10 @@ mod tests {
 
     #[test]
     fn a_proposal_is_lost_with_the_first_entry_of_a_later_leader_in_the_same_term() {
-        let (pending, later) = (Pending::default(), LeaderId::new(5, 2));
-        let (mut old, mut new) = (pending.follow(&proposal("a"), leader(5)), pending.follow(&proposal("b"), later));
+        let pending = Pending::default();
+        let later = LeaderId::new(5, 2);
+        let mut old = pending.follow(&proposal("a"), leader(5));
+        let mut new = pending.follow(&proposal("b"), later);
         pending.applied(later, 12, &[], &Outcome::default());
         assert!(matches!(old.try_recv(), Ok(CommitResult::Lost)));
         assert!(new.try_recv().is_err(), "its leader may still accept it");
@@ -167,8 +170,8 @@ mod tests {
     #[test]
     fn a_proposal_covered_by_a_snapshot_has_an_unknown_result() {
         let pending = Pending::default();
-        let mut fate = pending.follow(&proposal("a"), leader(3));
+        let mut result = pending.follow(&proposal("a"), leader(3));
         pending.skipped(leader(3));
-        assert!(matches!(fate.try_recv(), Ok(CommitResult::Unknown)));
+        assert!(matches!(result.try_recv(), Ok(CommitResult::Unknown)));
     }
 }

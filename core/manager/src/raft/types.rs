@@ -1,7 +1,8 @@
 //! Declares the types that openraft is generic over.
 //!
 //! Payloads stay bytes, because Raft orders proposals without reading them. The serde derives below only satisfy
-//! openraft's bounds. The formats on disk and on the wire are in [`super::encode`] and [`super::wire`].
+//! openraft's bounds. The formats on disk and on the wire are in [`crate::raft::storage::encode`] and
+//! [`crate::raft::transport::wire`].
 
 use std::fmt;
 use std::future::Future;
@@ -14,6 +15,7 @@ use wardroom_log::SnapshotReader;
 use wardroom_state::State;
 use wardroom_state::refusal::Refusal;
 
+use crate::net::Peer;
 use crate::replica::Applied;
 
 openraft::declare_raft_types!(
@@ -37,20 +39,11 @@ pub(crate) type Vote = openraft::Vote<u64>;
 pub(crate) type Membership = openraft::Membership<u64, Peer>;
 pub(crate) type StoredMembership = openraft::StoredMembership<u64, Peer>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, Peer>;
-/// A change of the membership. `SetNodes` also changes addresses: two nodes under one id, of which openraft warns, cannot
-/// happen here, because a member proves its identity in the TLS handshake.
+/// A change of the membership. `SetNodes` also changes addresses: two nodes under one id, of which openraft warns,
+/// cannot happen here, because a member proves its identity in the TLS handshake.
 pub(crate) type MemberChange = openraft::ChangeMembers<u64, Peer>;
 pub(crate) type StorageError = openraft::StorageError<u64>;
 pub(crate) type StorageIoError = openraft::StorageIOError<u64>;
-
-/// A member in the replicated membership.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Peer {
-    /// `host:port` of its TLS port.
-    pub address: String,
-    /// The common name of its certificate. The machine that answers at `address` must prove this identity.
-    pub node_id: String,
-}
 
 /// An encoded `wardroom_state::command::Proposal`. It may hold sealed values, so Debug shows its length only.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,8 +73,8 @@ pub(crate) enum SnapshotData {
     InMemory(State),
 }
 
-/// openraft limits calls by timeouts that are fixed at the start. [`super::network`] sets deadlines that follow the disks
-/// instead, all of them shorter than this.
+/// openraft limits calls by timeouts that are fixed at the start. [`crate::raft::transport::network`] sets deadlines
+/// that follow the disks instead, all of them shorter than this.
 const CALL_MAX: Duration = Duration::from_secs(30);
 
 /// Tokio with longer timeouts.
@@ -128,7 +121,7 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::is_panic(error)
     }
 
-    /// openraft draws its own election timeout with it, which is not used; see [`super::election_timer`].
+    /// openraft draws its own election timeout with it, which is not used; see [`crate::raft::election::timer`].
     fn thread_rng() -> Self::ThreadLocalRng {
         TokioRuntime::thread_rng()
     }

@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 
 use wardroom_state::State;
-use wardroom_state::ids::{RotationId, SecretId};
-use wardroom_state::rotation::{Rotation, RotationPhase};
-use wardroom_state::secret::{Version, VersionState};
-use wardroom_state::service::{Grant, OnChange, Service, UpdateState};
-use wardroom_state::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::ids::{RotationId, SecretId};
+use wardroom_state::model::rotation::{Rotation, RotationPhase};
+use wardroom_state::model::secret::{Version, VersionState};
+use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState};
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
-use crate::reconcile::placement::is_displaced;
+use crate::placement::is_displaced;
 use crate::reconcile::settled::{has_health_check, is_watched};
 use crate::reconcile::slots::has_failed_value;
-use crate::reconcile::stale_values::replace_at_ms;
+use crate::stale_values::replace_at_ms;
 
 /// A service with the order of its changes at one time.
 pub(crate) struct ChangeOrder<'a> {
@@ -29,29 +29,31 @@ pub(crate) struct ChangeOrder<'a> {
 
 impl<'a> ChangeOrder<'a> {
     pub(crate) fn of(state: &'a State, service: &'a Service, now_ms: i64) -> Self {
-        let mut turn = Self { state, service, now_ms, held: BTreeMap::new(), waiting: BTreeMap::new() };
+        let mut change_order = Self { state, service, now_ms, held: BTreeMap::new(), waiting: BTreeMap::new() };
         let mut active: Option<&Rotation> = None;
         for rotation in rotations(state, service) {
             if rotation.phase == RotationPhase::RollingBack {
-                if turn.has_version_of(rotation) {
+                if change_order.has_version_of(rotation) {
                     active = Some(rotation);
                 }
             } else if rotation.paused {
-                turn.hold(rotation, None);
-            } else if let Some(update) = turn.blocking_update(rotation) {
-                turn.hold(rotation, Some(update));
+                change_order.hold(rotation, None);
+            } else if let Some(update) = change_order.blocking_update(rotation) {
+                change_order.hold(rotation, Some(update));
             } else if is_stepwise(service, rotation) {
                 match active {
                     Some(first) => {
-                        let (secret, service) = (state.secret_name(&first.secret), &service.spec.name);
-                        turn.hold(rotation, Some(format!("waits for the rotation of {secret} at service {service}")));
+                        let secret = state.secret_name(&first.secret);
+                        let service = &service.spec.name;
+                        change_order
+                            .hold(rotation, Some(format!("waits for the rotation of {secret} at service {service}")));
                     }
-                    None if turn.is_finished(rotation) => {}
+                    None if change_order.is_finished(rotation) => {}
                     None => active = Some(rotation),
                 }
             }
         }
-        turn
+        change_order
     }
 
     /// Lets a rotation wait. Without a previous version, new tasks get the new one.

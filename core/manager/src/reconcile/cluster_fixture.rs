@@ -4,23 +4,24 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_state::cluster::{Cluster, JoinToken};
 use wardroom_state::command::{
     Actor, Command, CreateSecret, NewVersion, Proposal, RotateSecret, UpdateRetention, UpdateSecret,
 };
 use wardroom_state::event::{Event, ObjectKey};
-use wardroom_state::ids::{ClusterId, NodeId, RotationId, SecretId, ServiceId, TaskId, VersionId};
-use wardroom_state::node::{Availability, Certificate, Node, NodeState, Role};
-use wardroom_state::rotation::{RotationCause, RotationPhase};
-use wardroom_state::secret::{Schedule, SealedValue, Template};
-use wardroom_state::service::{Grant, HealthCheck, Mode, OnChange, RollSettings, RunSpec, ServiceSpec};
-use wardroom_state::task::Task;
+use wardroom_state::model::cluster::{Cluster, JoinToken};
+use wardroom_state::model::ids::{ClusterId, NodeId, RotationId, SecretId, ServiceId, TaskId, VersionId};
+use wardroom_state::model::node::{Availability, Certificate, Node, NodeState, Role};
+use wardroom_state::model::rotation::{RotationCause, RotationPhase};
+use wardroom_state::model::secret::{Schedule, SealedValue, Template};
+use wardroom_state::model::service::{Grant, HealthCheck, Mode, OnChange, RollSettings, RunSpec, ServiceSpec};
+use wardroom_state::model::task::Task;
 use wardroom_state::{FORMAT, State};
 
-use crate::reconcile::agenda::{Agenda, Scope, decide_all};
+use crate::placement::Usage;
+use crate::reconcile::agenda::{Agenda, decide_all};
 use crate::reconcile::decision::Decision;
-use crate::reconcile::placement::Usage;
 use crate::replica::Changes;
+use crate::worklist::Scope;
 
 /// How the tasks' programs read their files, and whether their workers see the reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,27 +103,27 @@ impl TestCluster {
         Self::with_nodes(nodes)
     }
 
-    /// Creates two workers and the service `web` with these secrets. It watches its tasks for five seconds, and has run for
-    /// a minute.
+    /// Creates two workers and the service `web` with these secrets. It watches its tasks for five seconds, and has run
+    /// for a minute.
     pub(crate) fn with_web(
         programs: Programs,
         replicas: u32,
         grants: &[(&str, OnChange)],
         change: impl FnOnce(&mut ServiceSpec),
     ) -> Self {
-        let mut scene = Self { programs, ..Self::with_workers(2) };
+        let mut cluster = Self { programs, ..Self::with_workers(2) };
         for (secret, _) in grants {
-            scene.secret(secret);
+            cluster.secret(secret);
         }
         let grants = grants.iter().map(|(secret, on_change)| Self::grant(secret, on_change.clone()));
-        scene.service("web", Mode::Replicated(replicas), grants.collect());
-        scene.update("web", |spec| {
+        cluster.service("web", Mode::Replicated(replicas), grants.collect());
+        cluster.update("web", |spec| {
             spec.update.monitor_ms = 5_000;
             change(spec);
         });
-        scene.settle_in_time();
-        scene.wait_ms(60_000);
-        scene
+        cluster.settle_in_time();
+        cluster.wait_ms(60_000);
+        cluster
     }
 
     /// Creates managers `m1` at `m1:1` with Raft id 1 and so on, and worker `w1`.
@@ -133,7 +134,7 @@ impl TestCluster {
     }
 
     fn with_nodes(nodes: Vec<Node>) -> Self {
-        let cluster = Cluster {
+        let settings = Cluster {
             id: ClusterId::new("c1"),
             name: "test".into(),
             created_at_ms: 0,
@@ -154,7 +155,7 @@ impl TestCluster {
             refuse_env: false,
             version_index: 0,
         };
-        let mut scene = Self {
+        let mut cluster = Self {
             state: State::default(),
             now_ms: 1_000,
             programs: Programs::Unseen,
@@ -164,9 +165,9 @@ impl TestCluster {
             agenda: Agenda::default(),
             followed: 0,
         };
-        scene.apply(Command::Bootstrap { cluster, nodes });
-        scene.apply(Command::RaiseFormat { format: FORMAT });
-        scene
+        cluster.apply(Command::Bootstrap { cluster: settings, nodes });
+        cluster.apply(Command::RaiseFormat { format: FORMAT });
+        cluster
     }
 
     pub(crate) fn apply(&mut self, command: Command) {
@@ -313,7 +314,8 @@ impl TestCluster {
 
     /// Runs the task loop once.
     pub(crate) fn schedule(&mut self) -> Vec<Command> {
-        let (scope, usage) = (Scope::everything(&self.state), Usage::of(&self.state));
+        let scope = Scope::everything(&self.state);
+        let usage = Usage::of(&self.state);
         let mut ids = self.ids;
         let decision = super::tasks::decide(&self.state, &scope, &usage, self.now_ms, &mut || task_id(&mut ids));
         self.ids = ids;
@@ -322,7 +324,8 @@ impl TestCluster {
 
     /// Decides how tasks get their new files. No task may get a successor beside it.
     pub(crate) fn roll_out(&self) -> Decision {
-        let (scope, usage) = (Scope::everything(&self.state), Usage::of(&self.state));
+        let scope = Scope::everything(&self.state);
+        let usage = Usage::of(&self.state);
         let mut new_id = || unreachable!("no task gets a successor");
         super::rollout::decide(&self.state, &scope, &usage, self.now_ms, &mut new_id)
     }
@@ -330,7 +333,8 @@ impl TestCluster {
     /// Runs one round of the leader: the first loop that has something to change. The leader looks only at what has
     /// changed or is due. It must decide the same as if it looked at everything.
     pub(crate) fn round(&mut self) -> Vec<Command> {
-        let (mut ids, mut same_ids) = (self.ids, self.ids);
+        let mut ids = self.ids;
+        let mut same_ids = self.ids;
         let all = decide_all(&self.state, self.now_ms, &mut || task_id(&mut same_ids));
         let mut followed = self.followed;
         self.agenda.add(&self.state, &self.changes_after(&mut followed), self.now_ms);
@@ -366,7 +370,7 @@ impl TestCluster {
         for _ in 0..200 {
             self.rounds();
             let before = self.state.digest();
-            self.workers_obey();
+            self.run_workers();
             if self.state.digest() == before {
                 return;
             }

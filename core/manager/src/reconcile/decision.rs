@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use wardroom_state::State;
 use wardroom_state::command::{Command, NewTask, TaskChange};
-use wardroom_state::ids::{NodeId, ServiceId, TaskId};
-use wardroom_state::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
+use crate::placement::{Placement, Usage};
 use crate::reconcile::change_order::ChangeOrder;
-use crate::reconcile::placement::{Placement, Usage};
 
 /// Most bytes of items in one command. This is far below the limit of a proposal, and more than one task with all
 /// possible grants needs.
-const PORTION: usize = 512 * 1024;
+const BATCH_BYTES: usize = 512 * 1024;
 /// Bytes of an item besides its texts of variable length: ids, numbers and lengths.
 const ITEM: usize = 128;
 
@@ -66,14 +66,14 @@ impl Decision {
             TaskChange::Orphan { message, .. } | TaskChange::Wait { message, .. } => ITEM + message.len(),
             TaskChange::Desire { .. } | TaskChange::Place { .. } | TaskChange::Reap { .. } => ITEM,
         };
-        let portions = portions(changes, bytes).into_iter();
-        self.commands.extend(portions.map(|changes| Command::ChangeTasks { changes }));
+        let batches = batches(changes, bytes).into_iter();
+        self.commands.extend(batches.map(|changes| Command::ChangeTasks { changes }));
     }
 
     /// Does the same for new tasks.
     fn create_tasks(&mut self, tasks: Vec<NewTask>) {
-        let portions = portions(tasks, |task| ITEM + bytes_of(&task.files)).into_iter();
-        self.commands.extend(portions.map(|tasks| Command::CreateTasks { tasks }));
+        let batches = batches(tasks, |task| ITEM + bytes_of(&task.files)).into_iter();
+        self.commands.extend(batches.map(|tasks| Command::CreateTasks { tasks }));
     }
 }
 
@@ -91,7 +91,8 @@ pub(crate) struct TaskChanges<'a, 'f> {
 impl<'a, 'f> TaskChanges<'a, 'f> {
     /// `new_id` generates the ids of new tasks.
     pub(crate) fn new(state: &'a State, usage: &'a Usage, now_ms: i64, new_id: &'f mut dyn FnMut() -> TaskId) -> Self {
-        let (decision, placement) = (Decision::default(), Placement::new(state, usage));
+        let decision = Decision::default();
+        let placement = Placement::new(state, usage);
         Self { state, now_ms, decision, changes: Vec::new(), created: Vec::new(), placement, new_id }
     }
 
@@ -106,14 +107,14 @@ impl<'a, 'f> TaskChanges<'a, 'f> {
         }
     }
 
-    pub(crate) fn create(&mut self, turn: &ChangeOrder<'_>, slot: u32, node: Option<NodeId>) {
+    pub(crate) fn create(&mut self, change_order: &ChangeOrder<'_>, slot: u32, node: Option<NodeId>) {
         self.created.push(NewTask {
             id: (self.new_id)(),
-            service: turn.service.id.clone(),
+            service: change_order.service.id.clone(),
             slot,
-            generation: turn.service.generation,
+            generation: change_order.service.generation,
             node,
-            files: turn.files_for_new(),
+            files: change_order.files_for_new(),
         });
     }
 
@@ -130,31 +131,31 @@ fn bytes_of(files: &[SecretFile]) -> usize {
 }
 
 /// Splits the items into portions, in order, each as large as allowed.
-fn portions<T>(items: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
-    let mut portions: Vec<Vec<T>> = Vec::new();
+fn batches<T>(items: Vec<T>, bytes: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let mut batches: Vec<Vec<T>> = Vec::new();
     let mut left = 0;
     for item in items {
         let needed = bytes(&item);
-        match portions.last_mut() {
-            Some(portion) if needed <= left => {
-                portion.push(item);
+        match batches.last_mut() {
+            Some(batch) if needed <= left => {
+                batch.push(item);
                 left -= needed;
             }
             _ => {
-                portions.push(vec![item]);
-                left = PORTION.saturating_sub(needed);
+                batches.push(vec![item]);
+                left = BATCH_BYTES.saturating_sub(needed);
             }
         }
     }
-    portions
+    batches
 }
 
 #[cfg(test)]
 mod tests {
     use wardroom_state::command::{Actor, Proposal};
     use wardroom_state::encode_proposal;
-    use wardroom_state::ids::{SecretId, ServiceId, TaskId, VersionId};
-    use wardroom_state::service::OnChange;
+    use wardroom_state::model::ids::{SecretId, ServiceId, TaskId, VersionId};
+    use wardroom_state::model::service::OnChange;
 
     use super::*;
 
@@ -189,7 +190,7 @@ mod tests {
             slots.extend(tasks.iter().map(|task| task.slot));
             let actor = Actor { name: "system".into(), from: "local".into() };
             let encoded = encode_proposal(&Proposal { at_ms: i64::MAX, actor, command });
-            assert!(encoded.len() < PORTION, "{} bytes", encoded.len());
+            assert!(encoded.len() < BATCH_BYTES, "{} bytes", encoded.len());
         }
         assert_eq!(slots, (0..20).collect::<Vec<_>>(), "all of them, in order");
     }

@@ -10,8 +10,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::{Node, NodeState};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{Node, NodeState};
+
+use crate::context::sessions::Liveness;
 
 /// Heartbeats in a row that a worker may miss.
 const HEARTBEATS_MISSED_MAX: u32 = 3;
@@ -23,16 +25,6 @@ const REGISTRATION: Duration = Duration::from_secs(2);
 
 /// The message of a worker whose state is unknown.
 const NOT_HEARD: &str = "it has not reported to the new leader yet";
-
-/// When this leader last received a heartbeat from each worker.
-#[derive(Clone, Debug)]
-pub(crate) struct Liveness {
-    pub(crate) leading_since: Instant,
-    pub(crate) period: Duration,
-    /// The period before, and until when workers may still use it.
-    pub(crate) previous: Option<(Duration, Instant)>,
-    pub(crate) heard: BTreeMap<NodeId, Instant>,
-}
 
 impl Liveness {
     fn deadline(&self, node: &NodeId, seen: &FirstSeen) -> Instant {
@@ -75,12 +67,12 @@ impl FirstSeen {
     /// The workers at the start of a term.
     pub(crate) fn begin(state: &State, leading_since: Instant) -> Self {
         let mut seen = Self::default();
-        seen.look(state, leading_since);
+        seen.update(state, leading_since);
         seen
     }
 
     /// Adds workers that are new at `now`, and drops those that were removed.
-    pub(crate) fn look(&mut self, state: &State, now: Instant) {
+    pub(crate) fn update(&mut self, state: &State, now: Instant) {
         let seen = workers(state).map(|node| (node.id.clone(), self.0.get(&node.id).copied().unwrap_or(now)));
         self.0 = seen.collect();
     }
@@ -129,7 +121,7 @@ pub(crate) fn next(state: &State, liveness: &Liveness, seen: &FirstSeen) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatcher::sessions::Sessions;
+    use crate::context::sessions::Sessions;
     use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
     fn decide(state: &State, liveness: &Liveness, now: Instant) -> Vec<Command> {
@@ -163,10 +155,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_shorter_heartbeat_period_makes_no_worker_late_that_does_not_know_it() {
-        let (sessions, node) = (Sessions::default(), node_id("w1"));
+        let sessions = Sessions::default();
+        let node = node_id("w1");
         let _term = sessions.lead(Instant::now());
         sessions.register(&node, "a", Instant::now()).expect("this manager leads");
-        let (long, short) = (Duration::from_secs(5), Duration::from_secs(1));
+        let long = Duration::from_secs(5);
+        let short = Duration::from_secs(1);
         let late_after = |period| {
             let liveness = sessions.liveness(period).expect("this manager leads");
             liveness.deadline(&node, &FirstSeen::default()) - Instant::now()
@@ -183,42 +177,42 @@ mod tests {
 
     #[test]
     fn three_missed_heartbeats_make_a_worker_down() {
-        let scene = TestCluster::with_workers(2);
+        let cluster = TestCluster::with_workers(2);
         let start = Instant::now();
         let liveness = liveness(start, &[("w1", start), ("w2", start + PERIOD)]);
-        assert!(decide(&scene.state, &liveness, start + PERIOD * 3 - Duration::from_millis(1)).is_empty());
-        assert_eq!(down(&decide(&scene.state, &liveness, start + PERIOD * 3)), ["w1"]);
-        assert_eq!(next(&scene.state, &liveness), Some(start + PERIOD * 3));
+        assert!(decide(&cluster.state, &liveness, start + PERIOD * 3 - Duration::from_millis(1)).is_empty());
+        assert_eq!(down(&decide(&cluster.state, &liveness, start + PERIOD * 3)), ["w1"]);
+        assert_eq!(next(&cluster.state, &liveness), Some(start + PERIOD * 3));
     }
 
     #[test]
     fn a_new_leader_waits_twice_as_long() {
-        let scene = TestCluster::with_workers(1);
+        let cluster = TestCluster::with_workers(1);
         let start = Instant::now();
         let liveness = liveness(start, &[]);
-        assert!(down(&decide(&scene.state, &liveness, start + PERIOD * 5)).is_empty());
-        assert_eq!(down(&decide(&scene.state, &liveness, start + PERIOD * 6)), ["w1"]);
+        assert!(down(&decide(&cluster.state, &liveness, start + PERIOD * 5)).is_empty());
+        assert_eq!(down(&decide(&cluster.state, &liveness, start + PERIOD * 6)), ["w1"]);
     }
 
     #[test]
     fn a_worker_that_was_lost_with_the_leader_is_unknown_soon_and_then_down() {
-        let mut scene = TestCluster::with_workers(2);
+        let mut cluster = TestCluster::with_workers(2);
         let start = Instant::now();
         let silent = liveness(start, &[("w2", start)]);
         let soon = start + REGISTRATION;
-        assert_eq!(next(&scene.state, &silent), Some(soon));
-        assert!(decide(&scene.state, &silent, start + REGISTRATION / 2).is_empty());
-        let commands = decide(&scene.state, &silent, soon);
+        assert_eq!(next(&cluster.state, &silent), Some(soon));
+        assert!(decide(&cluster.state, &silent, start + REGISTRATION / 2).is_empty());
+        let commands = decide(&cluster.state, &silent, soon);
         assert_eq!(marked(&commands, NodeState::Unknown), ["w1"]);
         for command in commands {
-            scene.apply(command);
+            cluster.apply(command);
         }
-        assert!(decide(&scene.state, &silent, soon).is_empty(), "it is marked once");
+        assert!(decide(&cluster.state, &silent, soon).is_empty(), "it is marked once");
         // It registers after all, while it is being marked.
-        let back = decide(&scene.state, &liveness(start, &[("w1", soon), ("w2", soon)]), soon);
+        let back = decide(&cluster.state, &liveness(start, &[("w1", soon), ("w2", soon)]), soon);
         assert_eq!(marked(&back, NodeState::Ready), ["w1"]);
         let at_last = liveness(start, &[("w2", start + PERIOD * 6)]);
-        assert_eq!(down(&decide(&scene.state, &at_last, start + PERIOD * 6)), ["w1"]);
+        assert_eq!(down(&decide(&cluster.state, &at_last, start + PERIOD * 6)), ["w1"]);
     }
 
     #[test]
@@ -226,52 +220,52 @@ mod tests {
         let start = Instant::now();
         let liveness = liveness(start, &[("w1", start + PERIOD * 100)]);
         let mut seen = FirstSeen::begin(&TestCluster::with_workers(1).state, start);
-        let mut scene = TestCluster::with_workers(2);
-        scene.node_state("w2", NodeState::Unknown);
+        let mut cluster = TestCluster::with_workers(2);
+        cluster.node_state("w2", NodeState::Unknown);
         let joined = start + PERIOD * 99;
-        seen.look(&scene.state, joined);
+        seen.update(&cluster.state, joined);
         let late = joined + PERIOD * 6;
-        let at = |now: Instant| super::decide(&scene.state, &liveness, &seen, now);
+        let at = |now: Instant| super::decide(&cluster.state, &liveness, &seen, now);
         assert!(at(joined + PERIOD).is_empty());
-        assert_eq!(super::next(&scene.state, &liveness, &seen), Some(start + PERIOD * 103));
+        assert_eq!(super::next(&cluster.state, &liveness, &seen), Some(start + PERIOD * 103));
         let lost = at(late);
         assert_eq!(down(&lost), ["w1", "w2"]);
         let Some(Command::SetNodeState { message, .. }) = lost.last() else { panic!("{lost:?}") };
         assert_eq!(message, "heartbeat failure: none received since the node joined");
         // Another call does not restart the time of known workers. A worker that was removed counts as new when it
         // joins again.
-        seen.look(&scene.state, late);
-        assert_eq!(down(&super::decide(&scene.state, &liveness, &seen, late)), ["w1", "w2"]);
-        seen.look(&TestCluster::with_workers(1).state, late);
-        seen.look(&scene.state, late);
-        assert_eq!(down(&super::decide(&scene.state, &liveness, &seen, late)), ["w1"]);
+        seen.update(&cluster.state, late);
+        assert_eq!(down(&super::decide(&cluster.state, &liveness, &seen, late)), ["w1", "w2"]);
+        seen.update(&TestCluster::with_workers(1).state, late);
+        seen.update(&cluster.state, late);
+        assert_eq!(down(&super::decide(&cluster.state, &liveness, &seen, late)), ["w1"]);
     }
 
     #[test]
     fn only_managers_with_an_agent_must_send_heartbeats() {
-        let scene = TestCluster::with_workers_that(1, |node| node.runs_tasks = node.id == node_id("m1"));
+        let cluster = TestCluster::with_workers_that(1, |node| node.runs_tasks = node.id == node_id("m1"));
         let start = Instant::now();
-        let lost = decide(&scene.state, &liveness(start, &[]), start + PERIOD * 6);
+        let lost = decide(&cluster.state, &liveness(start, &[]), start + PERIOD * 6);
         assert_eq!(down(&lost), ["m1"]);
     }
 
     #[test]
     fn a_worker_that_is_down_is_ready_again_after_a_heartbeat() {
-        let mut scene = TestCluster::with_workers(1);
-        scene.node_state("w1", NodeState::Down);
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.node_state("w1", NodeState::Down);
         let start = Instant::now();
         let heard = liveness(start, &[("w1", start)]);
         let ready = Command::SetNodeState { node: node_id("w1"), state: NodeState::Ready, message: String::new() };
-        assert_eq!(decide(&scene.state, &heard, start + PERIOD), [ready]);
-        assert_eq!(decide(&scene.state, &heard, start + PERIOD * 3), []);
+        assert_eq!(decide(&cluster.state, &heard, start + PERIOD), [ready]);
+        assert_eq!(decide(&cluster.state, &heard, start + PERIOD * 3), []);
     }
 
     #[test]
     fn a_worker_that_is_down_is_not_marked_again() {
-        let mut scene = TestCluster::with_workers(1);
-        scene.node_state("w1", NodeState::Down);
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.node_state("w1", NodeState::Down);
         let start = Instant::now();
-        assert!(decide(&scene.state, &liveness(start, &[]), start + PERIOD * 60).is_empty());
-        assert_eq!(next(&scene.state, &liveness(start, &[])), None);
+        assert!(decide(&cluster.state, &liveness(start, &[]), start + PERIOD * 60).is_empty());
+        assert_eq!(next(&cluster.state, &liveness(start, &[])), None);
     }
 }

@@ -1,47 +1,28 @@
 //! Runs the leader's loops, which compare what is with what should be and propose changes.
 //!
 //! The loops run on the leader only, and start when a change is applied or a wait ends. They look at what the change
-//! concerns (`agenda.rs`), decide, propose, and decide again only once their own proposal is applied, so that nothing is
-//! proposed twice.
+//! concerns (`worklist/scope.rs`), decide, propose, and decide again only once their own proposal is applied, so that
+//! nothing is proposed twice.
 
 mod agenda;
 mod change_order;
-pub(crate) mod database_logins;
+#[cfg(test)]
+pub(crate) mod cluster_fixture;
 mod decision;
-mod due_secrets;
 mod lost_workers;
-pub(crate) mod placement;
 mod reaper;
 mod restart;
 mod retention;
-pub(crate) mod rollout;
+mod rollout;
 mod roots;
 mod rotation;
-pub(crate) mod runners;
-pub(crate) mod scheduled_rotations;
+mod runners;
 mod settled;
 mod slots;
-pub(crate) mod stale_values;
 mod tasks;
-mod timetable;
+#[cfg(test)]
+mod tests;
 mod update;
-
-#[cfg(test)]
-pub(crate) mod cluster_fixture;
-#[cfg(test)]
-mod reads_tests;
-#[cfg(test)]
-mod restart_tests;
-#[cfg(test)]
-mod rotation_tests;
-#[cfg(test)]
-mod steering_tests;
-#[cfg(test)]
-mod tasks_tests;
-#[cfg(test)]
-mod time_tests;
-#[cfg(test)]
-mod update_tests;
 #[cfg(test)]
 mod worker_fixture;
 
@@ -56,43 +37,43 @@ use wardroom_keys::failpoint::is_planted;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::event::ObjectKey;
-use wardroom_state::ids::TaskId;
-use wardroom_state::node::NodeState;
+use wardroom_state::model::ids::TaskId;
+use wardroom_state::model::node::NodeState;
 
 use crate::context::Context;
-use crate::dispatcher;
-use crate::propose_error::ProposeError;
-use crate::reconcile::agenda::{Agenda, Scope};
+use crate::context::sessions::heartbeat_ms;
+use crate::placement::Usage;
+use crate::raft::ProposeError;
+use crate::reconcile::agenda::Agenda;
 use crate::reconcile::decision::Decision;
-use crate::reconcile::placement::Usage;
 use crate::replica::{Applied, Changes, ScanThrottle};
-pub(crate) use lost_workers::Liveness;
+use crate::worklist::Scope;
 
 /// Pause after a failed proposal, because the state that it was based on is about to change.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How often a round looks at everything. So a dependency that `agenda.rs` does not know delays a service, but does not
-/// stop it for good. This needs no timer, because the loop wakes often to check the workers' heartbeats.
+/// How often a round looks at everything. So a dependency that `worklist/scope.rs` does not know delays a service, but
+/// does not stop it for good. This needs no timer, because the loop wakes often to check the workers' heartbeats.
 const FULL_ROUND: Duration = Duration::from_secs(600);
 
 /// Runs the loops for one term. Returns only if the replica is gone; the caller drops the future when the term ends.
 pub(crate) async fn lead(context: Context) {
     let context = &context;
     context.replica.read(|state| context.time.begin(state));
-    let _term = context.offices.sessions.lead(Instant::now());
+    let _term = context.tables.sessions.lead(Instant::now());
     let mut applied = context.replica.subscribe();
     let mut corrections = context.time.corrections();
     let mut leader = Leader::default();
     let mut changes = Changes::everything();
-    let mut pace = ScanThrottle::default();
+    let mut throttle = ScanThrottle::default();
     let mut full_round = Instant::now() + FULL_ROUND;
     loop {
-        pace.wait().await;
+        throttle.wait().await;
         if full_round <= Instant::now() {
             changes.everything = true;
             full_round = Instant::now() + FULL_ROUND;
         }
         let round = leader.decide(context, &mut changes, &mut applied);
-        pace.looked(round.objects);
+        throttle.record_scan(round.objects);
         let mut again = round.again;
         if !round.commands.is_empty() {
             if propose_all(context, round.commands).await {
@@ -161,12 +142,12 @@ impl Leader {
 
     /// Marks workers as down, unknown or ready. Without such a change, sets when to look again.
     fn lost_workers(&mut self, context: &Context, state: &State, now: Instant) -> Vec<Command> {
-        let period = Duration::from_millis(dispatcher::heartbeat_ms(state));
-        let Some(liveness) = context.offices.sessions.liveness(period) else {
+        let period = Duration::from_millis(heartbeat_ms(state));
+        let Some(liveness) = context.tables.sessions.liveness(period) else {
             return Vec::new();
         };
         let seen = self.seen.get_or_insert_with(|| FirstSeen::begin(state, liveness.leading_since));
-        seen.look(state, now);
+        seen.update(state, now);
         let lost = lost_workers::decide(state, &liveness, seen, now);
         self.workers_again = if lost.is_empty() { lost_workers::next(state, &liveness, seen) } else { Some(now) };
         lost
@@ -189,7 +170,9 @@ fn loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &mut 
         &|| roots::decide(state, now_ms),
         &|| runners::decide(state, now_ms),
     ];
-    let (mut commands, mut progress, mut waits) = (Vec::new(), Vec::new(), Decision::default());
+    let mut commands = Vec::new();
+    let mut progress = Vec::new();
+    let mut waits = Decision::default();
     for decide in loops {
         let mut decision = decide();
         // The progress of a rotation changes with each receipt, so the other loops must not wait until it is recorded.
@@ -209,7 +192,7 @@ async fn propose_all(context: &Context, commands: Vec<Command>) -> bool {
     for command in commands {
         if let Command::SetNodeState { node, state: NodeState::Down, .. } = &command {
             // A worker that was only slow then has to register again, which makes it ready again.
-            context.offices.sessions.drop_node(node);
+            context.tables.sessions.drop_node(node);
         }
         match context.proposer.propose_as_system(command).await {
             Ok(_) => {}

@@ -5,19 +5,24 @@ use std::collections::BTreeMap;
 
 use wardroom_state::State;
 use wardroom_state::command::{Command, TaskChange};
-use wardroom_state::ids::{NodeId, ServiceId};
-use wardroom_state::service::Service;
-use wardroom_state::task::{Task, TaskState};
+use wardroom_state::model::ids::{NodeId, ServiceId};
+use wardroom_state::model::service::Service;
+use wardroom_state::model::task::{Task, TaskState};
 
-use crate::reconcile::agenda::Scope;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::ATTEMPTS_COUNTED;
+use crate::worklist::Scope;
 
 /// Ended tasks kept for each slot if the cluster has no setting.
 const HISTORY: u32 = 5;
 
 /// A slot of a replicated service, or a node of a global one.
-type Place<'a> = (&'a ServiceId, u32, Option<&'a NodeId>);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Place<'a> {
+    service: &'a ServiceId,
+    slot: u32,
+    node: Option<&'a NodeId>,
+}
 
 pub(crate) fn decide(state: &State, scope: &Scope) -> Decision {
     let kept = state.cluster().map_or(HISTORY, |cluster| cluster.task_history);
@@ -30,10 +35,10 @@ pub(crate) fn decide(state: &State, scope: &Scope) -> Decision {
             changes.extend(reap(state, task));
         } else {
             let node = if task.slot == 0 { task.node.as_ref() } else { None };
-            by_place.entry((&task.service, task.slot, node)).or_default().push(task);
+            by_place.entry(Place { service: &task.service, slot: task.slot, node }).or_default().push(task);
         }
     }
-    for ((service, ..), mut ended) in by_place {
+    for (Place { service, .. }, mut ended) in by_place {
         ended.sort_by_key(|task| std::cmp::Reverse((task.created_at_ms, &task.id)));
         let kept = kept.max(attempts(state, service));
         changes.extend(ended.into_iter().skip(kept).filter_map(|task| reap(state, task)));

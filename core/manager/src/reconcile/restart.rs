@@ -1,7 +1,10 @@
 //! Decides whether and when an ended task is replaced, by the service's restart policy.
 
-use wardroom_state::service::{RestartCondition, RestartPolicy};
-use wardroom_state::task::{Task, TaskState};
+use std::time::Duration;
+
+use wardroom_api::Backoff;
+use wardroom_state::model::service::{RestartCondition, RestartPolicy};
+use wardroom_state::model::task::{Task, TaskState};
 
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::slots::{ServiceSlot, has_failed, has_failed_version};
@@ -22,7 +25,8 @@ pub(crate) enum Restart {
 impl ChangeOrder<'_> {
     /// When the next task of a slot without one may start.
     pub(crate) fn restart(&self, place: &ServiceSlot<'_>) -> Restart {
-        let (service, ended) = (self.service, place.ended());
+        let service = self.service;
+        let ended = place.ended();
         let Some(last) = ended.first().copied() else {
             return Restart::Now;
         };
@@ -98,7 +102,8 @@ fn delay_ms(policy: &RestartPolicy, own: &[&Task]) -> u64 {
         has_failed(task) && ran_ms < LONGEST_MS.max(policy.delay_ms)
     };
     let row = own.iter().take_while(brief).count();
-    let doublings = u32::try_from(row.saturating_sub(1)).unwrap_or(u32::MAX).min(20);
-    let grown = policy.delay_ms.saturating_mul(1 << doublings);
-    grown.min(LONGEST_MS.max(policy.delay_ms))
+    let earlier_failures = u32::try_from(row.saturating_sub(1)).unwrap_or(u32::MAX);
+    let first = Duration::from_millis(policy.delay_ms);
+    let backoff = Backoff::new(first, first.max(Duration::from_millis(LONGEST_MS)));
+    u64::try_from(backoff.pause_after(earlier_failures).as_millis()).unwrap_or(u64::MAX)
 }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::ids::SecretId;
-use wardroom_state::rotation::{Rotation, RotationPhase};
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::rotation::{Rotation, RotationPhase};
+use wardroom_state::model::secret::ExpiringVersion;
 
-use crate::reconcile::agenda::Scope;
 use crate::reconcile::decision::Decision;
+use crate::worklist::Scope;
 
 /// Returns the command that destroys the version that the rotation replaced, once every task has proven the new one.
 fn replaced(state: &State, rotation: &Rotation) -> Option<Command> {
@@ -30,7 +31,7 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     let erasing = rotations.filter(|rotation| state.erases_old(&rotation.id));
     decision.commands.extend(erasing.filter_map(|rotation| replaced(state, rotation)));
     let mut over: BTreeMap<&SecretId, BTreeSet<u32>> = BTreeMap::new();
-    for (end_ms, secret, version) in state.expiring_versions() {
+    for &ExpiringVersion { end_ms, ref secret, version } in state.expiring_versions() {
         if end_ms > now_ms {
             decision.again_at(end_ms);
             break;
@@ -50,7 +51,7 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
 #[cfg(test)]
 mod tests {
     use wardroom_state::command::UpdateRetention;
-    use wardroom_state::service::{Grant, Mode, OnChange};
+    use wardroom_state::model::service::{Grant, Mode, OnChange};
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
@@ -59,8 +60,8 @@ mod tests {
         super::decide(state, &Scope::everything(state), now_ms)
     }
 
-    fn keep(scene: &mut TestCluster, ms: u64) {
-        scene.apply(Command::UpdateRetention(UpdateRetention {
+    fn keep(cluster: &mut TestCluster, ms: u64) {
+        cluster.apply(Command::UpdateRetention(UpdateRetention {
             secret: SecretId::new("db"),
             keep_ms: Some(ms),
             schedule: None,
@@ -78,52 +79,52 @@ mod tests {
 
     #[test]
     fn a_version_is_destroyed_only_after_its_retention_time() {
-        let mut scene = TestCluster::with_workers(1);
-        scene.secret("db");
-        scene.rotate("db");
-        scene.rotate("db");
-        assert_eq!(decide(&scene.state, i64::MAX), Decision::default(), "there is no retention time");
-        keep(&mut scene, 60_000);
-        let since = |number: u32| scene.state.secrets()[&SecretId::new("db")].versions[&number].state_since_ms;
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.secret("db");
+        cluster.rotate("db");
+        cluster.rotate("db");
+        assert_eq!(decide(&cluster.state, i64::MAX), Decision::default(), "there is no retention time");
+        keep(&mut cluster, 60_000);
+        let since = |number: u32| cluster.state.secrets()[&SecretId::new("db")].versions[&number].state_since_ms;
         let first = since(1) + 60_000;
-        let early = decide(&scene.state, first - 1);
+        let early = decide(&cluster.state, first - 1);
         assert_eq!((destroyed(&early), early.again_at_ms), (vec![], Some(first)));
         // The running rotation would return to version 2.
-        assert_eq!(destroyed(&decide(&scene.state, since(2) + 60_000)), [1]);
-        let late = decide(&scene.state, since(2) + 60_000);
-        scene.carry_out(late);
-        let after = decide(&scene.state, i64::MAX);
+        assert_eq!(destroyed(&decide(&cluster.state, since(2) + 60_000)), [1]);
+        let late = decide(&cluster.state, since(2) + 60_000);
+        cluster.carry_out(late);
+        let after = decide(&cluster.state, i64::MAX);
         assert_eq!(after, Decision::default(), "the end of the rotation triggers the next decision");
     }
 
     #[test]
     fn a_replaced_version_is_destroyed_once_every_task_has_proven_the_new_one() {
-        let mut scene = TestCluster::with_workers(1);
-        scene.secret("db");
-        scene.rotate("db");
-        let rotation = scene.state.rotations().keys().next().expect("a rotation runs").clone();
-        scene.apply(Command::EraseOld { rotation: rotation.clone() });
-        assert_eq!(decide(&scene.state, 0), Decision::default(), "the rotation may still return to it");
-        scene.apply(Command::AdvanceRotation {
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.secret("db");
+        cluster.rotate("db");
+        let rotation = cluster.state.rotations().keys().next().expect("a rotation runs").clone();
+        cluster.apply(Command::EraseOld { rotation: rotation.clone() });
+        assert_eq!(decide(&cluster.state, 0), Decision::default(), "the rotation may still return to it");
+        cluster.apply(Command::AdvanceRotation {
             rotation,
             phase: RotationPhase::Done,
             progress: Vec::new(),
             message: String::new(),
         });
-        let decision = decide(&scene.state, 0);
+        let decision = decide(&cluster.state, 0);
         assert_eq!(destroyed(&decision), [1]);
-        scene.carry_out(decision);
-        assert_eq!(decide(&scene.state, 0), Decision::default());
+        cluster.carry_out(decision);
+        assert_eq!(decide(&cluster.state, 0), Decision::default());
     }
 
     #[test]
     fn a_pinned_version_is_never_destroyed() {
-        let mut scene = TestCluster::with_workers(1);
-        scene.secret("db");
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.secret("db");
         let pinned = Grant { pinned: Some(1), ..TestCluster::grant("db", OnChange::Swap) };
-        scene.service("old", Mode::Replicated(1), vec![pinned]);
-        scene.rotate("db");
-        keep(&mut scene, 1);
-        assert_eq!(decide(&scene.state, i64::MAX), Decision::default());
+        cluster.service("old", Mode::Replicated(1), vec![pinned]);
+        cluster.rotate("db");
+        keep(&mut cluster, 1);
+        assert_eq!(decide(&cluster.state, i64::MAX), Decision::default());
     }
 }

@@ -2,18 +2,18 @@
 //! in all tasks at once. The others wait until the tasks changed before them are healthy.
 
 use wardroom_state::State;
-use wardroom_state::ids::TaskId;
-use wardroom_state::secret::VersionState;
-use wardroom_state::service::{RollOrder, RollSettings, UpdateState};
-use wardroom_state::task::{Task, TaskState};
+use wardroom_state::model::ids::TaskId;
+use wardroom_state::model::secret::VersionState;
+use wardroom_state::model::service::{RollOrder, RollSettings, UpdateState};
+use wardroom_state::model::task::{Task, TaskState};
 
-use crate::reconcile::agenda::Scope;
+use crate::placement::Usage;
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::{Decision, TaskChanges};
-use crate::reconcile::placement::Usage;
 use crate::reconcile::restart::Restart;
 use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed_version};
-use crate::reconcile::stale_values::uses_failed_version;
+use crate::stale_values::uses_failed_version;
+use crate::worklist::Scope;
 
 pub(crate) fn decide(
     state: &State,
@@ -31,48 +31,48 @@ pub(crate) fn decide(
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    fn roll(&mut self, turn: &ChangeOrder<'a>) {
+    fn roll(&mut self, change_order: &ChangeOrder<'a>) {
         let mut waits = false;
-        for task in turn.live() {
-            let files = turn.files_to_change_now(task);
-            waits |= turn.needs_step(task);
-            if let Some(at_ms) = turn.replace_at_ms(task).filter(|at_ms| *at_ms > self.now_ms) {
+        for task in change_order.live() {
+            let files = change_order.files_to_change_now(task);
+            waits |= change_order.needs_step(task);
+            if let Some(at_ms) = change_order.replace_at_ms(task).filter(|at_ms| *at_ms > self.now_ms) {
                 self.decision.again_at(at_ms);
             }
             self.give(task, files);
         }
         if waits {
-            self.change_next_tasks(turn);
+            self.change_next_tasks(change_order);
         }
     }
 
     /// Changes as many tasks as the parallelism allows. Tasks that do not run go first, because changing them costs no
     /// capacity.
-    fn change_next_tasks(&mut self, turn: &ChangeOrder<'a>) {
-        let pace = RolloutSettings::of(turn);
-        let stands = slot_progress(turn, &pace, &mut self.decision);
-        let at_once = match pace.settings.parallelism {
+    fn change_next_tasks(&mut self, change_order: &ChangeOrder<'a>) {
+        let rollout = RolloutSettings::of(change_order);
+        let slots_progress = slot_progress(change_order, &rollout, &mut self.decision);
+        let at_once = match rollout.settings.parallelism {
             0 => usize::MAX,
             some => usize::try_from(some).unwrap_or(usize::MAX),
         };
-        let taken = stands.iter().filter(|stand| self.takes_room(stand, &pace)).count();
-        let todo = stands.iter().filter_map(|stand| match stand {
-            SlotProgress::Todo(task) if may_step(turn, task) => Some(*task),
+        let taken = slots_progress.iter().filter(|progress| self.takes_room(progress, &rollout)).count();
+        let todo = slots_progress.iter().filter_map(|progress| match progress {
+            SlotProgress::Todo(task) if may_step(change_order, task) => Some(*task),
             _ => None,
         });
         let mut todo: Vec<&Task> = todo.collect();
         todo.sort_by_key(|task| (task.status.state == TaskState::Running, task.slot, &task.id));
         for task in todo.into_iter().take(at_once.saturating_sub(taken)) {
-            self.step(turn, pace.settings.order, task);
+            self.step(change_order, rollout.settings.order, task);
         }
     }
 
     /// Whether a slot counts against the parallelism: its change is not finished, or the delay after it is not over.
-    fn takes_room(&mut self, stand: &SlotProgress<'_>, pace: &RolloutSettings) -> bool {
-        match stand {
+    fn takes_room(&mut self, progress: &SlotProgress<'_>, rollout: &RolloutSettings) -> bool {
+        match progress {
             SlotProgress::UnderWay => true,
-            SlotProgress::Well(since_ms) | SlotProgress::Watched(since_ms) if *since_ms > 0 && !pace.returning => {
-                let over_ms = since_ms.saturating_add_unsigned(pace.settings.delay_ms);
+            SlotProgress::Well(since_ms) | SlotProgress::Watched(since_ms) if *since_ms > 0 && !rollout.returning => {
+                let over_ms = since_ms.saturating_add_unsigned(rollout.settings.delay_ms);
                 if over_ms > self.now_ms {
                     self.decision.again_at(over_ms);
                 }
@@ -82,39 +82,39 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    fn step(&mut self, turn: &ChangeOrder<'a>, order: RollOrder, task: &Task) {
-        if !turn.is_outdated(task) {
-            return self.give(task, turn.in_place(task));
+    fn step(&mut self, change_order: &ChangeOrder<'a>, order: RollOrder, task: &Task) {
+        if !change_order.is_outdated(task) {
+            return self.give(task, change_order.in_place(task));
         }
         let starts_first = order == RollOrder::StartFirst && task.status.state == TaskState::Running;
-        if !(starts_first && turn.is_complete() && self.start_successor(turn, task)) {
+        if !(starts_first && change_order.is_complete() && self.start_successor(change_order, task)) {
             self.desire(task, TaskState::Shutdown);
         }
     }
 
     /// Starts a successor beside the previous task. [`super::tasks`] ends the previous task once the successor is
     /// healthy. Returns `false` if previous tasks occupy the ports on all suitable nodes.
-    fn start_successor(&mut self, turn: &ChangeOrder<'a>, task: &Task) -> bool {
-        let has_ports = turn.service.spec.run.ports.iter().any(|port| port.published != 0);
+    fn start_successor(&mut self, change_order: &ChangeOrder<'a>, task: &Task) -> bool {
+        let has_ports = change_order.service.spec.run.ports.iter().any(|port| port.published != 0);
         let node = match task.slot {
             0 if has_ports => None,
             0 => task.node.clone(),
-            _ => self.placement.pick(turn.service),
+            _ => self.placement.pick(change_order.service),
         };
         if node.is_none() && has_ports {
             return false;
         }
-        self.create(turn, task.slot, node);
+        self.create(change_order, task.slot, node);
         true
     }
 }
 
 /// Whether a task may be changed now. A task that runs once is never replaced. A paused update replaces only tasks that
 /// use a failed version.
-fn may_step(turn: &ChangeOrder<'_>, task: &Task) -> bool {
-    let is_dangerous = || has_failed_version(turn.state, task) || uses_failed_version(turn.state, task);
-    let stays = turn.service.spec.one_off || turn.service.is_paused() && !is_dangerous();
-    !(stays && turn.is_outdated(task))
+fn may_step(change_order: &ChangeOrder<'_>, task: &Task) -> bool {
+    let is_dangerous = || has_failed_version(change_order.state, task) || uses_failed_version(change_order.state, task);
+    let stays = change_order.service.spec.one_off || change_order.service.is_paused() && !is_dangerous();
+    !(stays && change_order.is_outdated(task))
 }
 
 #[derive(Clone, Copy)]
@@ -142,83 +142,84 @@ pub(crate) struct RolloutSettings {
     monitor_ms: u64,
     /// Whether the next task is replaced as soon as the previous one runs. Like Docker, the roll-out then watches the
     /// replaced task meanwhile. A file that changes in place must first be watched, before other tasks get it.
-    goes_on: bool,
+    continues: bool,
     /// Whether all tasks return to a version that was healthy before.
     returning: bool,
 }
 
 impl RolloutSettings {
-    pub(crate) fn of(turn: &ChangeOrder<'_>) -> Self {
-        let service = turn.service;
+    pub(crate) fn of(change_order: &ChangeOrder<'_>) -> Self {
+        let service = change_order.service;
         let status = service.update_status.as_ref();
         let rolls =
             status.filter(|status| matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted));
-        let goes_back = rolls.is_some_and(|status| status.state == UpdateState::RollbackStarted);
-        let failed_at_ms = failed_at_ms(turn);
-        let settings = if goes_back || failed_at_ms.is_some() { service.spec.rollback } else { service.spec.update };
+        let is_rollback = rolls.is_some_and(|status| status.state == UpdateState::RollbackStarted);
+        let failed_at_ms = failed_at_ms(change_order);
+        let settings = if is_rollback || failed_at_ms.is_some() { service.spec.rollback } else { service.spec.update };
         Self {
             settings,
             began_ms: failed_at_ms.or(rolls.map(|status| status.started_at_ms)).unwrap_or(0),
             // A value that was healthy before need not be watched again.
             monitor_ms: if failed_at_ms.is_some() { 0 } else { settings.monitor_ms },
-            goes_on: rolls.is_some() && failed_at_ms.is_none(),
+            continues: rolls.is_some() && failed_at_ms.is_none(),
             returning: failed_at_ms.is_some(),
         }
     }
 }
 
 /// When the failed version was marked as failed, if a task of the service still has one.
-fn failed_at_ms(turn: &ChangeOrder<'_>) -> Option<i64> {
-    let versions =
-        turn.live().flat_map(|task| &task.files).filter_map(|file| turn.state.version(&file.secret, file.version));
+fn failed_at_ms(change_order: &ChangeOrder<'_>) -> Option<i64> {
+    let versions = change_order
+        .live()
+        .flat_map(|task| &task.files)
+        .filter_map(|file| change_order.state.version(&file.secret, file.version));
     let failed = versions.filter(|version| version.state == VersionState::Failed);
     failed.map(|version| version.state_since_ms).min()
 }
 
 /// Determines the progress of every slot, and adds to `decision` when to decide again.
 pub(crate) fn slot_progress<'a>(
-    turn: &ChangeOrder<'a>,
-    pace: &RolloutSettings,
+    change_order: &ChangeOrder<'a>,
+    rollout: &RolloutSettings,
     decision: &mut Decision,
 ) -> Vec<SlotProgress<'a>> {
-    turn.slots().iter().map(|place| stand(turn, pace, place, decision)).collect()
+    change_order.slots().iter().map(|place| progress(change_order, rollout, place, decision)).collect()
 }
 
-fn stand<'a>(
-    turn: &ChangeOrder<'a>,
+fn progress<'a>(
+    change_order: &ChangeOrder<'a>,
     rate: &RolloutSettings,
     place: &ServiceSlot<'a>,
     decision: &mut Decision,
 ) -> SlotProgress<'a> {
-    let failed = || place.tasks.iter().any(|task| failed_since(turn, task, rate.began_ms));
+    let failed = || place.tasks.iter().any(|task| failed_since(change_order, task, rate.began_ms));
     let best = |task: &&Task| (task.status.state, task.created_at_ms, task.id.clone());
-    let (todo, done): (Vec<&Task>, Vec<&Task>) = place.live().partition(|task| turn.needs_step(task));
+    let (todo, done): (Vec<&Task>, Vec<&Task>) = place.live().partition(|task| change_order.needs_step(task));
     if let Some(task) = done.into_iter().max_by_key(best) {
-        let settled = turn.settled_at_ms(task, rate.began_ms, rate.monitor_ms);
-        let goes_on = rate.goes_on && task.created_at_ms >= rate.began_ms;
+        let settled = change_order.settled_at_ms(task, rate.began_ms, rate.monitor_ms);
+        let continues = rate.continues && task.created_at_ms >= rate.began_ms;
         let runs_since = |at_ms: i64| match i64::try_from(rate.monitor_ms) {
-            Ok(monitor_ms) if goes_on && at_ms > 0 => at_ms.saturating_sub(monitor_ms),
+            Ok(monitor_ms) if continues && at_ms > 0 => at_ms.saturating_sub(monitor_ms),
             _ => at_ms,
         };
         return match settled {
-            Some(at_ms) if at_ms <= turn.now_ms => SlotProgress::Well(runs_since(at_ms)),
+            Some(at_ms) if at_ms <= change_order.now_ms => SlotProgress::Well(runs_since(at_ms)),
             _ if failed() => SlotProgress::Failed,
             // A returning task may wait long for a node. The other tasks must not keep the failed version until then.
             None if rate.returning && task.node.is_none() => SlotProgress::Failed,
             None => SlotProgress::UnderWay,
             Some(at_ms) => {
                 decision.again_at(at_ms);
-                if goes_on { SlotProgress::Watched(runs_since(at_ms)) } else { SlotProgress::UnderWay }
+                if continues { SlotProgress::Watched(runs_since(at_ms)) } else { SlotProgress::UnderWay }
             }
         };
     }
     if let Some(task) = todo.into_iter().max_by_key(best) {
         // A successor that failed beside this task is retried after its restart delay.
-        let again = place
-            .ended()
-            .first()
-            .is_some_and(|ended| ended.created_at_ms > task.created_at_ms && failed_since(turn, ended, rate.began_ms));
-        return match turn.restart(place) {
+        let again = place.ended().first().is_some_and(|ended| {
+            ended.created_at_ms > task.created_at_ms && failed_since(change_order, ended, rate.began_ms)
+        });
+        return match change_order.restart(place) {
             Restart::At(at_ms) if again => {
                 decision.again_at(at_ms);
                 SlotProgress::Failed
@@ -230,7 +231,7 @@ fn stand<'a>(
     if place.is_stopping() {
         return SlotProgress::UnderWay;
     }
-    match turn.restart(place) {
+    match change_order.restart(place) {
         Restart::Never => SlotProgress::Over,
         _ if failed() => SlotProgress::Failed,
         _ => SlotProgress::UnderWay,
@@ -239,8 +240,8 @@ fn stand<'a>(
 
 /// Whether a task of the current generation has failed since `began_ms`. Failures with a rolled-back version do not
 /// count.
-fn failed_since(turn: &ChangeOrder<'_>, task: &Task, began_ms: i64) -> bool {
-    let current = task.generation == turn.service.generation && began_ms > 0;
-    let has_failed = has_ended_early(turn.service, task) && task.status.since_ms >= began_ms;
-    current && has_failed && !has_failed_version(turn.state, task)
+fn failed_since(change_order: &ChangeOrder<'_>, task: &Task, began_ms: i64) -> bool {
+    let current = task.generation == change_order.service.generation && began_ms > 0;
+    let has_failed = has_ended_early(change_order.service, task) && task.status.since_ms >= began_ms;
+    current && has_failed && !has_failed_version(change_order.state, task)
 }

@@ -31,9 +31,9 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_state::cluster::JoinToken;
     use wardroom_state::command::RotateRoot;
-    use wardroom_state::node::Certificate;
+    use wardroom_state::model::cluster::JoinToken;
+    use wardroom_state::model::node::Certificate;
 
     use super::*;
     use crate::reconcile::cluster_fixture::{TestCluster, node_id};
@@ -48,15 +48,15 @@ mod tests {
         }
     }
 
-    fn renew(scene: &mut TestCluster, node: &str, issuer: &str) {
-        scene.apply(Command::SetCertificate { node: node_id(node), certificate: certificate(issuer, node) });
+    fn renew(cluster: &mut TestCluster, node: &str, issuer: &str) {
+        cluster.apply(Command::SetCertificate { node: node_id(node), certificate: certificate(issuer, node) });
     }
 
     fn rotated() -> TestCluster {
-        let mut scene =
+        let mut cluster =
             TestCluster::with_workers_that(1, |node| node.certificate = certificate("k1", node.id.as_str()));
         let token = |byte| JoinToken { digest: [byte; 32], sealed_secret: vec![byte], ..JoinToken::default() };
-        scene.apply(Command::RotateRoot(RotateRoot {
+        cluster.apply(Command::RotateRoot(RotateRoot {
             root_certificate: "second".into(),
             root_fingerprint: "f2".into(),
             root_key_id: "k2".into(),
@@ -67,29 +67,29 @@ mod tests {
             manager_token: token(2),
             expected: None,
         }));
-        scene
+        cluster
     }
 
     #[test]
     fn a_root_is_retired_when_no_node_depends_on_it() {
-        let mut scene = rotated();
-        let root = scene.state.cluster().expect("the cluster was initialized").retiring[0].fingerprint.clone();
-        renew(&mut scene, "m1", "k2");
-        let decision = decide(&scene.state, scene.now_ms);
+        let mut cluster = rotated();
+        let root = cluster.state.cluster().expect("the cluster was initialized").retiring[0].fingerprint.clone();
+        renew(&mut cluster, "m1", "k2");
+        let decision = decide(&cluster.state, cluster.now_ms);
         assert_eq!((decision.commands.len(), decision.again_at_ms), (0, Some(50_000)));
-        renew(&mut scene, "w1", "k2");
+        renew(&mut cluster, "w1", "k2");
         let retire = Command::RetireRoot { fingerprint: root };
-        let decision = decide(&scene.state, scene.now_ms);
-        assert_eq!(scene.carry_out(decision), [retire]);
-        assert_eq!(decide(&scene.state, scene.now_ms), Decision::default());
+        let decision = decide(&cluster.state, cluster.now_ms);
+        assert_eq!(cluster.carry_out(decision), [retire]);
+        assert_eq!(decide(&cluster.state, cluster.now_ms), Decision::default());
     }
 
     #[test]
     fn an_expired_certificate_does_not_keep_its_root() {
-        let mut scene = rotated();
-        assert_eq!(decide(&scene.state, 49_999).commands, []);
-        scene.now_ms = 50_000;
-        let decision = decide(&scene.state, scene.now_ms);
-        assert_eq!(scene.carry_out(decision).len(), 1);
+        let mut cluster = rotated();
+        assert_eq!(decide(&cluster.state, 49_999).commands, []);
+        cluster.now_ms = 50_000;
+        let decision = decide(&cluster.state, cluster.now_ms);
+        assert_eq!(cluster.carry_out(decision).len(), 1);
     }
 }

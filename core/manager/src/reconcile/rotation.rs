@@ -1,21 +1,21 @@
 //! Finishes a rotation once every task has proven the new version, or rolls it back.
 //!
-//! A failure of a task has one cause. It does not count for a rotation if an update or another rotation caused it, or if
-//! the same slot already failed before.
+//! A failure of a task has one cause. It does not count for a rotation if an update or another rotation caused it, or
+//! if the same slot already failed before.
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::holding::HoldingState;
-use wardroom_state::ids::SecretId;
-use wardroom_state::rotation::{Rotation, RotationPhase, RotationProgress};
-use wardroom_state::service::UpdateState;
-use wardroom_state::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::rotation::{Rotation, RotationPhase, RotationProgress};
+use wardroom_state::model::service::UpdateState;
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
 use crate::reconcile::slots::has_failed_value;
-use crate::reconcile::stale_values::may_use_old_value;
+use crate::stale_values::may_use_old_value;
 
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
@@ -54,15 +54,17 @@ fn progress(
     decision: &mut Decision,
 ) -> Vec<RotationProgress> {
     let mut progress = state.rotation_progress(rotation);
-    for (of_service, turn) in progress.iter_mut().zip(turns) {
-        for task in turn.live().filter(|task| task.node.is_some()) {
-            match turn.rotation_settled_at_ms(task, rotation) {
-                Some(at_ms) if at_ms <= turn.now_ms => of_service.settled = of_service.settled.saturating_add(1),
+    for (of_service, change_order) in progress.iter_mut().zip(turns) {
+        for task in change_order.live().filter(|task| task.node.is_some()) {
+            match change_order.rotation_settled_at_ms(task, rotation) {
+                Some(at_ms) if at_ms <= change_order.now_ms => {
+                    of_service.settled = of_service.settled.saturating_add(1);
+                }
                 Some(at_ms) => decision.again_at(at_ms),
                 None => {}
             }
         }
-        decision.finish(&turn.service.id);
+        decision.finish(&change_order.service.id);
     }
     progress
 }
@@ -73,22 +75,24 @@ fn roll_forward(
     turns: &[ChangeOrder<'_>],
     progress: &[RotationProgress],
 ) -> (RotationPhase, String) {
-    if let Some(failure) = turns.iter().find_map(|turn| failure(turn, rotation)) {
+    if let Some(failure) = turns.iter().find_map(|change_order| failure(change_order, rotation)) {
         return if state.can_roll_back(rotation) {
             (RotationPhase::RollingBack, format!("rolled back due to {failure}"))
         } else {
             (RotationPhase::Failed, format!("failed due to {failure}; there is no previous version to return to"))
         };
     }
-    let (mut rolls, mut verifies, mut fails) = (false, false, None);
-    for (turn, of_service) in turns.iter().zip(progress) {
-        let moved = is_moved(turn, rotation, rotation.to);
+    let mut rolls = false;
+    let mut verifies = false;
+    let mut fails = None;
+    for (change_order, of_service) in turns.iter().zip(progress) {
+        let moved = is_moved(change_order, rotation, rotation.to);
         if moved && of_service.proven == of_service.tasks && of_service.settled == of_service.tasks {
             continue;
         }
         // A service that failed before the rotation and still fails does not block the others, but the rotation cannot
         // be completed there.
-        match fails_as_before(turn, rotation) {
+        match fails_as_before(change_order, rotation) {
             Some(failure) => fails = Some(failure),
             None if moved => verifies = true,
             None => rolls = true,
@@ -103,22 +107,22 @@ fn roll_forward(
 }
 
 fn why_waiting(rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> String {
-    let mut reasons = turns.iter().filter_map(|turn| {
-        let why = turn.why_waiting(rotation).map(str::to_owned);
-        why.or_else(|| waits_for_readers(turn, rotation))
+    let mut reasons = turns.iter().filter_map(|change_order| {
+        let why = change_order.why_waiting(rotation).map(str::to_owned);
+        why.or_else(|| waits_for_readers(change_order, rotation))
     });
     reasons.next().unwrap_or_default()
 }
 
 /// Explains what happens to tasks that have the new version and do not use it yet.
-fn waits_for_readers(turn: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
-    let lagging: Vec<&Task> = turn.live().filter(|task| lags_behind(turn, task, rotation)).collect();
-    let name = &turn.service.spec.name;
-    if !lagging.iter().any(|task| turn.uses_old_value(task)) {
+fn waits_for_readers(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
+    let lagging: Vec<&Task> = change_order.live().filter(|task| lags_behind(change_order, task, rotation)).collect();
+    let name = &change_order.service.spec.name;
+    if !lagging.iter().any(|task| change_order.uses_old_value(task)) {
         return (!lagging.is_empty())
             .then(|| format!("waits for the programs of service {name} to read the new version"));
     }
-    Some(if turn.service.is_paused() {
+    Some(if change_order.service.is_paused() {
         format!(
             "service {name} still uses the previous version; its tasks are replaced once its paused update is resumed"
         )
@@ -127,9 +131,9 @@ fn waits_for_readers(turn: &ChangeOrder<'_>, rotation: &Rotation) -> Option<Stri
     })
 }
 
-fn lags_behind(turn: &ChangeOrder<'_>, task: &Task, rotation: &Rotation) -> bool {
+fn lags_behind(change_order: &ChangeOrder<'_>, task: &Task, rotation: &Rotation) -> bool {
     let mut files = task.files.iter().filter(|file| file.secret == rotation.secret);
-    files.any(|file| may_use_old_value(turn.state, turn.service, task, file))
+    files.any(|file| may_use_old_value(change_order.state, change_order.service, task, file))
 }
 
 /// Finishes the rollback when no task and no worker has the failed version, and every task has proven the previous one.
@@ -143,7 +147,7 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
     let mut held = state.holdings_of_version(&rotation.secret, rotation.to);
     // Tasks have to prove the version that the rotation started from.
     let back = Rotation { to: from, ..rotation.clone() };
-    let is_back = turns.iter().all(|turn| is_moved(turn, rotation, from))
+    let is_back = turns.iter().all(|change_order| is_moved(change_order, rotation, from))
         && !held.any(|(_, holding)| holding.is_live())
         && state.rotation_progress(&back).iter().all(|of| of.proven == of.tasks);
     let phase = if is_back { RotationPhase::RolledBack } else { RotationPhase::RollingBack };
@@ -151,9 +155,9 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
 }
 
 /// Whether every slot has its task, and every task was given `version` and may use no other value.
-fn is_moved(turn: &ChangeOrder<'_>, rotation: &Rotation, version: u32) -> bool {
+fn is_moved(change_order: &ChangeOrder<'_>, rotation: &Rotation, version: u32) -> bool {
     let given = |task: &Task| {
-        let mut targets = turn.service.followed_by(task, rotation);
+        let mut targets = change_order.service.followed_by(task, rotation);
         targets.all(|target| {
             let mut files = task.files.iter();
             files.any(|file| file.target == target && file.secret == rotation.secret && file.version == version)
@@ -161,22 +165,22 @@ fn is_moved(turn: &ChangeOrder<'_>, rotation: &Rotation, version: u32) -> bool {
     };
     // Whether no slot waits for its next task.
     let is_filled = || {
-        turn.slots().iter().all(|place| {
+        change_order.slots().iter().all(|place| {
             let occupied = place.tasks.iter().any(|task| !task.status.state.is_final());
-            occupied || turn.restart(place) == Restart::Never
+            occupied || change_order.restart(place) == Restart::Never
         })
     };
-    turn.unended().all(|task| given(task) && !lags_behind(turn, task, rotation)) && is_filled()
+    change_order.unended().all(|task| given(task) && !lags_behind(change_order, task, rotation)) && is_filled()
 }
 
 /// Returns the first failure that the new version caused: a task that ran and then ended by itself, or a file that
 /// could not be written. Rejected tasks do not count, because they never ran with the version.
-fn failure(turn: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
-    turn.tasks().find_map(|task| {
-        if has_failed_with(turn, task, rotation) && !turn.was_failing(task, rotation.started_at_ms) {
+fn failure(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
+    change_order.tasks().find_map(|task| {
+        if has_failed_with(change_order, task, rotation) && !change_order.was_failing(task, rotation.started_at_ms) {
             return Some(format!("failure of task {}: {}", task.name, reason(task)));
         }
-        let mut holdings = turn.state.holdings_of_task(&task.id);
+        let mut holdings = change_order.state.holdings_of_task(&task.id);
         let refused = holdings.find(|(key, holding)| {
             key.secret == rotation.secret && key.version == rotation.to && holding.state == HoldingState::Failed
         });
@@ -185,19 +189,22 @@ fn failure(turn: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
 }
 
 /// Returns the failure of a task that started with the new version, if its slot failed before the rotation too.
-fn fails_as_before(turn: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
-    let mut tasks = turn.tasks().filter(|task| task.created_at_ms > rotation.started_at_ms);
-    let task =
-        tasks.find(|task| has_failed_with(turn, task, rotation) && turn.was_failing(task, rotation.started_at_ms))?;
+fn fails_as_before(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
+    let mut tasks = change_order.tasks().filter(|task| task.created_at_ms > rotation.started_at_ms);
+    let task = tasks.find(|task| {
+        has_failed_with(change_order, task, rotation) && change_order.was_failing(task, rotation.started_at_ms)
+    })?;
     Some(format!("task {} fails with the new version as it did with the previous one: {}", task.name, reason(task)))
 }
 
 /// Whether the task failed with the new version, and nothing else explains the failure: no update, and no other secret.
-fn has_failed_with(turn: &ChangeOrder<'_>, task: &Task, rotation: &Rotation) -> bool {
+fn has_failed_with(change_order: &ChangeOrder<'_>, task: &Task, rotation: &Rotation) -> bool {
     let failed = task.status.state == TaskState::Failed && task.status.since_ms >= rotation.started_at_ms;
     // A one-off task may fail for other reasons.
-    let counts = failed && has(task, rotation) && !turn.service.spec.one_off;
-    counts && !is_of_update(turn, task) && !task.files.iter().any(|file| is_to_blame(turn.state, file, task, rotation))
+    let counts = failed && has(task, rotation) && !change_order.service.spec.one_off;
+    counts
+        && !is_of_update(change_order, task)
+        && !task.files.iter().any(|file| is_cause(change_order.state, file, task, rotation))
 }
 
 fn has(task: &Task, rotation: &Rotation) -> bool {
@@ -206,16 +213,16 @@ fn has(task: &Task, rotation: &Rotation) -> bool {
 }
 
 /// Whether a running update created the task. The update then counts the failure.
-fn is_of_update(turn: &ChangeOrder<'_>, task: &Task) -> bool {
-    turn.service.update_status.as_ref().is_some_and(|status| {
+fn is_of_update(change_order: &ChangeOrder<'_>, task: &Task) -> bool {
+    change_order.service.update_status.as_ref().is_some_and(|status| {
         matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
             && task.created_at_ms >= status.started_at_ms
-            && task.generation == turn.service.generation
+            && task.generation == change_order.service.generation
     })
 }
 
 /// Whether another secret's version is the more likely cause: it has failed already, or its rotation started later.
-fn is_to_blame(state: &State, file: &SecretFile, task: &Task, rotation: &Rotation) -> bool {
+fn is_cause(state: &State, file: &SecretFile, task: &Task, rotation: &Rotation) -> bool {
     file.secret != rotation.secret && (has_failed_value(state, file) || is_later(state, &file.secret, task, rotation))
 }
 

@@ -2,24 +2,19 @@
 
 use wardroom_api::host_files::RELOADING;
 use wardroom_state::State;
-use wardroom_state::holding::{Holding, HoldingKey, HoldingState, Reading};
-use wardroom_state::rotation::Rotation;
-use wardroom_state::service::{Executor, OnChange, Service};
-use wardroom_state::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::holding::{Holding, HoldingKey, Reading};
+use wardroom_state::model::rotation::Rotation;
+use wardroom_state::model::service::{Executor, OnChange, Service};
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::change_order::ChangeOrder;
-use crate::reconcile::stale_values::may_use_old_value;
+use crate::stale_values::{may_use_old_value, proven_since_ms};
 
 /// Whether the task runs, its reload hook does not, and every file of it has a receipt that matches its version.
 pub(crate) fn is_well(state: &State, task: &Task) -> bool {
     let mut files = task.files.iter();
     let runs = task.is_live() && task.status.state == TaskState::Running && task.status.message != RELOADING;
     runs && files.all(|file| proven_since_ms(state, task, file).is_some())
-}
-
-pub(crate) fn proven_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
-    let (_, holding) = state.holdings_of_task(&task.id).find(|(key, _)| key.is_of(file))?;
-    (holding.state == HoldingState::Present && holding.proven).then_some(holding.since_ms)
 }
 
 /// Whether the service has a health check.
@@ -64,7 +59,8 @@ impl ChangeOrder<'_> {
     /// again and crashes, the rotation must be rolled back. A service without a program only needs the receipts.
     /// Returns `None` also while the program may have to be replaced to use the new version.
     pub(crate) fn rotation_settled_at_ms(&self, task: &Task, rotation: &Rotation) -> Option<i64> {
-        let (state, service) = (self.state, self.service);
+        let state = self.state;
+        let service = self.service;
         if task.status.state != TaskState::Running || !state.has_proven_rotation(service, task, rotation) {
             return None;
         }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use wardroom_state::State;
-use wardroom_state::ids::NodeId;
-use wardroom_state::node::NodeState;
-use wardroom_state::secret::VersionState;
-use wardroom_state::service::{Mode, RestartCondition, Service};
-use wardroom_state::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::NodeState;
+use wardroom_state::model::secret::VersionState;
+use wardroom_state::model::service::{Mode, RestartCondition, Service};
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
+use crate::placement::keeps_tasks;
 use crate::reconcile::change_order::ChangeOrder;
-use crate::reconcile::placement::keeps_tasks;
 
 #[derive(Default)]
 pub(crate) struct ServiceSlot<'a> {
@@ -67,7 +67,8 @@ impl<'a> ChangeOrder<'a> {
         }
     }
 
-    /// Whether the task's slot was already failing at `at_ms`: a task had failed there, and none has kept running since.
+    /// Whether the task's slot was already failing at `at_ms`: a task had failed there, and none has kept running
+    /// since.
     pub(crate) fn was_failing(&self, task: &Task, at_ms: i64) -> bool {
         let is_here = |other: &&Task| other.slot == task.slot && (task.slot != 0 || other.node == task.node);
         let here = || self.tasks().filter(is_here);

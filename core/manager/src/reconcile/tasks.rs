@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use wardroom_state::State;
 use wardroom_state::command::TaskChange;
-use wardroom_state::ids::{NodeId, ServiceId, TaskId};
-use wardroom_state::node::NodeState;
-use wardroom_state::service::Mode;
-use wardroom_state::task::{Task, TaskState};
+use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
+use wardroom_state::model::node::NodeState;
+use wardroom_state::model::service::Mode;
+use wardroom_state::model::task::{Task, TaskState};
 
-use crate::reconcile::agenda::Scope;
+use crate::placement::{Usage, is_displaced, keeps_tasks, suitable_nodes};
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::{Decision, TaskChanges};
-use crate::reconcile::placement::{Usage, is_displaced, keeps_tasks, suitable_nodes};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::settled::is_well;
 use crate::reconcile::slots::ServiceSlot;
+use crate::worklist::Scope;
 
 /// Compares services with their tasks. `new_id` generates the ids of new tasks.
 pub(crate) fn decide(
@@ -34,10 +34,10 @@ pub(crate) fn decide(
             state.tasks_of(id).for_each(|task| round.end(task, TaskState::Remove));
             continue;
         };
-        let turn = ChangeOrder::of(state, service, now_ms);
+        let change_order = ChangeOrder::of(state, service, now_ms);
         match service.spec.mode {
-            Mode::Replicated(replicas) => round.fill_slots(&turn, replicas),
-            Mode::Global => round.cover_nodes(&turn),
+            Mode::Replicated(replicas) => round.fill_slots(&change_order, replicas),
+            Mode::Global => round.cover_nodes(&change_order),
         }
         round.decision.finish(id);
     }
@@ -83,9 +83,9 @@ impl<'a> TaskChanges<'a, '_> {
         Slot { stopping: !stopping.is_empty(), live, place: ServiceSlot { tasks } }
     }
 
-    fn fill_slots(&mut self, turn: &ChangeOrder<'a>, replicas: u32) {
+    fn fill_slots(&mut self, change_order: &ChangeOrder<'a>, replicas: u32) {
         let mut by_slot: BTreeMap<u32, Vec<&Task>> = (1..=replicas).map(|slot| (slot, Vec::new())).collect();
-        for task in turn.tasks() {
+        for task in change_order.tasks() {
             by_slot.entry(task.slot).or_default().push(task);
         }
         for (number, tasks) in by_slot {
@@ -94,24 +94,24 @@ impl<'a> TaskChanges<'a, '_> {
                 slot.live.iter().for_each(|task| self.end(task, TaskState::Remove));
                 continue;
             }
-            if let Some(kept) = self.keep_one(turn, &slot) {
+            if let Some(kept) = self.keep_one(change_order, &slot) {
                 if kept.node.is_none() {
-                    self.place_pending(turn, kept);
+                    self.place_pending(change_order, kept);
                 }
-            } else if self.may_start(turn, &slot) {
-                let node = self.place(turn);
-                self.start(turn, number, node, &slot);
+            } else if self.may_start(change_order, &slot) {
+                let node = self.place(change_order);
+                self.start(change_order, number, node, &slot);
             }
         }
     }
 
     /// Returns the slot's task if it may stay on its node, and shuts down all others. An outdated task runs beside its
     /// successor only until that one is healthy.
-    fn keep_one(&mut self, turn: &ChangeOrder<'_>, slot: &Slot<'a>) -> Option<&'a Task> {
+    fn keep_one(&mut self, change_order: &ChangeOrder<'_>, slot: &Slot<'a>) -> Option<&'a Task> {
         let state = self.state;
         let stays = |task: &Task| {
-            let keeps = |id| keeps_tasks(state, id, turn.service);
-            task.node.as_ref().is_none_or(keeps) || is_displaced(state, turn.service, task)
+            let keeps = |id| keeps_tasks(state, id, change_order.service);
+            task.node.as_ref().is_none_or(keeps) || is_displaced(state, change_order.service, task)
         };
         let best = |tasks: Vec<&'a Task>| {
             let key = |task: &&Task| (task.status.state, task.created_at_ms, task.id.clone());
@@ -120,14 +120,15 @@ impl<'a> TaskChanges<'a, '_> {
         let staying = slot.live.iter().copied().filter(|task| stays(task));
         let (old, current): (Vec<&Task>, Vec<&Task>) = match slot.live.len() {
             0 | 1 => (Vec::new(), staying.collect()),
-            _ => staying.partition(|task| turn.is_outdated(task)),
+            _ => staying.partition(|task| change_order.is_outdated(task)),
         };
-        let (old, current) = (best(old), best(current));
-        let beside = old.filter(|_| !current.is_some_and(|current| is_well(state, current)));
-        let kept = current.or(beside);
+        let old = best(old);
+        let current = best(current);
+        let overlapping = old.filter(|_| !current.is_some_and(|current| is_well(state, current)));
+        let kept = current.or(overlapping);
         for task in &slot.live {
             let keeps = |kept: Option<&Task>| kept.is_some_and(|kept| kept.id == task.id);
-            if !keeps(kept) && !keeps(beside) {
+            if !keeps(kept) && !keeps(overlapping) {
                 self.end(task, TaskState::Shutdown);
             }
         }
@@ -137,11 +138,11 @@ impl<'a> TaskChanges<'a, '_> {
 
     /// Whether the slot may get a new task: the previous one must have ended, and the restart policy must allow
     /// another.
-    fn may_start(&mut self, turn: &ChangeOrder<'_>, slot: &Slot<'_>) -> bool {
+    fn may_start(&mut self, change_order: &ChangeOrder<'_>, slot: &Slot<'_>) -> bool {
         if slot.stopping {
             return false;
         }
-        let restart = turn.restart(&slot.place);
+        let restart = change_order.restart(&slot.place);
         if let Restart::At(due_ms) = restart {
             self.decision.again_at(due_ms);
         }
@@ -149,29 +150,29 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Chooses a node. A task that lacks some of its files waits without a node.
-    fn place(&mut self, turn: &ChangeOrder<'a>) -> Option<NodeId> {
-        if turn.is_complete() { self.placement.pick(turn.service) } else { None }
+    fn place(&mut self, change_order: &ChangeOrder<'a>) -> Option<NodeId> {
+        if change_order.is_complete() { self.placement.pick(change_order.service) } else { None }
     }
 
-    fn place_pending(&mut self, turn: &ChangeOrder<'a>, task: &Task) {
+    fn place_pending(&mut self, change_order: &ChangeOrder<'a>, task: &Task) {
         // A task of an earlier generation is replaced, not placed.
-        if turn.is_outdated(task) {
+        if change_order.is_outdated(task) {
             return;
         }
-        let Some(node) = self.place(turn) else {
-            return self.explain(turn, task);
+        let Some(node) = self.place(change_order) else {
+            return self.explain(change_order, task);
         };
-        self.give(task, turn.files_for_new());
+        self.give(task, change_order.files_for_new());
         self.changes.push(TaskChange::Place { task: task.id.clone(), node });
     }
 
     /// Sets the task's message to the reason why it has no node, if that changed.
-    fn explain(&mut self, turn: &ChangeOrder<'_>, task: &Task) {
-        let message = match turn.without_value() {
+    fn explain(&mut self, change_order: &ChangeOrder<'_>, task: &Task) {
+        let message = match change_order.without_value() {
             Some(secret) => format!(
                 "secret {secret} has no version to deliver; rotate it, or remove it from the service with --secret-rm"
             ),
-            None => self.placement.reason(turn.service),
+            None => self.placement.reason(change_order.service),
         };
         if task.status.message != message {
             self.changes.push(TaskChange::Wait { task: task.id.clone(), message });
@@ -179,28 +180,28 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Creates the slot's next task.
-    fn start(&mut self, turn: &ChangeOrder<'_>, number: u32, node: Option<NodeId>, slot: &Slot<'_>) {
+    fn start(&mut self, change_order: &ChangeOrder<'_>, number: u32, node: Option<NodeId>, slot: &Slot<'_>) {
         if let Some(ended) = slot.place.ended().first().filter(|ended| !ended.desired.is_final()) {
             self.desire(ended, TaskState::Shutdown);
         }
-        self.create(turn, number, node);
+        self.create(change_order, number, node);
     }
 
     /// Runs one task on every node that accepts tasks, and shuts down tasks on nodes that may not keep them.
-    fn cover_nodes(&mut self, turn: &ChangeOrder<'a>) {
-        let service = turn.service;
+    fn cover_nodes(&mut self, change_order: &ChangeOrder<'a>) {
+        let service = change_order.service;
         let mut by_node: BTreeMap<&NodeId, Vec<&Task>> = BTreeMap::new();
-        for task in turn.tasks() {
+        for task in change_order.tasks() {
             match &task.node {
                 Some(node) => by_node.entry(node).or_default().push(task),
                 None => self.end(task, TaskState::Remove),
             }
         }
-        let complete = turn.is_complete();
+        let complete = change_order.is_complete();
         for node in suitable_nodes(self.state, service) {
             let slot = self.slot(by_node.get(node).cloned().unwrap_or_default());
-            if self.keep_one(turn, &slot).is_none() && self.may_start(turn, &slot) && complete {
-                self.start(turn, 0, Some(node.clone()), &slot);
+            if self.keep_one(change_order, &slot).is_none() && self.may_start(change_order, &slot) && complete {
+                self.start(change_order, 0, Some(node.clone()), &slot);
             }
         }
         for (node, tasks) in by_node {

@@ -2,15 +2,15 @@
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::holding::HoldingState;
-use wardroom_state::service::{FailureAction, Grant, RollSettings, ServiceSpec, UpdateState, UpdateStatus};
-use wardroom_state::task::{SecretFile, Task};
+use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::service::{FailureAction, Grant, RollSettings, ServiceSpec, UpdateState, UpdateStatus};
+use wardroom_state::model::task::{SecretFile, Task};
 
-use crate::reconcile::agenda::Scope;
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::rollout::{RolloutSettings, SlotProgress, slot_progress};
 use crate::reconcile::slots::{ServiceSlot, has_ended_early, has_failed, has_failed_version};
+use crate::worklist::Scope;
 
 pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
@@ -19,8 +19,8 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
         if !matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted) {
             continue;
         }
-        let turn = ChangeOrder::of(state, service, now_ms);
-        if let Some((state, message)) = next(&turn, status, &mut decision) {
+        let change_order = ChangeOrder::of(state, service, now_ms);
+        if let Some((state, message)) = next(&change_order, status, &mut decision) {
             decision.commands.push(Command::AdvanceUpdate { service: service.id.clone(), state, message });
         }
         decision.finish(&service.id);
@@ -29,41 +29,49 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
 }
 
 /// How an update or a rollback ends, if it does so now.
-fn next(turn: &ChangeOrder<'_>, status: &UpdateStatus, decision: &mut Decision) -> Option<(UpdateState, String)> {
-    let goes_back = status.state == UpdateState::RollbackStarted;
-    let settings = if goes_back { &turn.service.spec.rollback } else { &turn.service.spec.update };
+fn next(
+    change_order: &ChangeOrder<'_>,
+    status: &UpdateStatus,
+    decision: &mut Decision,
+) -> Option<(UpdateState, String)> {
+    let is_rollback = status.state == UpdateState::RollbackStarted;
+    let settings = if is_rollback { &change_order.service.spec.rollback } else { &change_order.service.spec.update };
     let why = |what: &str, task: &Task| format!("{what} due to failure or early termination of task {}", task.id);
-    if let Some(task) = too_many_failures(turn, status, settings) {
+    if let Some(task) = too_many_failures(change_order, status, settings) {
         match settings.on_failure {
             FailureAction::Continue => {}
-            _ if goes_back => return Some((UpdateState::RollbackPaused, why("rollback paused", task))),
+            _ if is_rollback => return Some((UpdateState::RollbackPaused, why("rollback paused", task))),
             FailureAction::Pause => return Some((UpdateState::Paused, why("update paused", task))),
             FailureAction::Rollback => {
-                return Some(match turn.state.rollback_spec(turn.service) {
+                return Some(match change_order.state.rollback_spec(change_order.service) {
                     Ok(_) => (UpdateState::RollbackStarted, why("update rolled back", task)),
                     Err(refusal) => (UpdateState::Paused, format!("{}; {refusal}", why("update paused", task))),
                 });
             }
         }
     }
-    let is_over =
-        |stand: &SlotProgress<'_>| matches!(stand, SlotProgress::Well(_) | SlotProgress::Failed | SlotProgress::Over);
+    let is_over = |progress: &SlotProgress<'_>| {
+        matches!(progress, SlotProgress::Well(_) | SlotProgress::Failed | SlotProgress::Over)
+    };
     // A slot whose successor failed beside the previous task is not finished, because the update tries it again.
-    let still_changes = |task: &Task| turn.needs_step(task) || turn.files_to_change_now(task) != task.files;
-    if !slot_progress(turn, &RolloutSettings::of(turn), decision).iter().all(is_over) || turn.live().any(still_changes)
+    let still_changes =
+        |task: &Task| change_order.needs_step(task) || change_order.files_to_change_now(task) != task.files;
+    if !slot_progress(change_order, &RolloutSettings::of(change_order), decision).iter().all(is_over)
+        || change_order.live().any(still_changes)
     {
         return None;
     }
     // Tasks whose files changed in place are watched like replaced tasks, because they may still have to be replaced.
     let watched_until_ms = |task: &Task| {
-        let watched = turn.files_watched_until_ms(task, status.started_at_ms, settings.monitor_ms);
-        turn.replace_at_ms(task).map_or(watched, |at_ms| at_ms.max(watched))
+        let watched = change_order.files_watched_until_ms(task, status.started_at_ms, settings.monitor_ms);
+        change_order.replace_at_ms(task).map_or(watched, |at_ms| at_ms.max(watched))
     };
-    if let Some(until_ms) = turn.live().map(watched_until_ms).max().filter(|at_ms| *at_ms > turn.now_ms) {
+    if let Some(until_ms) = change_order.live().map(watched_until_ms).max().filter(|at_ms| *at_ms > change_order.now_ms)
+    {
         decision.again_at(until_ms);
         return None;
     }
-    Some(if goes_back {
+    Some(if is_rollback {
         (UpdateState::RollbackCompleted, "rollback completed".to_owned())
     } else {
         (UpdateState::Completed, "update completed".to_owned())
@@ -71,11 +79,15 @@ fn next(turn: &ChangeOrder<'_>, status: &UpdateStatus, decision: &mut Decision) 
 }
 
 /// Returns the newest failure if more slots failed than the settings allow.
-fn too_many_failures<'a>(turn: &ChangeOrder<'a>, status: &UpdateStatus, settings: &RollSettings) -> Option<&'a Task> {
-    let places = turn.slots();
+fn too_many_failures<'a>(
+    change_order: &ChangeOrder<'a>,
+    status: &UpdateStatus,
+    settings: &RollSettings,
+) -> Option<&'a Task> {
+    let places = change_order.slots();
     let age = |task: &&'a Task| (task.status.since_ms, task.id.clone());
     let failed = |place: &ServiceSlot<'a>| {
-        let failures = place.tasks.iter().copied().filter(|task| counts(turn, status, settings, task));
+        let failures = place.tasks.iter().copied().filter(|task| counts(change_order, status, settings, task));
         failures.max_by_key(age)
     };
     let failures: Vec<&Task> = places.iter().filter_map(failed).collect();
@@ -86,8 +98,9 @@ fn too_many_failures<'a>(turn: &ChangeOrder<'a>, status: &UpdateStatus, settings
 
 /// Whether a task counts as a failure of the update: it was created or changed by the update, and then failed while it
 /// was watched or never started.
-fn counts(turn: &ChangeOrder<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> bool {
-    let (state, service) = (turn.state, turn.service);
+fn counts(change_order: &ChangeOrder<'_>, status: &UpdateStatus, settings: &RollSettings, task: &Task) -> bool {
+    let state = change_order.state;
+    let service = change_order.service;
     if has_failed_version(state, task) {
         return false;
     }
@@ -98,7 +111,8 @@ fn counts(turn: &ChangeOrder<'_>, status: &UpdateStatus, settings: &RollSettings
             failed && task.files.iter().any(|file| key.is_of(file))
         });
     }
-    let (ended_ms, began_ms) = (task.status.since_ms, task.status.running_since_ms);
+    let ended_ms = task.status.since_ms;
+    let began_ms = task.status.running_since_ms;
     if task.generation != service.generation || ended_ms < status.started_at_ms {
         return false;
     }
@@ -106,7 +120,7 @@ fn counts(turn: &ChangeOrder<'_>, status: &UpdateStatus, settings: &RollSettings
         // Only new files in place can have caused the failure. A program may exit successfully to be restarted with
         // them.
         let was_changed = service.previous.as_ref().is_some_and(|previous| has_other_files(task, previous));
-        return has_failed(task) && was_changed && !turn.was_failing(task, status.started_at_ms);
+        return has_failed(task) && was_changed && !change_order.was_failing(task, status.started_at_ms);
     }
     let monitor_ms = i64::try_from(settings.monitor_ms).unwrap_or(i64::MAX);
     has_ended_early(service, task) && (began_ms == 0 || ended_ms.saturating_sub(began_ms) <= monitor_ms)
@@ -119,7 +133,8 @@ fn has_other_files(task: &Task, previous: &ServiceSpec) -> bool {
             && (grant.uid, grant.gid, grant.mode) == (file.uid, file.gid, file.mode)
             && grant.pinned.is_none_or(|version| version == file.version)
     };
-    let (files, grants) = (&task.files, &previous.grants);
+    let files = &task.files;
+    let grants = &previous.grants;
     files.iter().any(|file| !grants.iter().any(|grant| gave(grant, file)))
         || grants.iter().any(|grant| !files.iter().any(|file| gave(grant, file)))
 }

@@ -1,10 +1,10 @@
 //! Simulates the workers of a test cluster: their tasks, their files and their reports.
 
 use wardroom_state::command::{Command, ReadReceipt, Receipt, TaskReport};
-use wardroom_state::holding::{HoldingKey, HoldingState, Reading};
-use wardroom_state::ids::{NodeId, SecretId, TaskId};
-use wardroom_state::node::NodeState;
-use wardroom_state::task::{SecretFile, Task, TaskState};
+use wardroom_state::model::holding::{HoldingKey, HoldingState, Reading};
+use wardroom_state::model::ids::{NodeId, SecretId, TaskId};
+use wardroom_state::model::node::NodeState;
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::cluster_fixture::{Programs, TestCluster, digest};
 
@@ -49,7 +49,7 @@ impl TestCluster {
 
     /// Lets every worker that is not down follow its assignments: tasks run and prove their files, or end and erase
     /// them.
-    pub(crate) fn workers_obey(&mut self) {
+    pub(crate) fn run_workers(&mut self) {
         let up = |id: &NodeId| self.state.nodes().get(id).is_some_and(|node| node.state != NodeState::Down);
         let reached = self.state.tasks().values().filter(|task| task.node.as_ref().is_some_and(up));
         let tasks: Vec<Task> = reached.cloned().collect();

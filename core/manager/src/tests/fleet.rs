@@ -7,20 +7,23 @@ use tokio::time::timeout;
 use wardroom_ca::{Root, SystemClock};
 use wardroom_keys::{OsRandom, SealingRoot};
 use wardroom_log_testing::MemDisk;
-use wardroom_state::cluster::{Cluster, JoinToken};
 use wardroom_state::command::{Actor, Command, CreateSecret, NewVersion};
-use wardroom_state::ids::{ClusterId, SecretId, VersionId};
-use wardroom_state::secret::{SealedValue, Template};
+use wardroom_state::model::cluster::{Cluster, JoinToken};
+use wardroom_state::model::ids::{ClusterId, SecretId, VersionId};
+use wardroom_state::model::secret::{SealedValue, Template};
 
-use super::berth::{CLUSTER, ManagerFixture, Running, Safe};
-use crate::{Manager, Peer, ProposeError, Timing};
+use super::manager_fixture::{CLUSTER, ManagerFixture, Running, Safe};
+use crate::Manager;
+use crate::config::Timing;
+use crate::net::Peer;
+use crate::raft::ProposeError;
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The join token's digest.
 const TOKEN: [u8; 32] = [9; 32];
 
 pub(super) struct Fleet {
-    pub(super) berths: Vec<ManagerFixture>,
+    pub(super) fixtures: Vec<ManagerFixture>,
     running: Vec<Option<Running>>,
     /// Number of managers that are members from the start.
     founders: usize,
@@ -30,40 +33,40 @@ pub(super) struct Fleet {
 
 impl Fleet {
     /// Creates the managers without starting them.
-    pub(super) async fn create_stopped(size: u64, snapshot_every: u64) -> Self {
+    pub(super) fn create_stopped(size: u64, snapshot_every: u64) -> Self {
         let root = Root::create(CLUSTER, &SystemClock, &OsRandom).unwrap();
         let sealing_root = SealingRoot::generate(&OsRandom);
-        let mut berths = Vec::new();
+        let mut fixtures = Vec::new();
         for raft_id in 1..=size {
-            berths.push(ManagerFixture::new(raft_id, &root, &sealing_root, snapshot_every).await);
+            fixtures.push(ManagerFixture::new(raft_id, &root, &sealing_root, snapshot_every));
         }
         let safe = Safe::default();
-        for berth in &mut berths {
-            berth.safe = Safe::clone(&safe);
+        for member in &mut fixtures {
+            member.safe = Safe::clone(&safe);
         }
-        let running = berths.iter().map(|_| None).collect();
-        Self { founders: berths.len(), berths, running, root, sealing_root }
+        let running = fixtures.iter().map(|_| None).collect();
+        Self { founders: fixtures.len(), fixtures, running, root, sealing_root }
     }
 
     /// Starts a cluster that has its first change.
     pub(super) async fn begun(size: u64, snapshot_every: u64) -> Self {
-        Self::create_stopped(size, snapshot_every).await.begin().await
+        Self::create_stopped(size, snapshot_every).begin().await
     }
 
     /// Starts a cluster with the first `founders` of `size` managers. The others can be admitted later.
     pub(super) async fn begun_by(founders: usize, size: u64, timing: Timing) -> Self {
-        let mut fleet = Self::create_stopped(size, 5_000).await;
+        let mut fleet = Self::create_stopped(size, 5_000);
         fleet.founders = founders;
-        fleet.berths.iter_mut().for_each(|berth| berth.timing = timing);
+        fleet.fixtures.iter_mut().for_each(|member| member.timing = timing);
         fleet.begin().await
     }
 
     /// As [`Self::begun`], on disks in memory whose size can be limited.
     pub(super) async fn begun_in_memory(size: u64) -> (Self, Vec<MemDisk>) {
-        let mut fleet = Self::create_stopped(size, 5_000).await;
-        let disks: Vec<MemDisk> = fleet.berths.iter().map(|_| MemDisk::new()).collect();
-        for (berth, disk) in fleet.berths.iter_mut().zip(&disks) {
-            berth.memory = Some(disk.clone());
+        let mut fleet = Self::create_stopped(size, 5_000);
+        let disks: Vec<MemDisk> = fleet.fixtures.iter().map(|_| MemDisk::new()).collect();
+        for (member, disk) in fleet.fixtures.iter_mut().zip(&disks) {
+            member.memory = Some(disk.clone());
         }
         (fleet.begin().await, disks)
     }
@@ -78,7 +81,7 @@ impl Fleet {
     }
 
     pub(super) async fn start(&mut self, place: usize) {
-        self.running[place] = Some(self.berths[place].start().await);
+        self.running[place] = Some(self.fixtures[place].start().await);
     }
 
     pub(super) async fn kill(&mut self, place: usize) {
@@ -98,14 +101,14 @@ impl Fleet {
     }
 
     pub(super) fn members(&self) -> BTreeMap<u64, Peer> {
-        let peer = |berth: &ManagerFixture| Peer { address: berth.address.clone(), node_id: berth.node_id.clone() };
-        let founders = self.berths.iter().take(self.founders);
-        founders.map(|berth| (berth.raft_id, peer(berth))).collect()
+        let peer = |member: &ManagerFixture| Peer { address: member.address.clone(), node_id: member.node_id.clone() };
+        let founders = self.fixtures.iter().take(self.founders);
+        founders.map(|member| (member.raft_id, peer(member))).collect()
     }
 
     /// Admits a manager, as a join token does. It still has to be started.
     pub(super) async fn admit(&self, place: usize) {
-        let node = self.berths[place].node();
+        let node = self.fixtures[place].node();
         let admit = Command::AdmitNode { node, token_digest: TOKEN };
         self.propose(admit).await;
     }
@@ -122,15 +125,15 @@ impl Fleet {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        timeout(PATIENCE, propose).await.expect("a leader commits the command")
+        timeout(TEST_TIMEOUT, propose).await.expect("a leader commits the command")
     }
 
     /// Waits until each running manager of `places` knows exactly these managers as voters, and no other members. Until
     /// then, a change may still need the voters that it removes.
     pub(super) async fn wait_voters(&self, places: &[usize]) {
-        let wanted: Vec<u64> = places.iter().map(|place| self.berths[*place].raft_id).collect();
+        let wanted: Vec<u64> = places.iter().map(|place| self.fixtures[*place].raft_id).collect();
         let knows = |manager: &Manager| {
-            let members = manager.0.context.consensus.members();
+            let members = manager.context().consensus.members();
             !members.joint && members.learners.is_empty() && members.voters.keys().eq(&wanted)
         };
         let running = || places.iter().filter_map(|place| self.running[*place].as_ref());
@@ -140,7 +143,7 @@ impl Fleet {
             }
             self.wait_leader().await;
         };
-        timeout(PATIENCE, settled).await.expect("the membership matches the state");
+        timeout(TEST_TIMEOUT, settled).await.expect("the membership matches the state");
     }
 
     /// Waits until the leader's state meets the condition.
@@ -154,11 +157,11 @@ impl Fleet {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        if timeout(PATIENCE, held).await.is_err() {
+        if timeout(TEST_TIMEOUT, held).await.is_err() {
             let keys: Vec<_> = self.alive().map(|manager| manager.status().borrow().keys.clone()).collect();
             let facts: Vec<_> =
                 self.alive().map(|manager| manager.replica().read(|state| state.keys().clone())).collect();
-            panic!("{what}: not within {PATIENCE:?}; the managers' keys are {keys:#?}, the states have {facts:#?}");
+            panic!("{what}: not within {TEST_TIMEOUT:?}; the managers' keys are {keys:#?}, the states have {facts:#?}");
         }
     }
 
@@ -180,11 +183,11 @@ impl Fleet {
             autolock: false,
             heartbeat_ms: 5_000,
             task_history: 5,
-            snapshot_every: self.berths[0].snapshot_every,
+            snapshot_every: self.fixtures[0].snapshot_every,
             refuse_env: false,
             version_index: 0,
         };
-        let nodes = self.berths.iter().take(self.founders).map(ManagerFixture::node).collect();
+        let nodes = self.fixtures.iter().take(self.founders).map(ManagerFixture::node).collect();
         Command::Bootstrap { cluster, nodes }
     }
 
@@ -203,7 +206,7 @@ impl Fleet {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        let created = timeout(PATIENCE, create).await;
+        let created = timeout(TEST_TIMEOUT, create).await;
         created.unwrap_or_else(|_elapsed| panic!("there is no leader, or no quorum answers: {}", self.statuses()))
     }
 
@@ -217,10 +220,10 @@ impl Fleet {
     /// secrets.
     pub(super) async fn agree(&self, index: u64, count: usize) {
         for manager in self.alive() {
-            let caught_up = timeout(PATIENCE, manager.replica().wait_index(index)).await;
+            let caught_up = timeout(TEST_TIMEOUT, manager.replica().wait_index(index)).await;
             assert!(caught_up.is_ok(), "a manager does not reach entry {index}: {}", self.statuses());
         }
-        let digests = timeout(PATIENCE, self.level()).await;
+        let digests = timeout(TEST_TIMEOUT, self.level()).await;
         let digests = digests.unwrap_or_else(|_elapsed| panic!("the managers' indexes differ: {}", self.statuses()));
         assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "digests agree");
         for manager in self.alive() {
@@ -262,7 +265,7 @@ impl Fleet {
                 }
             }
         };
-        timeout(PATIENCE, led).await.expect("a leader is elected")
+        timeout(TEST_TIMEOUT, led).await.expect("a leader is elected")
     }
 }
 
@@ -278,7 +281,8 @@ pub(super) fn secret(number: u64) -> Command {
         receipt_digest: [0; 32],
         fingerprint: [0; 32],
     };
-    let (id, name) = (SecretId::new(format!("secret{number}")), format!("s{number}"));
+    let id = SecretId::new(format!("secret{number}"));
+    let name = format!("s{number}");
     Command::CreateSecret(CreateSecret {
         id,
         name,

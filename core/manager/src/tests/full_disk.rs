@@ -9,12 +9,13 @@ use wardroom_api::v1;
 use wardroom_log::Disk;
 use wardroom_log_testing::MemDisk;
 use wardroom_state::command::{Command, CreateSecret};
-use wardroom_state::ids::SecretId;
+use wardroom_state::model::ids::SecretId;
 
-use super::fleet::{Fleet, PATIENCE, actor, secret};
+use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
 use super::silent_leader;
 use crate::control::forward::check_current;
-use crate::{Committed, Manager, ProposeError};
+use crate::raft::ProposeError;
+use crate::{Committed, Manager};
 
 /// The log and the reserves fill this with six segments, and leave less than another one.
 const SIX_SEGMENTS: u64 = 24 << 20;
@@ -30,7 +31,7 @@ async fn fill(disk: &MemDisk) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, complete).await.expect("the manager reserves space after its start");
+    timeout(TEST_TIMEOUT, complete).await.expect("the manager reserves space after its start");
     disk.set_capacity(Some(disk.dump().iter().map(|(_, bytes)| bytes.len() as u64).sum()));
 }
 
@@ -41,7 +42,7 @@ async fn create(manager: &Manager, number: u64) -> Result<Committed, ProposeErro
 async fn create_with(manager: &Manager, number: u64, bytes: usize) -> Result<Committed, ProposeError> {
     let mut command = secret(number);
     if let Command::CreateSecret(CreateSecret { version, .. }) = &mut command {
-        version.sealed = wardroom_state::secret::SealedValue::new(&[1], &vec![7; bytes], [0; 4]);
+        version.sealed = wardroom_state::model::secret::SealedValue::new(&[1], &vec![7; bytes], [0; 4]);
     }
     manager.proposer().propose(actor(), command).await
 }
@@ -60,7 +61,7 @@ async fn create_anywhere(fleet: &Fleet, number: u64) -> u64 {
             }
         }
     };
-    timeout(PATIENCE, created).await.expect("a manager has room")
+    timeout(TEST_TIMEOUT, created).await.expect("a manager has room")
 }
 
 /// Fills the followers' disks, and creates secrets until the leader refuses one. Returns their number.
@@ -71,7 +72,8 @@ async fn fill_followers(fleet: &Fleet, disks: &[MemDisk]) -> u64 {
         fill(&disks[place]).await;
     }
     // Small values, because on a busy machine a follower may notice late that its disk is full.
-    let (mut number, bytes) = (0, 20 << 10);
+    let mut number = 0;
+    let bytes = 20 << 10;
     let refused = loop {
         match create_with(fleet.manager(fleet.wait_leader().await), number, bytes).await {
             Ok(_) => number += 1,
@@ -94,7 +96,8 @@ async fn a_leader_whose_disk_is_full_hands_over_to_a_manager_with_room() {
     let (fleet, disks) = Fleet::begun_in_memory(3).await;
     let full = fleet.wait_leader().await;
     fill(&disks[full]).await;
-    let (mut index, mut slowest) = (0, Duration::ZERO);
+    let mut index = 0;
+    let mut slowest = Duration::ZERO;
     for number in 0..20 {
         let began = Instant::now();
         index = create_anywhere(&fleet, number).await;
@@ -122,7 +125,7 @@ async fn with_full_disks_the_managers_keep_a_leader_and_take_removals() {
             }
         }
     };
-    let refused = timeout(PATIENCE, refused).await.expect("the disks fill up");
+    let refused = timeout(TEST_TIMEOUT, refused).await.expect("the disks fill up");
     assert!(matches!(&refused, ProposeError::DiskFull { .. }), "{refused}");
 
     let killed = fleet.wait_leader().await;
@@ -161,14 +164,15 @@ async fn a_follower_needs_no_space_for_entries_that_it_has_already() {
     let full = (leader + 1) % 3;
     fill(&disks[full]).await;
     let mut secrets = 0;
-    while fleet.manager(full).0.context.consensus.log.room(2 * VALUE).await.fits(2 * VALUE) {
+    while fleet.manager(full).context().consensus.log.room(2 * VALUE).await.fits(2 * VALUE) {
         let index = create_anywhere(&fleet, secrets as u64).await;
         secrets += 1;
         fleet.agree(index, secrets).await;
     }
     fleet.kill(full).await;
     fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret0") }).await;
-    // The next leader searches for the end of the follower's log, and sends entries from the middle of its own for that.
+    // The next leader searches for the end of the follower's log, and sends entries from the middle of its own for
+    // that.
     fleet.kill(leader).await;
     fleet.start(full).await;
     let index = fleet.propose(Command::RemoveSecret { secret: SecretId::new("secret1") }).await;
@@ -179,10 +183,11 @@ async fn a_follower_needs_no_space_for_entries_that_it_has_already() {
 async fn a_change_keeps_its_space_until_it_is_written_even_if_nobody_waits_for_it() {
     let fleet = Fleet::begun(1, 5_000).await;
     let manager = fleet.manager(fleet.wait_leader().await);
-    let free = || manager.proposer().local.under_way.available_permits();
-    let last = || manager.0.context.consensus.log.pointers().last;
-    let (free_before, last_before) = (free(), last());
-    fleet.berths[0].sync_ms.store(1_000, Ordering::Relaxed);
+    let free = || manager.proposer().local.in_flight.available_permits();
+    let last = || manager.context().consensus.log.pointers().last;
+    let free_before = free();
+    let last_before = last();
+    fleet.fixtures[0].sync_ms.store(1_000, Ordering::Relaxed);
     let in_log = async {
         while last() == last_before {
             tokio::task::yield_now().await;
@@ -194,13 +199,13 @@ async fn a_change_keeps_its_space_until_it_is_written_even_if_nobody_waits_for_i
         () = in_log => {}
     }
     assert!(free() < free_before, "its bytes are still to be written");
-    fleet.berths[0].sync_ms.store(0, Ordering::Relaxed);
+    fleet.fixtures[0].sync_ms.store(0, Ordering::Relaxed);
     let written = async {
         while free() < free_before {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, written).await.expect("the space is free once the change is written");
+    timeout(TEST_TIMEOUT, written).await.expect("the space is free once the change is written");
 }
 
 #[tokio::test]
@@ -228,8 +233,8 @@ async fn removals_free_space_on_a_full_disk() {
     assert!(matches!(&refused, ProposeError::DiskFull { .. }), "{refused}");
     let mut status = fleet.manager(0).status();
     let has_no_room = |status: &v1::ManagerStatus| status.log.is_some_and(|log| log.unsaved_snapshot_bytes > 0);
-    let told = timeout(PATIENCE, status.wait_for(has_no_room)).await;
-    told.expect("its status names the snapshot that finds no room").unwrap();
+    let reported = timeout(TEST_TIMEOUT, status.wait_for(has_no_room)).await;
+    reported.expect("its status names the snapshot that finds no room").unwrap();
 
     let kept = 3;
     for gone in kept..number {
@@ -256,31 +261,31 @@ async fn a_follower_with_a_full_disk_falls_behind_and_catches_up_later() {
     assert_eq!(*follower.failure().borrow(), None);
     assert_eq!(
         follower.leadership().borrow().leader.as_ref().map(|peer| &peer.node_id),
-        Some(&fleet.berths[leader].node_id),
+        Some(&fleet.fixtures[leader].node_id),
         "it still knows the leader"
     );
-    let node_id = &fleet.berths[full].node_id;
-    let names_itself = |status: &v1::ManagerStatus| status.troubles.iter().any(|trouble| trouble.contains(node_id));
+    let node_id = &fleet.fixtures[full].node_id;
+    let names_itself = |status: &v1::ManagerStatus| status.troubles.iter().any(|problem| problem.contains(node_id));
     let mut status = follower.status();
-    let told = timeout(PATIENCE, status.wait_for(names_itself)).await;
-    told.expect("its status names the full disk").unwrap();
+    let reported = timeout(TEST_TIMEOUT, status.wait_for(names_itself)).await;
+    reported.expect("its status names the full disk").unwrap();
     // Reads succeed until this manager knows how far the others are.
     let refused = async {
         loop {
-            match check_current(&follower.0.context).await {
+            match check_current(follower.context()).await {
                 Ok(()) => tokio::time::sleep(Duration::from_millis(20)).await,
                 Err(failure) => return failure.to_string(),
             }
         }
     };
-    let refused = timeout(PATIENCE, refused).await.expect("it refuses reads because it is behind");
+    let refused = timeout(TEST_TIMEOUT, refused).await.expect("it refuses reads because it is behind");
     assert!(refused.contains(&format!("the disk of manager {node_id} is almost full")), "{refused}");
-    let passed_on = silent_leader::create(&follower.0.context, "through".into()).await;
+    let passed_on = silent_leader::create(follower.context(), "through".into()).await;
     let index = passed_on.unwrap().into_inner().index;
 
     disks[full].set_capacity(None);
     fleet.agree(index, 31).await;
-    let healed = timeout(PATIENCE, status.wait_for(|status| !names_itself(status))).await;
+    let healed = timeout(TEST_TIMEOUT, status.wait_for(|status| !names_itself(status))).await;
     healed.expect("the problem disappears from its status once there is space").unwrap();
-    check_current(&follower.0.context).await.unwrap();
+    check_current(follower.context()).await.unwrap();
 }

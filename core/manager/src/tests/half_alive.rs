@@ -2,18 +2,19 @@
 
 use tokio::time::timeout;
 
-use super::berth::ManagerFixture;
-use super::fleet::{Fleet, PATIENCE};
-use crate::{LostEntries, Manager, NewClusterSource, OpenError, StartError, Timing, force_new_cluster};
+use super::fleet::{Fleet, TEST_TIMEOUT};
+use super::manager_fixture::ManagerFixture;
+use crate::config::Timing;
+use crate::{LostEntries, Manager, NewClusterSource, OpenError, StartError, force_new_cluster};
 
 async fn failure_of(manager: &Manager) -> String {
     let mut failure = manager.failure();
-    let failed = timeout(PATIENCE, failure.wait_for(Option::is_some)).await;
+    let failed = timeout(TEST_TIMEOUT, failure.wait_for(Option::is_some)).await;
     failed.expect("the manager fails").unwrap().clone().unwrap()
 }
 
-async fn refused_start(berth: &ManagerFixture) -> StartError {
-    let started = Manager::start(berth.config(), berth.keyring(), berth.tls(), berth.seams()).await;
+async fn refused_start(member: &ManagerFixture) -> StartError {
+    let started = Manager::start(member.config(), member.keyring(), member.tls(), member.seams()).await;
     started.err().expect("the manager must not start")
 }
 
@@ -21,10 +22,10 @@ async fn refused_start(berth: &ManagerFixture) -> StartError {
 async fn a_panic_in_a_background_task_is_a_failure_of_the_manager() {
     let fleet = Fleet::begun(1, 5_000).await;
     let manager = fleet.manager(0);
-    manager.0.tasks.run(async { panic!("as planned") });
+    manager.tasks().run(async { panic!("as planned") });
     assert!(failure_of(manager).await.contains("has panicked"));
     let mut status = manager.status();
-    timeout(PATIENCE, status.wait_for(|status| status.role == "stopped")).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, status.wait_for(|status| status.role == "stopped")).await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -33,7 +34,7 @@ async fn a_leader_that_reaches_a_minority_lets_the_majority_elect_another() {
     let leader = fleet.wait_leader().await;
     let [_reached, one, other, down] = [1, 2, 3, 4].map(|distance| (leader + distance) % 5);
     for (from, to) in [(leader, one), (one, leader), (leader, other), (other, leader)] {
-        fleet.berths[from].net.0.lock().unwrap().push(fleet.berths[to].address.clone());
+        fleet.fixtures[from].net.0.lock().unwrap().push(fleet.fixtures[to].address.clone());
     }
     // The restarts end the connections that exist.
     for place in [down, one, other] {
@@ -43,7 +44,7 @@ async fn a_leader_that_reaches_a_minority_lets_the_majority_elect_another() {
         fleet.start(place).await;
     }
     let index = fleet.create(1).await;
-    fleet.berths.iter().for_each(|berth| berth.net.0.lock().unwrap().clear());
+    fleet.fixtures.iter().for_each(|member| member.net.0.lock().unwrap().clear());
     fleet.agree(index, 1).await;
 }
 
@@ -53,12 +54,12 @@ async fn a_manager_without_its_log_does_not_start() {
     for removed in [&["log"][..], &["log", "snapshots"], &["log", "log-begun"]] {
         let mut fleet = Fleet::begun(1, 5_000).await;
         fleet.kill(0).await;
-        let berth = &fleet.berths[0];
-        for path in removed.iter().map(|name| berth.dir.path().join(name)) {
+        let member = &fleet.fixtures[0];
+        for path in removed.iter().map(|name| member.dir.path().join(name)) {
             std::fs::remove_dir_all(&path).or_else(|_| std::fs::remove_file(&path)).unwrap();
         }
         for _attempt in 0..2 {
-            let error = refused_start(berth).await;
+            let error = refused_start(member).await;
             assert!(matches!(error, StartError::Open(OpenError::LostEntries(LostEntries::NoLog))), "{error}");
         }
     }
@@ -75,22 +76,22 @@ async fn a_follower_whose_disk_is_put_back_stops_and_is_named() {
     let index = fleet.create(1).await;
     let mut status = fleet.manager(leader).status();
     let acknowledged = status.wait_for(|status| status.followers.iter().all(|follower| follower.matched >= index));
-    timeout(PATIENCE, acknowledged).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, acknowledged).await.unwrap().unwrap();
     fleet.kill(follower).await;
-    fleet.berths[follower].memory = Some(earlier);
+    fleet.fixtures[follower].memory = Some(earlier);
     fleet.start(follower).await;
 
     assert!(failure_of(fleet.manager(follower)).await.contains("has lost entries that it had confirmed"));
-    let named = format!("manager {} has lost entries", fleet.berths[follower].node_id);
-    let reported = status.wait_for(|status| status.troubles.iter().any(|trouble| trouble.starts_with(&named)));
-    timeout(PATIENCE, reported).await.expect("the leader names the follower").unwrap();
+    let named = format!("manager {} has lost entries", fleet.fixtures[follower].node_id);
+    let reported = status.wait_for(|status| status.troubles.iter().any(|problem| problem.starts_with(&named)));
+    timeout(TEST_TIMEOUT, reported).await.expect("the leader names the follower").unwrap();
     fleet.kill(follower).await;
-    let berth = &fleet.berths[follower];
-    let error = refused_start(berth).await;
+    let member = &fleet.fixtures[follower];
+    let error = refused_start(member).await;
     assert!(matches!(error, StartError::Open(OpenError::LostEntries(LostEntries::EarlierCopy))), "{error}");
 
     // It may be the last copy.
-    force_new_cluster(&berth.config(), berth.keyring(), &berth.seams(), NewClusterSource::Survivor).await.unwrap();
+    force_new_cluster(&member.config(), member.keyring(), &member.seams(), NewClusterSource::Survivor).await.unwrap();
     fleet.start(follower).await;
     assert_eq!(*fleet.manager(follower).failure().borrow(), None);
 }

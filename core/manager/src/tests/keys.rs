@@ -10,8 +10,8 @@ use wardroom_log_testing::MemDisk;
 use wardroom_state::State;
 use wardroom_state::command::{Command, NewUnlockKey};
 
-use super::berth::{CLUSTER, ManagerFixture};
 use super::fleet::Fleet;
+use super::manager_fixture::{CLUSTER, ManagerFixture};
 
 /// Every point at which a crash may interrupt a change of keys.
 const POINTS: [&str; 8] = [
@@ -30,7 +30,7 @@ async fn lock(fleet: &Fleet, epoch: u32) {
     let key = UnlockKey::generate(&OsRandom);
     let sealed = fleet.sealing_root.seal_unlock_key(&OsRandom, CLUSTER, epoch, &key);
     let made = NewUnlockKey { epoch, check: key.check(), sealed: sealed.into() };
-    fleet.berths[0].safe.lock().unwrap().insert(epoch, key);
+    fleet.fixtures[0].safe.lock().unwrap().insert(epoch, key);
     let lock = Command::SetLock { autolock: true, unlock_key: Some(made), expected: None };
     fleet.propose(lock).await;
     fleet.propose(Command::KeepUnlockKey { epoch }).await;
@@ -40,11 +40,18 @@ fn has_settled(state: &State) -> bool {
     state.keys().unfinished_orders().next().is_none() && state.on_earlier_unlock_key().is_empty()
 }
 
+#[derive(Debug, PartialEq, Eq)]
+struct StoredKeys {
+    kek_epoch: u32,
+    dek_epoch: u32,
+    autolock: bool,
+}
+
 /// Epochs of the unlock key and of the DEK on the disk, and whether autolock is on.
-fn on_disk(berth: &ManagerFixture) -> (u32, u32, bool) {
-    let status = berth.keyring().status();
+fn on_disk(member: &ManagerFixture) -> StoredKeys {
+    let status = member.keyring().status();
     assert_eq!(status.pending_dek_epoch, None);
-    (status.kek_epoch, status.dek_epoch, status.autolock)
+    StoredKeys { kek_epoch: status.kek_epoch, dek_epoch: status.dek_epoch, autolock: status.autolock }
 }
 
 #[tokio::test]
@@ -55,8 +62,8 @@ async fn every_manager_gets_a_new_unlock_key_and_a_new_dek() {
     }
     lock(&fleet, 2).await;
     fleet.wait_state("all managers have the new keys", has_settled).await;
-    for (place, berth) in fleet.berths.iter().enumerate() {
-        assert_eq!(on_disk(berth), (2, 2, true));
+    for (place, member) in fleet.fixtures.iter().enumerate() {
+        assert_eq!(on_disk(member), StoredKeys { kek_epoch: 2, dek_epoch: 2, autolock: true });
         let keys = fleet.manager(place).status().borrow().keys.clone().unwrap();
         assert_eq!((keys.kek_epoch, keys.dek_epoch, keys.dek_order), (2, 2, 1));
         let epochs: Vec<u32> = keys.uses.iter().map(|found| found.epoch).collect();
@@ -66,12 +73,22 @@ async fn every_manager_gets_a_new_unlock_key_and_a_new_dek() {
     fleet.agree(index, 11).await;
     fleet.propose(Command::OrderDek).await;
     fleet.wait_state("all managers have the new DEK", has_settled).await;
-    assert!(fleet.berths.iter().all(|berth| on_disk(berth) == (2, 3, true)));
+    assert!(
+        fleet
+            .fixtures
+            .iter()
+            .all(|member| on_disk(member) == StoredKeys { kek_epoch: 2, dek_epoch: 3, autolock: true })
+    );
     let open = Command::SetLock { autolock: false, unlock_key: None, expected: None };
     fleet.propose(open).await;
     let none_locks = |state: &State| state.keys().managers.values().all(|keys| !keys.locks);
     fleet.wait_state("autolock is off on every disk", none_locks).await;
-    assert!(fleet.berths.iter().all(|berth| on_disk(berth) == (2, 3, false)));
+    assert!(
+        fleet
+            .fixtures
+            .iter()
+            .all(|member| on_disk(member) == StoredKeys { kek_epoch: 2, dek_epoch: 3, autolock: false })
+    );
 }
 
 #[tokio::test]
@@ -80,7 +97,7 @@ async fn a_manager_that_was_down_starts_with_its_old_key_and_gets_the_newest() {
     lock(&fleet, 2).await;
     fleet.wait_state("all managers have the new keys", has_settled).await;
     let down = (fleet.wait_leader().await + 1) % 3;
-    let id = fleet.berths[down].id();
+    let id = fleet.fixtures[down].id();
     fleet.kill(down).await;
     for epoch in [3, 4] {
         lock(&fleet, epoch).await;
@@ -90,10 +107,14 @@ async fn a_manager_that_was_down_starts_with_its_old_key_and_gets_the_newest() {
     let leader = fleet.wait_leader().await;
     let kept = |state: &State| state.keys().earlier.keys().copied().collect::<Vec<u32>>();
     assert_eq!(fleet.manager(leader).replica().read(kept), [2, 3], "the manager that is down may need one of them");
-    assert_eq!(on_disk(&fleet.berths[down]).0, 2);
+    assert_eq!(on_disk(&fleet.fixtures[down]).kek_epoch, 2);
     fleet.start(down).await;
     fleet.wait_state("the returned manager has the new keys", has_settled).await;
-    assert_eq!(on_disk(&fleet.berths[down]), (4, 3, true), "one DEK rotation is enough for both orders");
+    assert_eq!(
+        on_disk(&fleet.fixtures[down]),
+        StoredKeys { kek_epoch: 4, dek_epoch: 3, autolock: true },
+        "one DEK rotation is enough for both orders"
+    );
     let leader = fleet.wait_leader().await;
     assert_eq!(fleet.manager(leader).replica().read(kept), [0_u32; 0]);
     let index = fleet.create(0).await;
@@ -108,10 +129,12 @@ struct Image {
 }
 
 /// Copies the disk at every point that this manager passes.
-fn watch(berth: &ManagerFixture, images: &Arc<Mutex<Vec<Image>>>, acknowledged: &Arc<AtomicU64>) -> Vec<Armed> {
+fn watch(member: &ManagerFixture, images: &Arc<Mutex<Vec<Image>>>, acknowledged: &Arc<AtomicU64>) -> Vec<Armed> {
     let arm = |point: &'static str| {
-        let (disk, thread) = (berth.memory.clone().unwrap(), berth.address.clone());
-        let (images, acknowledged) = (Arc::clone(images), Arc::clone(acknowledged));
+        let disk = member.memory.clone().unwrap();
+        let thread = member.address.clone();
+        let images = Arc::clone(images);
+        let acknowledged = Arc::clone(acknowledged);
         failpoint::arm(point, move || {
             // Ignore managers of other tests, which pass the same points in this process.
             if std::thread::current().name() == Some(&thread) {
@@ -127,8 +150,9 @@ fn watch(berth: &ManagerFixture, images: &Arc<Mutex<Vec<Image>>>, acknowledged: 
 #[tokio::test]
 async fn a_power_cut_at_any_point_loses_neither_keys_nor_acknowledged_writes() {
     let (mut fleet, _) = Fleet::begun_in_memory(1).await;
-    let (images, acknowledged) = (Arc::default(), Arc::new(AtomicU64::new(0)));
-    let armed = watch(&fleet.berths[0], &images, &acknowledged);
+    let images = Arc::default();
+    let acknowledged = Arc::new(AtomicU64::new(0));
+    let armed = watch(&fleet.fixtures[0], &images, &acknowledged);
     let write = async {
         for number in 0..60 {
             fleet.create(number).await;
@@ -152,8 +176,8 @@ async fn a_power_cut_at_any_point_loses_neither_keys_nor_acknowledged_writes() {
     assert_eq!(passed, BTreeSet::from(POINTS), "every point was passed");
     for (number, image) in images.into_iter().enumerate() {
         image.disk.crash(number as u64);
-        fleet.berths[0].memory = Some(image.disk);
-        opens_with_one_key_only(&fleet.berths[0], image.point);
+        fleet.fixtures[0].memory = Some(image.disk);
+        opens_with_one_key_only(&fleet.fixtures[0], image.point);
         fleet.start(0).await;
         let holds = |state: &State| state.secrets().len() as u64 >= image.acknowledged && has_settled(state);
         fleet.wait_state(image.point, holds).await;
@@ -162,12 +186,12 @@ async fn a_power_cut_at_any_point_loses_neither_keys_nor_acknowledged_writes() {
 }
 
 /// Checks that the keyring opens only with the unlock key that its file names.
-fn opens_with_one_key_only(berth: &ManagerFixture, point: &str) {
-    let epoch = berth.keyring_file().kek_epoch;
-    let locks = berth.keyring_file().is_locked();
+fn opens_with_one_key_only(member: &ManagerFixture, point: &str) {
+    let epoch = member.keyring_file().kek_epoch;
+    let locks = member.keyring_file().is_locked();
     assert_eq!(locks, epoch > 1, "{point}");
-    for (other, key) in berth.safe.lock().unwrap().iter() {
-        let opened = Keyring::unlock(berth.keyring_file(), key, CLUSTER, &berth.node_id);
+    for (other, key) in member.safe.lock().unwrap().iter() {
+        let opened = Keyring::unlock(member.keyring_file(), key, CLUSTER, &member.node_id);
         assert_eq!(opened.is_ok(), *other == epoch, "{point}: key {other} on a disk of {epoch}");
     }
 }

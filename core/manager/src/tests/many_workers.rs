@@ -1,5 +1,5 @@
-//! Tests that one manager serves ten thousand workers, by the number of messages that each of them receives. The workers
-//! call its dispatcher without connections, so that only the manager's own work counts.
+//! Tests that one manager serves ten thousand workers, by the number of messages that each of them receives. The
+//! workers call its dispatcher without connections, so that only the manager's own work counts.
 
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::task::unconstrained;
@@ -8,12 +8,12 @@ use wardroom_api::v1;
 use wardroom_api::v1::dispatcher_client::DispatcherClient;
 use wardroom_keys::{OsRandom, TransitOffer};
 use wardroom_log_testing::MemDisk;
-use wardroom_state::cluster::JoinToken;
 use wardroom_state::command::Command;
-use wardroom_state::constraint::Constraint;
-use wardroom_state::ids::{NodeId, ServiceId};
-use wardroom_state::node::{Certificate, Node, Role};
-use wardroom_state::service::{Executor, Mode, RunSpec, ServiceSpec};
+use wardroom_state::model::cluster::JoinToken;
+use wardroom_state::model::constraint::Constraint;
+use wardroom_state::model::ids::{NodeId, ServiceId};
+use wardroom_state::model::node::{Certificate, Node, Role};
+use wardroom_state::model::service::{Executor, Mode, RunSpec, ServiceSpec};
 
 use super::fleet::{Fleet, actor};
 use crate::Manager;
@@ -80,10 +80,10 @@ fn from<T>(caller: &Caller, message: T) -> Request<T> {
 
 /// Starts a manager, with workers that have joined.
 async fn manager() -> Manager {
-    let mut fleet = Fleet::create_stopped(1, u64::MAX).await;
-    fleet.berths[0].memory = Some(MemDisk::new());
-    let berth = &fleet.berths[0];
-    let manager = Manager::start(berth.config(), berth.keyring(), berth.tls(), berth.seams()).await.unwrap();
+    let mut fleet = Fleet::create_stopped(1, u64::MAX);
+    fleet.fixtures[0].memory = Some(MemDisk::new());
+    let member = &fleet.fixtures[0];
+    let manager = Manager::start(member.config(), member.keyring(), member.tls(), member.seams()).await.unwrap();
     let mut bootstrap = fleet.bootstrap();
     if let Command::Bootstrap { cluster, .. } = &mut bootstrap {
         // These workers send no heartbeats.
@@ -104,7 +104,7 @@ async fn manager() -> Manager {
             key_fingerprint: format!("key of {}", name(number)),
             ..Certificate::default()
         },
-        ..berth.node()
+        ..member.node()
     };
     for first in (0..WORKERS).step_by(ADMITTED_AT_ONCE) {
         let nodes = (first..first + ADMITTED_AT_ONCE).map(node);
@@ -118,7 +118,7 @@ async fn manager() -> Manager {
 #[ignore = "takes half a minute of processor time without optimisation"]
 async fn ten_thousand_workers_restart_at_once_and_a_change_for_one_sends_nothing_to_the_others() {
     let manager = manager().await;
-    let context = &manager.0.context;
+    let context = manager.context();
     let start_all = || {
         let starting = stream::iter((0..WORKERS).map(|number| Worker::start(context, number)));
         starting.buffered(CONNECTED_AT_ONCE).collect::<Vec<Worker>>()

@@ -2,18 +2,19 @@
 
 use tokio::time::timeout;
 use wardroom_state::command::Command;
-use wardroom_state::node::Role;
+use wardroom_state::model::node::Role;
 
-use super::berth::CLUSTER;
-use super::fleet::{Fleet, PATIENCE};
-use crate::{FetchError, Timing, fetch_keys};
+use super::fleet::{Fleet, TEST_TIMEOUT};
+use super::manager_fixture::CLUSTER;
+use crate::config::Timing;
+use crate::{FetchError, fetch_keys};
 
 fn demote(fleet: &Fleet, place: usize) -> Command {
-    Command::SetDesiredRole { node: fleet.berths[place].id(), role: Role::Worker, raft_id: 0 }
+    Command::SetDesiredRole { node: fleet.fixtures[place].id(), role: Role::Worker, raft_id: 0 }
 }
 
 async fn wait_worker(fleet: &Fleet, place: usize) {
-    let id = fleet.berths[place].id();
+    let id = fleet.fixtures[place].id();
     let is_worker = |state: &wardroom_state::State| state.nodes()[&id].role == Role::Worker;
     fleet.wait_state("the demoted manager is a worker", is_worker).await;
 }
@@ -97,8 +98,9 @@ async fn only_nodes_that_the_state_lists_as_managers_get_the_keys() {
     let leader = fleet.wait_leader().await;
     // Ask a follower, which names the leader.
     let addresses = [fleet.manager(1 - leader).address().to_owned()];
-    let joiner = &fleet.berths[2];
-    let (seams, tls) = (joiner.seams(), joiner.tls());
+    let joiner = &fleet.fixtures[2];
+    let seams = joiner.seams();
+    let tls = joiner.tls();
     let fetch = || fetch_keys(&seams, &tls, CLUSTER, &joiner.node_id, &addresses);
     let denied = fetch().await.err().unwrap();
     assert!(matches!(&denied, FetchError::Denied(reason) if reason.contains("not a node of this cluster")), "{denied}");
@@ -106,16 +108,16 @@ async fn only_nodes_that_the_state_lists_as_managers_get_the_keys() {
     fleet.admit(2).await;
     let keyring = fetch().await.unwrap();
     assert_eq!(keyring.sealing_root().check(), fleet.sealing_root.check());
-    let given = fleet.berths[leader].keyring();
+    let given = fleet.fixtures[leader].keyring();
     assert!(keyring.unlock_key().equals(&given.unlock_key()), "the leader's unlock key is the cluster's");
     assert_ne!(keyring.dek().check(), given.dek().check());
 
     fleet.propose(demote(&fleet, 2)).await;
-    let denied = timeout(PATIENCE, fetch()).await.unwrap().err().unwrap();
+    let denied = timeout(TEST_TIMEOUT, fetch()).await.unwrap().err().unwrap();
     assert!(matches!(denied, FetchError::Denied(_)), "{denied}");
     // Ask only an address that does not answer. The paused time skips the waits between the attempts.
     tokio::time::pause();
-    let deaf = ["127.0.0.1:1".to_owned()];
-    let unanswered = fetch_keys(&seams, &tls, CLUSTER, &joiner.node_id, &deaf).await.err().unwrap();
+    let unreachable = ["127.0.0.1:1".to_owned()];
+    let unanswered = fetch_keys(&seams, &tls, CLUSTER, &joiner.node_id, &unreachable).await.err().unwrap();
     assert!(matches!(unanswered, FetchError::Unanswered { .. }), "{unanswered}");
 }

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
-mod berth;
 mod fleet;
 mod full_disk;
 mod half_alive;
 mod keys;
+mod manager_fixture;
 mod many_workers;
 mod membership;
 mod reads;
@@ -25,11 +25,12 @@ use wardroom_log_testing::Fault;
 use wardroom_state::State;
 use wardroom_state::command::{Command, CreateSecret, UpdateCluster};
 
-use self::berth::{CLUSTER, ManagerFixture, seams};
-use self::fleet::{Fleet, PATIENCE, actor, secret};
+use self::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
+use self::manager_fixture::{CLUSTER, ManagerFixture, seams};
 use crate::auth::caller::{Caller, Identity};
-use crate::raft::run_snapshots;
-use crate::{InitializeError, Manager, OpenError, ProposeError, StartError, StatusEntry};
+use crate::raft::{ProposeError, run_snapshots};
+use crate::status_table::StatusEntry;
+use crate::{InitializeError, Manager, OpenError, StartError};
 
 #[tokio::test]
 async fn three_managers_elect_a_leader_and_agree() {
@@ -43,7 +44,7 @@ async fn three_managers_elect_a_leader_and_agree() {
     let follower = (leader + 1) % 3;
     let refused = fleet.manager(follower).proposer().propose(actor(), secret(99)).await.unwrap_err();
     let ProposeError::NotLeader { leader: Some(named) } = refused else { panic!("{refused}") };
-    assert_eq!(named.node_id, fleet.berths[leader].node_id);
+    assert_eq!(named.node_id, fleet.fixtures[leader].node_id);
     let twice = fleet.manager(leader).proposer().propose(actor(), secret(3)).await;
     assert!(matches!(twice, Err(ProposeError::Refused(_))), "a refusal is an answer: {twice:?}");
     assert!(fleet.manager(leader).proposer().confirm().await.unwrap() >= index);
@@ -59,14 +60,14 @@ async fn a_cluster_can_be_initialized_only_once() {
 /// A manager that has not started may run an earlier version, so the format is not raised.
 #[tokio::test]
 async fn a_follower_s_denied_calls_are_recorded_before_all_managers_are_upgraded() {
-    let mut fleet = Fleet::create_stopped(3, 5_000).await;
+    let mut fleet = Fleet::create_stopped(3, 5_000);
     fleet.start(0).await;
     fleet.start(1).await;
-    fleet.manager(0).0.context.consensus.initialize(fleet.members()).await.unwrap();
+    fleet.manager(0).context().consensus.initialize(fleet.members()).await.unwrap();
     fleet.propose(fleet.bootstrap()).await;
     let follower = fleet.manager(1 - fleet.wait_leader().await);
     let caller = Caller::new(Identity::Worker("w1".into()), "10.0.0.7:1");
-    follower.0.context.offices.refusals.note(&caller, "/wardroom.v1.Control/List", "not an operator", 3);
+    follower.context().tables.refusals.note(&caller, "/wardroom.v1.Control/List", "not an operator", 3);
     fleet
         .wait_state("the calls are in the audit chain", |state| {
             let mut records = state.audit();
@@ -127,11 +128,11 @@ async fn a_manager_that_was_down_too_long_catches_up_with_a_snapshot() {
         let mut status = fleet.manager(leader).status();
         status.wait_for(|status| status.first_index > 40).await.unwrap();
     };
-    timeout(PATIENCE, purged).await.expect("the leader has purged the entries that the manager needs");
+    timeout(TEST_TIMEOUT, purged).await.expect("the leader has purged the entries that the manager needs");
     fleet.start(away).await;
     fleet.agree(index, 100).await;
     let mut status = fleet.manager(away).status();
-    let by_snapshot = timeout(PATIENCE, status.wait_for(|status| status.snapshot_index > 40)).await;
+    let by_snapshot = timeout(TEST_TIMEOUT, status.wait_for(|status| status.snapshot_index > 40)).await;
     by_snapshot.expect("the manager received a snapshot").unwrap();
 
     // The snapshot is durable, so the manager has it after another restart.
@@ -165,7 +166,7 @@ async fn a_leader_without_a_quorum_stops_making_decisions() {
         fleet.kill(*place).await;
     }
     let mut leadership = fleet.manager(leader).leadership();
-    timeout(PATIENCE, leadership.wait_for(|known| !known.mine))
+    timeout(TEST_TIMEOUT, leadership.wait_for(|known| !known.mine))
         .await
         .expect("the leader notices the missing answers")
         .unwrap();
@@ -175,7 +176,7 @@ async fn a_leader_without_a_quorum_stops_making_decisions() {
     fleet.kill(leader).await;
     fleet.start(leader).await;
     let mut status = fleet.manager(leader).status();
-    timeout(PATIENCE, status.wait_for(|status| status.role == "leader"))
+    timeout(TEST_TIMEOUT, status.wait_for(|status| status.role == "leader"))
         .await
         .expect("the restarted manager has the leader role")
         .unwrap();
@@ -204,7 +205,7 @@ async fn a_change_that_is_too_large_is_refused_and_does_not_block_others() {
     let leader = fleet.wait_leader().await;
     let mut large = secret(1);
     if let Command::CreateSecret(CreateSecret { version, .. }) = &mut large {
-        version.sealed = wardroom_state::secret::SealedValue::new(&[1], &vec![7; 9 << 20], [0; 4]);
+        version.sealed = wardroom_state::model::secret::SealedValue::new(&[1], &vec![7; 9 << 20], [0; 4]);
     }
     let refused = fleet.manager(leader).proposer().propose(actor(), large).await;
     assert!(matches!(refused, Err(ProposeError::TooLarge { .. })), "{refused:?}");
@@ -215,31 +216,31 @@ async fn a_change_that_is_too_large_is_refused_and_does_not_block_others() {
 #[tokio::test]
 async fn every_manager_has_the_status_of_every_other() {
     let mut fleet = Fleet::begun(3, 5_000).await;
-    let all_speak = |manager: &Manager| {
+    let all_report = |manager: &Manager| {
         let mut table = manager.managers().subscribe();
         async move {
-            let spoken = table.wait_for(|table| {
-                let words = table
-                    .words
+            let reported = table.wait_for(|table| {
+                let entries = table
+                    .entries
                     .values()
-                    .filter(|(_, word)| matches!(word, StatusEntry::Status(s) if !s.leader.is_empty()));
-                words.count() == 3
+                    .filter(|(_, entry)| matches!(entry, StatusEntry::Status(s) if !s.leader.is_empty()));
+                entries.count() == 3
             });
-            timeout(PATIENCE, spoken).await.expect("all three managers send a status").unwrap().clone()
+            timeout(TEST_TIMEOUT, reported).await.expect("all three managers send a status").unwrap().clone()
         }
     };
     for manager in fleet.alive() {
-        all_speak(manager).await;
+        all_report(manager).await;
     }
     let leader = fleet.wait_leader().await;
     let lost = (leader + 1) % 3;
     fleet.kill(lost).await;
-    let node_id = fleet.berths[lost].node_id.clone();
+    let node_id = fleet.fixtures[lost].node_id.clone();
     let mut table = fleet.manager(leader).managers().subscribe();
-    let gone = table.wait_for(|table| matches!(table.words.get(&node_id), Some((_, StatusEntry::Lost(_)))));
-    timeout(PATIENCE, gone).await.expect("the loss of the manager is noticed").unwrap();
+    let gone = table.wait_for(|table| matches!(table.entries.get(&node_id), Some((_, StatusEntry::Lost(_)))));
+    timeout(TEST_TIMEOUT, gone).await.expect("the loss of the manager is noticed").unwrap();
     fleet.start(lost).await;
-    all_speak(fleet.manager(leader)).await;
+    all_report(fleet.manager(leader)).await;
 }
 
 #[tokio::test]
@@ -276,7 +277,7 @@ async fn a_leader_that_lost_an_entry_in_a_crash_gives_its_id_to_no_other() {
     disks[leader].inject(Fault::PowerCut { after: 0 });
     assert!(fleet.manager(leader).proposer().propose(actor(), secret(1)).await.is_err(), "its disk does not have it");
     let mut failure = fleet.manager(leader).failure();
-    timeout(PATIENCE, failure.wait_for(Option::is_some)).await.expect("a leader without a disk stops").unwrap();
+    timeout(TEST_TIMEOUT, failure.wait_for(Option::is_some)).await.expect("a leader without a disk stops").unwrap();
     fleet.kill(leader).await;
     disks[leader].crash(1);
     fleet.start(leader).await;
@@ -296,14 +297,15 @@ async fn a_new_snapshot_interval_applies_to_running_managers() {
     }
     for manager in fleet.alive() {
         let mut status = manager.status();
-        let taken = timeout(PATIENCE, status.wait_for(|status| status.snapshot_index >= 100)).await;
+        let taken = timeout(TEST_TIMEOUT, status.wait_for(|status| status.snapshot_index >= 100)).await;
         taken.expect("each manager takes a snapshot").unwrap();
     }
 }
 
 #[tokio::test]
 async fn no_snapshot_is_tried_again_once_raft_has_stopped() {
-    let (stopped, busy) = (Fleet::begun(1, 5_000).await, Fleet::begun(1, 5_000).await);
+    let stopped = Fleet::begun(1, 5_000).await;
+    let busy = Fleet::begun(1, 5_000).await;
     let update = UpdateCluster { snapshot_every: Some(100), ..UpdateCluster::default() };
     busy.manager(0).proposer().propose(actor(), Command::UpdateCluster(update)).await.unwrap();
     for number in 0..100 {
@@ -311,8 +313,9 @@ async fn no_snapshot_is_tried_again_once_raft_has_stopped() {
     }
     stopped.manager(0).shutdown().await;
     // By the state of the other manager, a snapshot is always due.
-    let (consensus, replica) = (&stopped.manager(0).0.context.consensus, busy.manager(0).replica());
-    timeout(PATIENCE, run_snapshots(consensus.clone(), replica.clone())).await.expect("the task ends");
+    let consensus = &stopped.manager(0).context().consensus;
+    let replica = busy.manager(0).replica();
+    timeout(TEST_TIMEOUT, run_snapshots(consensus.clone(), replica.clone())).await.expect("the task ends");
 }
 
 #[tokio::test]
@@ -325,12 +328,12 @@ async fn a_manager_without_its_snapshot_does_not_start() {
         let mut status = fleet.manager(0).status();
         status.wait_for(|status| status.first_index > 10).await.unwrap();
     };
-    timeout(PATIENCE, purged).await.expect("the log relies on a snapshot");
+    timeout(TEST_TIMEOUT, purged).await.expect("the log relies on a snapshot");
     fleet.manager(0).shutdown().await;
     fleet.kill(0).await;
-    let berth = &fleet.berths[0];
-    std::fs::remove_dir_all(berth.dir.path().join("snapshots")).unwrap();
-    let started = Manager::start(berth.config(), berth.keyring(), berth.tls(), berth.seams()).await;
+    let member = &fleet.fixtures[0];
+    std::fs::remove_dir_all(member.dir.path().join("snapshots")).unwrap();
+    let started = Manager::start(member.config(), member.keyring(), member.tls(), member.seams()).await;
     let error = started.err().expect("the start must fail, or the manager would have an empty state");
     assert!(matches!(error, StartError::Open(OpenError::SnapshotGone(_))), "{error}");
 }
@@ -339,9 +342,9 @@ async fn a_manager_without_its_snapshot_does_not_start() {
 async fn a_keyring_of_another_node_is_refused() {
     let root = Root::create(CLUSTER, &SystemClock, &OsRandom).unwrap();
     let sealing_root = SealingRoot::generate(&OsRandom);
-    let berth = ManagerFixture::new(1, &root, &sealing_root, 100).await;
+    let member = ManagerFixture::new(1, &root, &sealing_root, 100);
     let other = Keyring::create(&OsRandom, CLUSTER, "node2", &sealing_root, 1);
     let other = Arc::new(SharedKeyring::new(other, Arc::new(MemKeyStore::default())));
-    let started = Manager::start(berth.config(), other, berth.tls(), seams(berth.dir.path())).await;
+    let started = Manager::start(member.config(), other, member.tls(), seams(member.dir.path())).await;
     assert!(matches!(started, Err(StartError::OtherKeyring { .. })));
 }

@@ -2,22 +2,21 @@
 
 use std::future::ready;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tonic::{Code, Request, Status};
 use wardroom_api::v1;
 use wardroom_state::command::Command;
-use wardroom_state::ids::OperatorId;
-use wardroom_state::node::Certificate;
-use wardroom_state::operator::{Operator, OperatorRole};
+use wardroom_state::model::ids::OperatorId;
+use wardroom_state::model::node::Certificate;
+use wardroom_state::model::operator::{Operator, OperatorRole};
 
-use super::fleet::{Fleet, actor, secret};
-use crate::ProposeError;
+use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
 use crate::auth::caller::{Caller, Identity};
 use crate::control::forward::{check_current, write_unread};
 use crate::control::secrets;
+use crate::raft::ProposeError;
 use crate::wire::error::Failure;
 
 #[tokio::test]
@@ -30,10 +29,10 @@ async fn a_restarted_manager_answers_reads_only_after_it_has_caught_up() {
         fleet.create(number).await;
     }
     // On this disk the new entries arrive well after the first heartbeat, which names the leader.
-    fleet.berths[away].sync_ms.store(200, Ordering::Relaxed);
+    fleet.fixtures[away].sync_ms.store(200, Ordering::Relaxed);
     fleet.start(away).await;
     let manager = fleet.manager(away);
-    check_current(&manager.0.context).await.unwrap();
+    check_current(manager.context()).await.unwrap();
     assert_eq!(manager.replica().read(|state| state.secrets().len()), 20);
 }
 
@@ -42,9 +41,9 @@ async fn a_leader_that_is_cut_off_answers_no_reads() {
     let fleet = Fleet::begun(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
-    check_current(&fleet.manager(leader).0.context).await.unwrap();
+    check_current(fleet.manager(leader).context()).await.unwrap();
     let _silence = [fleet.silence((leader + 1) % 3), fleet.silence((leader + 2) % 3)];
-    let refused = check_current(&fleet.manager(leader).0.context).await.unwrap_err();
+    let refused = check_current(fleet.manager(leader).context()).await.unwrap_err();
     assert!(refused.to_string().contains("more than half of the managers are online"), "{refused}");
 }
 
@@ -53,22 +52,22 @@ async fn reads_that_wait_share_one_confirmation() {
     let fleet = Fleet::begun(3, 5_000).await;
     let leader = fleet.manager(fleet.wait_leader().await);
     let index = fleet.create(0).await;
-    let before = leader.0.context.consensus.confirmations();
+    let before = leader.context().consensus.confirmations();
     let confirmed = join_all((0..100).map(|_| leader.proposer().confirm())).await;
     let wrong: Vec<_> = confirmed.iter().filter(|confirmed| !matches!(confirmed, Ok(at) if *at >= index)).collect();
     assert!(wrong.is_empty(), "the change has index {index}: {wrong:?}");
-    let asked = leader.0.context.consensus.confirmations() - before;
+    let asked = leader.context().consensus.confirmations() - before;
     assert!(asked <= 10, "100 reads have asked a quorum {asked} times");
     // A later read does not rely on an earlier confirmation.
-    tokio::time::timeout(Duration::from_secs(5), leader.proposer().confirm()).await.unwrap().unwrap();
-    assert!(leader.0.context.consensus.confirmations() > before + asked);
+    tokio::time::timeout(TEST_TIMEOUT, leader.proposer().confirm()).await.unwrap().unwrap();
+    assert!(leader.context().consensus.confirmations() > before + asked);
 }
 
 #[tokio::test]
 async fn a_leader_creates_a_secret_without_asking_the_others_first() {
     let fleet = Fleet::begun(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
-    let context = &fleet.manager(fleet.wait_leader().await).0.context;
+    let context = fleet.manager(fleet.wait_leader().await).context();
     let create = |name: &str| write_unread(context, creation(name), secrets::create);
     let before = context.consensus.confirmations();
     for number in 0..10 {
@@ -86,7 +85,8 @@ async fn a_follower_creates_secrets_without_catching_up_each_time() {
     let fleet = Fleet::begun(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
-    let (leader, follower) = (&fleet.manager(leader).0.context, &fleet.manager((leader + 1) % 3).0.context);
+    let follower = fleet.manager((leader + 1) % 3).context();
+    let leader = fleet.manager(leader).context();
     let create = |number: usize| write_unread(follower, creation(&format!("secret-{number}")), secrets::create);
     // Before format 4 is applied there, it would forward the whole call.
     check_current(follower).await.unwrap();
@@ -108,10 +108,12 @@ async fn the_leader_refuses_a_removed_caller_whom_a_follower_still_accepts() {
     let fleet = Fleet::begun(3, 5_000).await;
     fleet.wait_state("every manager supports format 4", |state| state.format() >= 4).await;
     let leader = fleet.wait_leader().await;
-    let follower = &fleet.manager((leader + 1) % 3).0.context;
+    let follower = fleet.manager((leader + 1) % 3).context();
     let id = OperatorId::new("removed");
-    let certificate = Certificate { key_fingerprint: "other".into(), ..fleet.berths[0].node().certificate };
-    let (name, role, created_by) = ("ci".into(), OperatorRole::Operator, String::new());
+    let certificate = Certificate { key_fingerprint: "other".into(), ..fleet.fixtures[0].node().certificate };
+    let name = "ci".into();
+    let role = OperatorRole::Operator;
+    let created_by = String::new();
     let operator = Operator { id: id.clone(), name, role, certificate, created_at_ms: 1, created_by, version_index: 0 };
     fleet.propose(Command::AddOperator { operator }).await;
     fleet.propose(Command::RemoveOperator { id }).await;
@@ -135,7 +137,7 @@ fn creation(name: &str) -> Request<v1::CreateSecretRequest> {
 async fn a_call_that_is_handled_again_has_the_same_value() {
     let fleet = Fleet::begun(1, 5_000).await;
     fleet.wait_state("the manager supports format 4", |state| state.format() >= 4).await;
-    let context = &fleet.manager(fleet.wait_leader().await).0.context;
+    let context = fleet.manager(fleet.wait_leader().await).context();
     let request =
         v1::CreateSecretRequest { value: Some(v1::Value::from_bytes(b"value".to_vec())), ..Default::default() };
     let handled = Mutex::new(Vec::new());

@@ -7,17 +7,19 @@ use tokio::time::timeout;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 
-use super::berth::ManagerFixture;
-use super::fleet::{Fleet, PATIENCE, actor, secret};
-use crate::{ForceNewClusterError, NewClusterSource, StatusEntry, Timing, force_new_cluster};
+use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
+use super::manager_fixture::ManagerFixture;
+use crate::config::Timing;
+use crate::status_table::StatusEntry;
+use crate::{ForceNewClusterError, NewClusterSource, force_new_cluster};
 
-async fn refounded(berth: &ManagerFixture, from: NewClusterSource) -> Result<u64, ForceNewClusterError> {
-    let done = force_new_cluster(&berth.config(), berth.keyring(), &berth.seams(), from).await?;
+async fn refounded(member: &ManagerFixture, from: NewClusterSource) -> Result<u64, ForceNewClusterError> {
+    let done = force_new_cluster(&member.config(), member.keyring(), &member.seams(), from).await?;
     Ok(done.term)
 }
 
-fn force(berth: &ManagerFixture) -> Command {
-    Command::ForceNewCluster { node: berth.node() }
+fn force(member: &ManagerFixture) -> Command {
+    Command::ForceNewCluster { node: member.node() }
 }
 
 #[tokio::test]
@@ -27,37 +29,39 @@ async fn one_survivor_of_three_continues_with_all_data_and_without_the_others() 
         fleet.create(number).await;
     }
     let leader = fleet.wait_leader().await;
-    let (survivor, lost) = ((leader + 1) % 3, (leader + 2) % 3);
+    let survivor = (leader + 1) % 3;
+    let lost = (leader + 2) % 3;
     // Acknowledged writes are on a quorum, which need not include the survivor. Wait until it has them all.
     let index = fleet.manager(leader).replica().index();
-    timeout(PATIENCE, fleet.manager(survivor).replica().wait_index(index)).await.unwrap();
+    timeout(TEST_TIMEOUT, fleet.manager(survivor).replica().wait_index(index)).await.unwrap();
     for place in 0..3 {
         fleet.kill(place).await;
     }
-    let term = refounded(&fleet.berths[survivor], NewClusterSource::Survivor).await.unwrap();
+    let term = refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
     assert_eq!(
-        refounded(&fleet.berths[survivor], NewClusterSource::Survivor).await.unwrap(),
+        refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap(),
         term,
         "a second call changes nothing"
     );
     fleet.start(survivor).await;
     fleet.wait_leader().await;
     assert!(fleet.manager(survivor).leadership().borrow().term > term);
-    fleet.propose(force(&fleet.berths[survivor])).await;
+    fleet.propose(force(&fleet.fixtures[survivor])).await;
     fleet.wait_voters(&[survivor]).await;
     let index = fleet.create(20).await;
     fleet.agree(index, 21).await;
 
     // An old manager that returns learns that it was removed, and changes nothing.
     fleet.start(lost).await;
-    let (back, id) = (fleet.manager(lost), fleet.berths[survivor].node_id.clone());
+    let back = fleet.manager(lost);
+    let id = fleet.fixtures[survivor].node_id.clone();
     let mut table = back.managers().subscribe();
-    let told = table.wait_for(|table| {
-        table.since(0).any(|(node, word)| {
-            node == id && matches!(word, StatusEntry::Lost(reason) if reason.contains("was removed"))
+    let reported = table.wait_for(|table| {
+        table.since(0).any(|(node, entry)| {
+            node == id && matches!(entry, StatusEntry::Lost(reason) if reason.contains("was removed"))
         })
     });
-    timeout(PATIENCE, told).await.expect("the old manager learns that it was removed").unwrap();
+    timeout(TEST_TIMEOUT, reported).await.expect("the old manager learns that it was removed").unwrap();
     assert!(fleet.manager(survivor).leadership().borrow().mine);
     assert_eq!(fleet.manager(survivor).replica().read(|state| state.nodes().len()), 1);
 }
@@ -70,30 +74,31 @@ async fn a_running_manager_of_the_old_cluster_does_not_join_the_new_one() {
     let index = fleet.create(0).await;
     fleet.agree(index, 1).await;
     let leader = fleet.wait_leader().await;
-    let (survivor, left) = ((leader + 1) % 3, (leader + 2) % 3);
+    let survivor = (leader + 1) % 3;
+    let left = (leader + 2) % 3;
     fleet.kill(leader).await;
     fleet.kill(survivor).await;
-    refounded(&fleet.berths[survivor], NewClusterSource::Survivor).await.unwrap();
+    refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
     fleet.start(survivor).await;
     fleet.wait_leader().await;
     // Wait for several checks of the membership.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let members = fleet.manager(survivor).0.context.consensus.members();
+    let members = fleet.manager(survivor).context().consensus.members();
     assert_eq!((members.voters.len(), members.learners.len()), (1, 0));
     let mut known = fleet.manager(left).leadership();
-    let led = timeout(PATIENCE, known.wait_for(|known| known.leader.is_none())).await;
+    let led = timeout(TEST_TIMEOUT, known.wait_for(|known| known.leader.is_none())).await;
     led.expect("the old manager finds no leader").unwrap();
 
-    fleet.propose(force(&fleet.berths[survivor])).await;
+    fleet.propose(force(&fleet.fixtures[survivor])).await;
     let index = fleet.create(1).await;
-    timeout(PATIENCE, fleet.manager(survivor).replica().wait_index(index)).await.unwrap();
+    timeout(TEST_TIMEOUT, fleet.manager(survivor).replica().wait_index(index)).await.unwrap();
     fleet.wait_voters(&[survivor]).await;
     let lifted = async {
-        while fleet.manager(survivor).0.context.mark.is_set() {
+        while fleet.manager(survivor).context().new_cluster_marker.is_set() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, lifted).await.expect("the marker is removed, so that managers can join again");
+    timeout(TEST_TIMEOUT, lifted).await.expect("the marker is removed, so that managers can join again");
 }
 
 #[tokio::test]
@@ -104,15 +109,15 @@ async fn a_running_majority_of_the_old_cluster_does_not_take_the_survivor_back()
     let old_leader = fleet.wait_leader().await;
     let survivor = (old_leader + 1) % 3;
     fleet.kill(survivor).await;
-    refounded(&fleet.berths[survivor], NewClusterSource::Survivor).await.unwrap();
+    refounded(&fleet.fixtures[survivor], NewClusterSource::Survivor).await.unwrap();
     fleet.start(survivor).await;
     let mut leadership = fleet.manager(survivor).leadership();
-    timeout(PATIENCE, leadership.wait_for(|known| known.mine)).await.expect("the survivor leads alone").unwrap();
+    timeout(TEST_TIMEOUT, leadership.wait_for(|known| known.mine)).await.expect("the survivor leads alone").unwrap();
     // The old leader sends it a heartbeat every 40 ms.
     let lost = timeout(Duration::from_secs(2), leadership.wait_for(|known| !known.mine));
     assert!(lost.await.is_err(), "the survivor follows the old cluster");
     let alone = fleet.manager(survivor).proposer();
-    alone.propose(actor(), force(&fleet.berths[survivor])).await.unwrap();
+    alone.propose(actor(), force(&fleet.fixtures[survivor])).await.unwrap();
     alone.propose(actor(), secret(1)).await.unwrap();
 }
 
@@ -124,18 +129,18 @@ async fn a_new_cluster_can_start_from_a_state_on_an_empty_disk() {
     }
     let kept = fleet.manager(0).replica().read(State::encode);
     let state = || NewClusterSource::State(Box::new(State::decode(&kept).unwrap()));
-    let mut other = Fleet::create_stopped(1, 5_000).await;
-    let nothing = refounded(&other.berths[0], NewClusterSource::Survivor).await;
+    let mut other = Fleet::create_stopped(1, 5_000);
+    let nothing = refounded(&other.fixtures[0], NewClusterSource::Survivor).await;
     assert!(matches!(nothing, Err(ForceNewClusterError::NothingHere)));
-    refounded(&other.berths[0], state()).await.unwrap();
-    refounded(&other.berths[0], state()).await.unwrap();
+    refounded(&other.fixtures[0], state()).await.unwrap();
+    refounded(&other.fixtures[0], state()).await.unwrap();
     other.start(0).await;
     other.wait_leader().await;
-    other.propose(force(&other.berths[0])).await;
+    other.propose(force(&other.fixtures[0])).await;
     let index = other.create(5).await;
     other.agree(index, 6).await;
     other.kill(0).await;
-    assert!(matches!(refounded(&other.berths[0], state()).await, Err(ForceNewClusterError::NotEmpty)));
+    assert!(matches!(refounded(&other.fixtures[0], state()).await, Err(ForceNewClusterError::NotEmpty)));
     other.start(0).await;
     other.wait_leader().await;
     let index = other.create(6).await;

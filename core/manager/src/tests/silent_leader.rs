@@ -6,7 +6,7 @@ use tonic::{Request, Response, Status};
 use wardroom_api::v1;
 use wardroom_state::State;
 
-use super::fleet::{Fleet, PATIENCE};
+use super::fleet::{Fleet, TEST_TIMEOUT};
 use crate::auth::caller::{Caller, Identity};
 use crate::context::Context;
 use crate::control::{forward, secrets};
@@ -33,7 +33,7 @@ async fn no_call_is_lost_or_repeated_when_the_leader_stops_answering() {
     let follower = fleet.manager((leader + 1) % 3);
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        let context = follower.0.context.clone();
+        let context = follower.context().clone();
         writers.spawn(async move {
             for number in 0..EACH {
                 // A repeated change would fail, because the name is taken.
@@ -48,7 +48,7 @@ async fn no_call_is_lost_or_repeated_when_the_leader_stops_answering() {
         indices.changed().await.unwrap();
     }
     let silence = fleet.silence(leader);
-    timeout(PATIENCE, writers.join_all()).await.expect("the next leader completes the remaining calls");
+    timeout(TEST_TIMEOUT, writers.join_all()).await.expect("the next leader completes the remaining calls");
     drop(silence);
     fleet.agree(follower.replica().index(), WRITERS * EACH).await;
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use wardroom_log::{Disk, DiskFile};
 
-use super::fleet::{Fleet, PATIENCE, actor, secret};
-use crate::{Manager, Timing};
+use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
+use crate::Manager;
+use crate::config::Timing;
 
 /// A disk on which every sync takes some milliseconds more.
 pub(super) struct SlowDisk {
@@ -87,14 +88,15 @@ async fn replaces_its_leader(sync_ms: [u64; 3]) -> (Duration, u64) {
     let leader = fleet.wait_leader().await;
     for (place, sync_ms) in sync_ms.into_iter().enumerate() {
         // The first time is that of the leader.
-        fleet.berths[(leader + place) % 3].sync_ms.store(sync_ms, Ordering::Relaxed);
+        fleet.fixtures[(leader + place) % 3].sync_ms.store(sync_ms, Ordering::Relaxed);
     }
     let mut index = 0;
     for number in 0..10 {
         index = fleet.create(number).await;
     }
     fleet.agree(index, 10).await;
-    let (leader, before) = (fleet.wait_leader().await, fleet.alive().map(term).max().unwrap());
+    let leader = fleet.wait_leader().await;
+    let before = fleet.alive().map(term).max().unwrap();
     fleet.kill(leader).await;
     let killed = Instant::now();
     let index = fleet.create(10).await;
@@ -133,7 +135,7 @@ async fn a_leader_is_elected_on_slow_disks_after_a_restart_without_the_last_one(
     }
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     for place in others {
-        fleet.berths[place].sync_ms.store(200, Ordering::Relaxed);
+        fleet.fixtures[place].sync_ms.store(200, Ordering::Relaxed);
         fleet.start(place).await;
     }
     let index = fleet.create(1).await;
@@ -159,11 +161,12 @@ async fn a_follower_that_was_paused_does_not_unseat_the_leader() {
 #[tokio::test]
 async fn many_writes_at_once_on_slow_disks_keep_the_leader() {
     let fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
-    fleet.berths.iter().for_each(|berth| berth.sync_ms.store(60, Ordering::Relaxed));
+    fleet.fixtures.iter().for_each(|member| member.sync_ms.store(60, Ordering::Relaxed));
     for number in 0..10 {
         fleet.create(number).await;
     }
-    let (leader, before) = (fleet.wait_leader().await, fleet.alive().map(term).max().unwrap());
+    let leader = fleet.wait_leader().await;
+    let before = fleet.alive().map(term).max().unwrap();
     let writes = (10..50).map(|number| fleet.create(number));
     let index = futures_util::future::join_all(writes).await.into_iter().max().unwrap();
     fleet.agree(index, 50).await;
@@ -176,12 +179,13 @@ async fn a_manager_that_is_alone_keeps_its_term() {
     let leader = fleet.wait_leader().await;
     let index = fleet.create(0).await;
     fleet.agree(index, 1).await;
-    let (alone, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let alone = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let before = term(fleet.manager(alone));
     fleet.kill(other).await;
     fleet.kill(leader).await;
     let mut status = fleet.manager(alone).status();
-    let looks = timeout(PATIENCE, status.wait_for(|status| status.role == "candidate" && status.leader.is_empty()));
+    let looks = timeout(TEST_TIMEOUT, status.wait_for(|status| status.role == "candidate" && status.leader.is_empty()));
     looks.await.expect("it notices that there is no leader").unwrap();
     let changed = timeout(Duration::from_secs(3), status.wait_for(|status| status.term > before));
     assert!(changed.await.is_err(), "it raises its term only if others would vote for it");
@@ -194,7 +198,7 @@ async fn a_manager_that_is_alone_keeps_its_term() {
 async fn a_leader_whose_disk_hangs_is_replaced_even_if_it_is_read() {
     let fleet = Fleet::begun_by(3, 3, Timing::fast()).await;
     let leader = fleet.wait_leader().await;
-    fleet.berths[leader].sync_ms.store(20_000, Ordering::Relaxed);
+    fleet.fixtures[leader].sync_ms.store(20_000, Ordering::Relaxed);
     let proposer = fleet.manager(leader).proposer().clone();
     let _writing = tokio::spawn(async move { proposer.propose(actor(), secret(0)).await });
     let replaced = async {

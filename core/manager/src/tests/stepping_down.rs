@@ -3,14 +3,16 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use wardroom_state::ids::NodeId;
+use wardroom_state::model::ids::NodeId;
 
 use super::fleet::{Fleet, actor, secret};
+use crate::Manager;
+use crate::config::Timing;
 use crate::membership::{StepDownError, step_down};
-use crate::{Manager, ProposeError, Timing};
+use crate::raft::ProposeError;
 
-fn lead(manager: &Manager, to: Option<NodeId>) -> impl Future<Output = Result<crate::Peer, StepDownError>> {
-    let context = manager.0.context.clone();
+fn lead(manager: &Manager, to: Option<NodeId>) -> impl Future<Output = Result<crate::net::Peer, StepDownError>> {
+    let context = manager.context().clone();
     async move {
         let handover = step_down(&context, to).await?;
         assert!(handover.gap < Duration::from_secs(2), "{:?}", handover.gap);
@@ -19,7 +21,7 @@ fn lead(manager: &Manager, to: Option<NodeId>) -> impl Future<Output = Result<cr
 }
 
 /// Writes through `manager` until `stop` is set. If the manager no longer leads, it must name the new leader.
-async fn write(manager: Manager, from: u64, stop: &AtomicBool) -> (u64, Option<crate::Peer>) {
+async fn write(manager: Manager, from: u64, stop: &AtomicBool) -> (u64, Option<crate::net::Peer>) {
     let mut number = from;
     while !stop.load(Ordering::Relaxed) {
         match manager.proposer().propose(actor(), secret(number)).await {
@@ -34,22 +36,22 @@ async fn write(manager: Manager, from: u64, stop: &AtomicBool) -> (u64, Option<c
 async fn hands_over(size: usize) {
     let fleet = Fleet::begun_by(size, size as u64, Timing::fast()).await;
     let old = fleet.wait_leader().await;
-    let heir = (old + 1) % size;
+    let successor = (old + 1) % size;
     fleet.create(0).await;
     let stop = AtomicBool::new(false);
     let writing = write(fleet.manager(old).clone(), 1_000, &stop);
     let stepping = async {
-        let led = lead(fleet.manager(old), Some(fleet.berths[heir].id())).await;
+        let led = lead(fleet.manager(old), Some(fleet.fixtures[successor].id())).await;
         stop.store(true, Ordering::Relaxed);
         led
     };
     let ((written, named), led) = tokio::join!(writing, stepping);
-    assert_eq!(led.unwrap().node_id, fleet.berths[heir].node_id);
+    assert_eq!(led.unwrap().node_id, fleet.fixtures[successor].node_id);
     if let Some(named) = named {
-        assert_eq!(named.node_id, fleet.berths[heir].node_id, "a blocked write is sent to the new leader");
+        assert_eq!(named.node_id, fleet.fixtures[successor].node_id, "a blocked write is sent to the new leader");
     }
     let index = fleet.create(1).await;
-    assert_eq!(fleet.wait_leader().await, heir);
+    assert_eq!(fleet.wait_leader().await, successor);
     fleet.agree(index, usize::try_from(written).unwrap() + 2).await;
 }
 
@@ -70,9 +72,11 @@ async fn a_leader_that_cannot_step_down_gives_the_reason() {
 
     let mut fleet = Fleet::begun_by(3, 3, Timing::default()).await;
     let leader = fleet.wait_leader().await;
-    let (other, lost) = ((leader + 1) % 3, (leader + 2) % 3);
-    let name = |place: usize| fleet.berths[place].node_id.clone();
-    let (me, gone) = (name(leader), name(lost));
+    let other = (leader + 1) % 3;
+    let lost = (leader + 2) % 3;
+    let name = |place: usize| fleet.fixtures[place].node_id.clone();
+    let me = name(leader);
+    let gone = name(lost);
     let to = |node: &str| Some(NodeId::new(node));
     let old = fleet.manager(leader).clone();
     assert_eq!(lead(&old, to(&me)).await, Err(StepDownError::LeadsAlready(me.clone())));
@@ -85,11 +89,13 @@ async fn a_leader_that_cannot_step_down_gives_the_reason() {
     let mut table = old.managers().subscribe();
     table
         .wait_for(|table| {
-            table.since(0).any(|(node, word)| node == gone && matches!(word, crate::StatusEntry::Lost(_)))
+            table
+                .since(0)
+                .any(|(node, entry)| node == gone && matches!(entry, crate::status_table::StatusEntry::Lost(_)))
         })
         .await
         .unwrap();
     assert_eq!(lead(&old, to(&gone)).await, Err(StepDownError::NotReachable(gone)));
     // Without a name, the manager that answers becomes the leader.
-    assert_eq!(lead(&old, None).await.unwrap().node_id, fleet.berths[other].node_id);
+    assert_eq!(lead(&old, None).await.unwrap().node_id, fleet.fixtures[other].node_id);
 }

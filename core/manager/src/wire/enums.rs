@@ -1,14 +1,15 @@
 //! Converts enums between the state's types and the protos.
 
 use wardroom_api::v1;
-use wardroom_state::node::{Availability, NodeState, Role};
-use wardroom_state::operator::OperatorRole;
-use wardroom_state::rotation::{RotationCause, RotationPhase};
-use wardroom_state::secret::VersionState;
-use wardroom_state::service::{
+use wardroom_state::model::monitoring::{ReceiverKind, Severity};
+use wardroom_state::model::node::{Availability, NodeState, Role};
+use wardroom_state::model::operator::OperatorRole;
+use wardroom_state::model::rotation::{RotationCause, RotationPhase};
+use wardroom_state::model::secret::VersionState;
+use wardroom_state::model::service::{
     Executor, FailureAction, MountKind, OnChange, Protocol, RestartCondition, RollOrder, UpdateState,
 };
-use wardroom_state::task::TaskState;
+use wardroom_state::model::task::TaskState;
 
 use crate::wire::error::Failure;
 
@@ -44,6 +45,8 @@ macro_rules! same_names {
     )+};
 }
 same_names!(
+    Severity: Failure Warning Notice Advice;
+    ReceiverKind: Webhook Slack Alertmanager Hook;
     Role: Manager Worker;
     OperatorRole: Viewer Operator Admin Runner;
     Availability: Active Pause Drain;

@@ -12,13 +12,15 @@ pub(crate) const LEADER: &str = "wardroom-leader";
 /// The error text of a manager that does not lead. The leader's address is in the metadata.
 pub(crate) const NOT_LEADER: &str = "not the leader";
 
+/// A failed call as its client will see it: a variant decides the gRPC code, and its text is the message. The errors of
+/// the other parts are converted to it last.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// The state machine, or a check before it, refused the call.
     #[error("{text}")]
     Refused { kind: RefusalKind, text: String },
-    /// The source of a value did not do what was asked. The text begins with `source NAME: `. A script can tell from the
-    /// code whether to try again.
+    /// The source of a value did not do what was asked. The text begins with `source NAME: `. A script can tell from
+    /// the code whether to try again.
     #[error("{text}")]
     Source { kind: io::ErrorKind, text: String },
     #[error("{NO_LEADER} `wardroom raft status` names those that answer.")]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use wardroom_api::v1;
-use wardroom_state::ids::ID_LENGTH;
+use wardroom_state::model::ids::ID_LENGTH;
 
 use crate::wire::error::Failure;
 
@@ -46,8 +46,8 @@ pub(super) fn run(run: &v1::RunSpec) -> Result<(), Failure> {
     at_most(run.encoded_len(), RUN_BYTES, "the run spec of a service", "bytes in total")
 }
 
-fn command(words: &[String]) -> Result<(), Failure> {
-    let bytes = words.iter().map(|word| word.len() + 1).sum();
+fn command(arguments: &[String]) -> Result<(), Failure> {
+    let bytes = arguments.iter().map(|argument| argument.len() + 1).sum();
     at_most(bytes, COMMAND_BYTES, "the command", "bytes in total")
 }
 
@@ -96,7 +96,7 @@ mod tests {
         }
     }
 
-    fn said(tasks: usize, receipts: usize) -> v1::ReportRequest {
+    fn report_with(tasks: usize, receipts: usize) -> v1::ReportRequest {
         v1::ReportRequest {
             tasks: vec![v1::TaskReport::default(); tasks],
             receipts: vec![receipt_of("t1", "db"); receipts],
@@ -108,15 +108,15 @@ mod tests {
         matches!(outcome, Err(Failure::Refused { kind: RefusalKind::Invalid, text }) if text.contains("at most"))
     }
 
-    fn take(said: v1::ReportRequest) -> Result<Reported, Failure> {
-        crate::wire::report(said, 0)
+    fn take(report_with: v1::ReportRequest) -> Result<Reported, Failure> {
+        crate::wire::report(report_with, 0)
     }
 
     #[test]
     fn a_worker_s_reports_are_limited() {
-        assert!(take(said(2_000, 2_000)).is_ok());
-        assert!(is_invalid(take(said(2_001, 0))));
-        assert!(is_invalid(take(said(0, 2_001))));
+        assert!(take(report_with(2_000, 2_000)).is_ok());
+        assert!(is_invalid(take(report_with(2_001, 0))));
+        assert!(is_invalid(take(report_with(0, 2_001))));
         let long = "x".repeat(256);
         let task = v1::TaskReport { task_id: long.clone(), ..Default::default() };
         let tasks = v1::ReportRequest { tasks: vec![task], ..Default::default() };
@@ -131,19 +131,19 @@ mod tests {
 
     #[test]
     fn an_inventory_has_a_higher_limit() {
-        let inventory = |receipts| v1::ReportRequest { inventory: true, ..said(0, receipts) };
+        let inventory = |receipts| v1::ReportRequest { inventory: true, ..report_with(0, receipts) };
         assert!(take(inventory(8_000)).is_ok());
         assert!(is_invalid(take(inventory(8_001))));
     }
 
-    fn words(spec: &mut v1::ServiceSpec) -> &mut Vec<String> {
+    fn arguments(spec: &mut v1::ServiceSpec) -> &mut Vec<String> {
         &mut spec.run.get_or_insert_default().command
     }
 
     #[test]
     fn a_spec_is_checked_before_it_is_proposed() {
-        let mut scene = TestCluster::with_workers(1);
-        scene.secret("db");
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.secret("db");
         let spec = |change: &dyn Fn(&mut v1::ServiceSpec)| {
             let mut spec = v1::ServiceSpec {
                 name: "web".into(),
@@ -151,7 +151,7 @@ mod tests {
                 ..Default::default()
             };
             change(&mut spec);
-            service_spec(&scene.state, spec, &[])
+            service_spec(&cluster.state, spec, &[])
         };
         let granted = |target: String| v1::Grant { secret_name: "db".into(), target, ..Default::default() };
         assert!(spec(&|_| {}).is_ok());
@@ -161,8 +161,8 @@ mod tests {
         assert!(is_invalid(spec(&|spec| {
             spec.labels = (0..1_001).map(|number| (number.to_string(), String::new())).collect();
         })));
-        assert!(is_invalid(spec(&|spec| words(spec).push("x".repeat(131_072)))));
-        assert!(is_invalid(spec(&|spec| *words(spec) = vec![String::new(); 131_073])));
+        assert!(is_invalid(spec(&|spec| arguments(spec).push("x".repeat(131_072)))));
+        assert!(is_invalid(spec(&|spec| *arguments(spec) = vec![String::new(); 131_073])));
         let run = |spec: &mut v1::ServiceSpec| {
             spec.run.get_or_insert_default().env = vec!["A=".to_owned() + &"x".repeat(200_000)];
         };

@@ -3,12 +3,12 @@
 use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
-use wardroom_state::audit::AUDIT_KEPT;
-use wardroom_state::cluster::{Cluster, JoinToken, RetiringRoot};
-use wardroom_state::ids::NodeId;
-use wardroom_state::keys::{ManagerKeys, Order, OrderReason};
-use wardroom_state::node::{Certificate, Node, Role};
-use wardroom_state::operator::Operator;
+use wardroom_state::model::audit::AUDIT_KEPT;
+use wardroom_state::model::cluster::{Cluster, JoinToken, RetiringRoot};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::keys::{ManagerKeys, Order, OrderReason};
+use wardroom_state::model::node::{Certificate, Node, Role};
+use wardroom_state::model::operator::Operator;
 
 use super::enums::SameNames;
 use super::networks::network;
@@ -35,6 +35,8 @@ pub(super) fn cluster(state: &State) -> Option<v1::Object> {
         earlier_changes_base: hex(&state.earlier_changes().base),
         earlier_changes_head: hex(&state.earlier_changes().head),
         held_secrets: held_secrets(state),
+        refusals: state.refusals(),
+        refuses_group_admins: state.teams().refuses_group_admins,
     });
     Some(shown.into())
 }
@@ -95,6 +97,8 @@ pub(crate) fn operator(state: &State, operator: &Operator) -> v1::Object {
         certificate_issuer: issuer(state, &operator.certificate),
         certificate_not_before_ms: operator.certificate.not_before_ms,
         certificate_not_after_ms: operator.certificate.not_after_ms,
+        team: state.teams().members.get(&operator.id).cloned().unwrap_or_default(),
+        unix_user: state.teams().unix_user_of(&operator.id).unwrap_or_default().to_owned(),
         secrets: runner.map(|runner| runner.secrets.clone()).unwrap_or_default(),
         ends_at_ms: runner.map(|runner| runner.ends_at_ms).filter(|at_ms| *at_ms != i64::MAX).unwrap_or(0),
         identity: runner.and_then(|runner| runner.identity.clone()).map(|identity| v1::JobIdentity {
@@ -104,6 +108,11 @@ pub(crate) fn operator(state: &State, operator: &Operator) -> v1::Object {
         }),
     })
     .into()
+}
+
+pub(super) fn teams(state: &State) -> Option<v1::Object> {
+    let team = |(name, patterns): (&String, &Vec<String>)| v1::Team { name: name.clone(), patterns: patterns.clone() };
+    (state.format() >= 6).then(|| v1::Teams { teams: state.teams().patterns.iter().map(team).collect() }.into())
 }
 
 /// The fingerprint of the root that issued a certificate. If that root is no longer known, the id of its key.
@@ -173,29 +182,29 @@ fn done(node: &NodeId, at_ms: i64) -> v1::DekOrderDone {
 }
 
 #[cfg(test)]
-mod keys_tests {
+mod tests {
     use wardroom_state::command::{Command, NewUnlockKey};
-    use wardroom_state::ids::SecretId;
+    use wardroom_state::model::ids::SecretId;
 
     use super::*;
     use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
     #[test]
     fn a_client_sees_which_managers_still_need_a_new_dek_but_no_key() {
-        let mut scene = TestCluster::with_managers(2);
-        let before = keys(&scene.state);
+        let mut cluster = TestCluster::with_managers(2);
+        let before = keys(&cluster.state);
         assert_eq!((before.unlock_key_epoch, before.unlock_key_check.as_str()), (1, ""));
         for (epoch, byte) in [(2, 0xaa), (3, 0xbb)] {
-            scene.apply(Command::SetLock {
+            cluster.apply(Command::SetLock {
                 autolock: true,
                 unlock_key: Some(NewUnlockKey { epoch, check: [byte; 4], sealed: vec![byte; 40].into() }),
                 expected: None,
             });
-            scene.apply(Command::KeepUnlockKey { epoch });
+            cluster.apply(Command::KeepUnlockKey { epoch });
         }
-        scene.secret("db");
-        scene.apply(Command::ShredSecret { secret: SecretId::new("db"), version: Some(1), expected: None });
-        let told = |order| ManagerKeys {
+        cluster.secret("db");
+        cluster.apply(Command::ShredSecret { secret: SecretId::new("db"), version: Some(1), expected: None });
+        let keys_after = |order| ManagerKeys {
             kek_epoch: 2,
             locks: true,
             dek_epoch: 4,
@@ -204,12 +213,13 @@ mod keys_tests {
             order,
             at_ms: 0,
         };
-        scene.apply(Command::RecordKeys { node: node_id("m1"), keys: told(2) });
-        let seen = keys(&scene.state);
+        cluster.apply(Command::RecordKeys { node: node_id("m1"), keys: keys_after(2) });
+        let seen = keys(&cluster.state);
         assert_eq!((seen.unlock_key_epoch, seen.unlock_key_check.as_str()), (3, "bbbbbbbb"));
         assert_eq!((seen.unlock_key_by.as_str(), seen.unlock_key_since_ms), ("test", 1_000));
         assert_eq!(seen.earlier_epochs, [2]);
-        let (manager, order) = (&seen.managers[0], &seen.orders[2]);
+        let manager = &seen.managers[0];
+        let order = &seen.orders[2];
         assert_eq!((manager.node_id.as_str(), manager.dek_check.as_str()), ("m1", "cccccccc"));
         assert_eq!((manager.unlock_key_epoch, manager.order), (2, 2));
         assert_eq!((order.number, order.reason()), (3, v1::DekReason::Shred));

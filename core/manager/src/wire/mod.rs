@@ -11,6 +11,7 @@ mod enums;
 pub(crate) mod error;
 pub(crate) mod limits;
 mod members;
+mod monitoring;
 mod networks;
 mod objects;
 mod requests;
@@ -23,11 +24,12 @@ pub(crate) use enums::{
     SameNames, requested_availability, requested_operator_role, requested_role, requested_role_if_any,
 };
 pub(crate) use members::{node, operator, token_facts};
+pub(crate) use monitoring::{former_operator, monitoring};
 pub(crate) use networks::{complete_networks, network_settings};
-pub(crate) use objects::{audit, changes, objects};
+pub(crate) use objects::{audit, changes, objects, secret_summary};
 pub(crate) use requests::{
     Reported, check_on_change, checked, grant, granted_reference, report, schedule, service_spec, template,
 };
-pub(crate) use run_spec::{controls_machine, own_networks, registry_login, run};
-pub(crate) use secrets::{holding, rotation, secret, template_driver, version_named};
+pub(crate) use run_spec::{controls_machine, leaves_container, own_networks, registry_login, run};
+pub(crate) use secrets::{holding, rotation, secret, secret_without_ends, template_driver, version_named};
 pub(crate) use services::{secret_file, service, task};

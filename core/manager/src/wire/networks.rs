@@ -3,7 +3,7 @@
 use prost::Message as _;
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::network::Network;
+use wardroom_state::model::network::Network;
 use wardroom_state::validate::OF_EVERY_ENGINE;
 
 use super::run_spec;
@@ -59,7 +59,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
     use wardroom_state::command::Command;
-    use wardroom_state::ids::ServiceId;
+    use wardroom_state::model::ids::ServiceId;
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
@@ -69,8 +69,8 @@ mod tests {
         v1::Network { internal: true, ..Default::default() }
     }
 
-    fn scene() -> TestCluster {
-        let mut scene = TestCluster::with_workers(1);
+    fn cluster() -> TestCluster {
+        let mut cluster = TestCluster::with_workers(1);
         let edge = v1::ClusterNetwork {
             name: "edge".into(),
             network: Some(internal()),
@@ -78,8 +78,8 @@ mod tests {
             attachable: true,
             created_at_ms: 7,
         };
-        scene.apply(Command::CreateNetwork { name: "edge".into(), settings: network_settings(edge) });
-        scene
+        cluster.apply(Command::CreateNetwork { name: "edge".into(), settings: network_settings(edge) });
+        cluster
     }
 
     fn container(networks: &[&str], uses: Vec<v1::NetworkUse>) -> v1::RunSpec {
@@ -94,22 +94,22 @@ mod tests {
 
     #[test]
     fn a_network_comes_back_as_it_was_created() {
-        let scene = scene();
-        let shown = network(&scene.state.networks()["edge"]);
+        let cluster = cluster();
+        let shown = network(&cluster.state.networks()["edge"]);
         assert_eq!((shown.name.as_str(), shown.driver.as_str(), shown.attachable), ("edge", "overlay", true));
-        assert_eq!((shown.network, shown.created_at_ms), (Some(internal()), scene.state.at_ms()));
+        assert_eq!((shown.network, shown.created_at_ms), (Some(internal()), cluster.state.at_ms()));
     }
 
     #[test]
     fn workers_get_the_settings_of_a_network_and_clients_the_spec_that_they_sent() {
-        let scene = scene();
+        let cluster = cluster();
         let alias = v1::NetworkUse { name: "edge".into(), aliases: vec!["a".into()], ..Default::default() };
         for sent in [container(&["edge", "host"], vec![]), container(&["edge"], vec![alias])] {
             let mut run = sent.clone();
-            complete_networks(&scene.state, &mut run);
+            complete_networks(&cluster.state, &mut run);
             assert_eq!(run.options.as_ref().unwrap().networks[0].own, Some(internal()));
             let spec = v1::ServiceSpec { name: "web".into(), run: Some(run), ..Default::default() };
-            let stored = wire::service_spec(&scene.state, spec, &[]).unwrap().run;
+            let stored = wire::service_spec(&cluster.state, spec, &[]).unwrap().run;
             assert_eq!(wire::own_networks(&stored), ["edge"]);
             let shown = run_spec::shown_run(&stored);
             let sent_options = sent.options.filter(|options| !options.networks.is_empty());
@@ -119,19 +119,23 @@ mod tests {
 
     #[test]
     fn a_network_that_the_cluster_does_not_know_is_left_to_the_engines() {
-        let mut scene = scene();
-        let completed = |scene: &TestCluster| {
+        let mut cluster = cluster();
+        let completed = |cluster: &TestCluster| {
             let mut run = container(&["shop_back"], vec![]);
-            complete_networks(&scene.state, &mut run);
+            complete_networks(&cluster.state, &mut run);
             run
         };
-        assert_eq!(completed(&scene), container(&["shop_back"], vec![]));
+        assert_eq!(completed(&cluster), container(&["shop_back"], vec![]));
 
         let own = v1::NetworkUse { name: "shop_back".into(), own: Some(internal()), ..Default::default() };
         let run = container(&["shop_back"], vec![own]);
         let spec = v1::ServiceSpec { name: "db".into(), run: Some(run), ..Default::default() };
-        let spec = wire::service_spec(&scene.state, spec, &[]).unwrap();
-        scene.apply(Command::CreateService { id: ServiceId::new("db"), spec });
-        assert_eq!(completed(&scene).options.unwrap().networks[0].own, Some(internal()), "another service defines it");
+        let spec = wire::service_spec(&cluster.state, spec, &[]).unwrap();
+        cluster.apply(Command::CreateService { id: ServiceId::new("db"), spec });
+        assert_eq!(
+            completed(&cluster).options.unwrap().networks[0].own,
+            Some(internal()),
+            "another service defines it"
+        );
     }
 }

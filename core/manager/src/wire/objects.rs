@@ -2,13 +2,14 @@
 
 use std::borrow::Borrow;
 
-use wardroom_api::v1;
+use wardroom_api::{SOURCE, v1};
 use wardroom_keys::hex;
 use wardroom_state::State;
-use wardroom_state::audit::AuditRecord;
 use wardroom_state::event::{Event, ObjectKey};
+use wardroom_state::model::audit::AuditRecord;
 
-use super::members::{cluster, node, operator};
+use super::members::{cluster, node, operator, teams};
+use super::monitoring::monitoring;
 use super::secrets::{holding, rotation, secret};
 use super::services::{service, task};
 
@@ -48,9 +49,11 @@ fn removed(key: &ObjectKey) -> v1::Change {
 fn object(state: &State, key: &ObjectKey) -> Option<v1::Object> {
     match key {
         ObjectKey::Cluster => cluster(state),
+        ObjectKey::Monitoring => monitoring(state).map(Into::into),
+        ObjectKey::Teams => teams(state),
         ObjectKey::Node(id) => state.nodes().get(id).map(|found| node(state, found)),
         ObjectKey::Operator(id) => state.operators().get(id).map(|found| operator(state, found)),
-        ObjectKey::Secret(id) => state.secrets().get(id).map(secret),
+        ObjectKey::Secret(id) => state.secrets().get(id).map(|found| secret(state, found)),
         ObjectKey::Service(id) => state.services().get(id).map(|found| service(state, found)),
         ObjectKey::Task(id) => state.tasks().get(id).map(|found| task(state, found)),
         ObjectKey::Rotation(id) => state.rotations().get(id).map(|found| rotation(state, found)),
@@ -63,6 +66,8 @@ fn object(state: &State, key: &ObjectKey) -> Option<v1::Object> {
 fn object_key(key: &ObjectKey) -> v1::ObjectKey {
     let (kind, id) = match key {
         ObjectKey::Cluster => (v1::Kind::Cluster, String::new()),
+        ObjectKey::Monitoring => (v1::Kind::Monitoring, String::new()),
+        ObjectKey::Teams => (v1::Kind::Teams, String::new()),
         ObjectKey::Node(id) => (v1::Kind::Node, id.to_string()),
         ObjectKey::Operator(id) => (v1::Kind::Operator, id.to_string()),
         ObjectKey::Secret(id) => (v1::Kind::Secret, id.to_string()),
@@ -83,9 +88,11 @@ pub(crate) fn objects(state: &State, kind: v1::Kind, after_sequence: u64) -> Box
     match kind {
         v1::Kind::Unspecified => Box::new(std::iter::empty()),
         v1::Kind::Cluster => Box::new(cluster(state).into_iter()),
+        v1::Kind::Monitoring => Box::new(monitoring(state).into_iter().map(Into::into)),
+        v1::Kind::Teams => Box::new(teams(state).into_iter()),
         v1::Kind::Node => Box::new(state.nodes().values().map(|found| node(state, found))),
         v1::Kind::Operator => Box::new(state.operators().values().map(|found| operator(state, found))),
-        v1::Kind::Secret => Box::new(state.secrets().values().map(secret)),
+        v1::Kind::Secret => Box::new(state.secrets().values().map(|found| secret(state, found))),
         v1::Kind::Service => Box::new(state.services().values().map(|found| service(state, found))),
         v1::Kind::Task => Box::new(state.tasks().values().map(|found| task(state, found))),
         v1::Kind::Rotation => Box::new(state.rotations().values().map(|found| rotation(state, found))),
@@ -98,6 +105,19 @@ pub(crate) fn objects(state: &State, kind: v1::Kind, after_sequence: u64) -> Box
             Box::new(records.into_iter())
         }
     }
+}
+
+/// The secrets that may need attention and the logins of sources, and the numbers of all other secrets.
+pub(crate) fn secret_summary(state: &State, now_ms: i64) -> (Vec<v1::Object>, v1::SecretsLeftOut) {
+    let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
+    let summary = state.secret_summary(now_ms);
+    let left_out = v1::SecretsLeftOut {
+        all: count(summary.left_out),
+        current: count(summary.left_out_current),
+        alike: summary.alike.into_iter().map(|(id, others)| (id.to_string(), count(others))).collect(),
+    };
+    let logins = state.secrets_by_name(SOURCE, "");
+    (summary.included.into_iter().chain(logins).map(|found| secret(state, found)).collect(), left_out)
 }
 
 pub(crate) fn audit(record: impl Borrow<AuditRecord>) -> v1::Object {

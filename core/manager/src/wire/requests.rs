@@ -1,16 +1,15 @@
 //! Converts requests of clients and workers into the state's types, and checks them.
 
 use wardroom_api::v1;
-use wardroom_state::State;
 use wardroom_state::command::{ReadReceipt, Receipt, TaskReport};
-use wardroom_state::constraint::Constraint;
-use wardroom_state::holding::{HoldingState, Reading};
-use wardroom_state::ids::{SecretId, TaskId};
+use wardroom_state::model::constraint::Constraint;
+use wardroom_state::model::holding::{HoldingState, Reading};
+use wardroom_state::model::ids::{SecretId, TaskId};
+use wardroom_state::model::secret::{Schedule, Secret, Template};
+use wardroom_state::model::service::{Grant, Mode, OnChange, ServiceSpec};
+use wardroom_state::model::task::TaskState;
 use wardroom_state::refusal::Refusal;
-use wardroom_state::secret::{Schedule, Secret, Template};
-use wardroom_state::service::{Grant, Mode, OnChange, ServiceSpec};
-use wardroom_state::task::TaskState;
-use wardroom_state::validate;
+use wardroom_state::{State, validate};
 
 use crate::wire::enums::SameNames;
 use crate::wire::error::Failure;
@@ -49,7 +48,7 @@ pub(crate) fn service_spec(state: &State, spec: v1::ServiceSpec, before: &[Grant
 
 /// Checks a spec as the state does, and sorts its grants.
 pub(crate) fn checked(state: &State, spec: ServiceSpec) -> Result<ServiceSpec, Failure> {
-    validate::service_spec(&spec)?;
+    validate::service_spec(&spec, state.format())?;
     let grants = validate::grants(&spec.grants, |grant| {
         let secret = state.secrets().get(&grant.secret);
         secret.map_or_else(|| grant.secret.to_string(), |secret| secret.name.to_string())

@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use wardroom_api::v1;
-use wardroom_state::service::{
+use wardroom_state::model::service::{
     Executor, FailureAction, HealthCheck, Mount, MountKind, Port, Protocol, Reload, RestartCondition, RestartPolicy,
     RollOrder, RollSettings, RunSpec, UpdateStatus,
 };
@@ -15,6 +15,12 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
     let executor = match run.executor() {
         v1::Executor::Container if rest == v1::RunSpec::default() => Executor::Container,
         v1::Executor::Container => Executor::ContainerWith(rest.encode_to_vec()),
+        _ if rest.options.as_ref().is_some_and(|options| options.job) => {
+            return Err(Failure::invalid(
+                "only a container can be a job; to run a process once, use the mode replicated or global with \
+                 --restart-condition on-failure",
+            ));
+        }
         _ if rest != v1::RunSpec::default() => {
             return Err(Failure::invalid(format!("only containers have {}; leave that out", set_options(&rest))));
         }
@@ -128,6 +134,22 @@ pub(crate) fn controls_machine(run: &RunSpec) -> bool {
         || !options.devices.is_empty()
         || modes.into_iter().any(|mode| mode == "host")
         || options.security.iter().any(|option| !option.starts_with("no-new-privileges"))
+}
+
+/// Whether the tasks can reach their machine or other containers on it. That is more than controlling the machine.
+pub(crate) fn leaves_container(run: &RunSpec) -> bool {
+    let rest = decode_other_options(run);
+    let options = rest.options.unwrap_or_default();
+    let is_shared = |mode: &String| mode == "host" || mode.starts_with("container:");
+    let is_other = |driver: &str, plain: &[&str]| !driver.is_empty() && !plain.contains(&driver);
+    let mut own_networks = options.networks.iter().filter_map(|used| used.own.as_ref());
+    controls_machine(run)
+        || run.networks.iter().chain([&options.pid_mode, &options.ipc_mode]).any(is_shared)
+        || own_networks.any(|it| is_other(&it.driver, &["bridge", "overlay"]) || !it.driver_options.is_empty())
+        || rest.mounts.iter().any(|mount| is_other(&mount.driver, &["local"]))
+        || is_other(&options.log_driver, &["json-file", "local", "none"])
+        || !options.runtime.is_empty()
+        || !options.cgroup_parent.is_empty()
 }
 
 /// The encrypted login to the registry of the service's image, or nothing.
@@ -293,5 +315,8 @@ mod tests {
         let run = v1::RunSpec { options: Some(options.into()), ..Default::default() };
         let refused = requested_run(run).expect_err("a process has no capabilities to add").to_string();
         assert!(refused.contains("only containers have pids, cap_add;"), "{refused}");
+        let job = v1::ContainerOptions { job: true, ..Default::default() };
+        let refused = requested_run(v1::RunSpec { options: Some(job.into()), ..Default::default() });
+        assert!(refused.is_err_and(|refused| refused.to_string().starts_with("only a container can be a job;")));
     }
 }

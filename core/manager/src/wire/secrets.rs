@@ -1,30 +1,43 @@
 //! Converts secrets, rotations and holdings for clients, never a value.
 
+use std::collections::BTreeMap;
+
 use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
-use wardroom_state::holding::{Holding, HoldingKey, HoldingState, Reading};
-use wardroom_state::ids::SecretId;
-use wardroom_state::rotation::Rotation;
-use wardroom_state::secret::{Schedule, Secret, Template, Version};
+use wardroom_state::model::holding::{Holding, HoldingKey, HoldingState, Reading};
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::open_copy::{Holder, OpenCopy};
+use wardroom_state::model::rotation::Rotation;
+use wardroom_state::model::secret::{Schedule, Secret, Template, Version};
 
 use super::enums::SameNames;
 use crate::wire::value_origin::ValueOrigin;
 
-pub(crate) fn secret(secret: &Secret) -> v1::Object {
+pub(crate) fn secret(state: &State, secret: &Secret) -> v1::Object {
+    let mut shown = secret_without_ends(secret);
+    for version in &mut shown.versions {
+        if let Some(end) = state.value_end(&secret.id, version.number) {
+            version.ends_at_ms = end.at_ms;
+            version.certificate_names.clone_from(&end.names);
+        }
+    }
+    shown.into()
+}
+
+pub(crate) fn secret_without_ends(secret: &Secret) -> v1::Secret {
     copied!(secret => v1::Secret [
         labels max_age_ms keep_versions created_at_ms updated_at_ms version_index lease_ms keep_ms
     ] {
         id: secret.id.as_str().to_owned(),
         name: secret.name.as_str().to_owned(),
         current: secret.current.unwrap_or(0),
-        versions: secret.versions.values().map(version).collect(),
+        versions: versions(secret),
         template_driver: template_driver(secret.template).to_owned(),
         schedule: secret.schedule.as_deref().map(schedule),
         schedule_error: secret.schedule_failure.as_deref().map(|(_, reason)| reason.clone()).unwrap_or_default(),
         schedule_error_at_ms: secret.schedule_failure.as_deref().map_or(0, |(at_ms, _)| *at_ms),
     })
-    .into()
 }
 
 pub(crate) fn template_driver(template: Template) -> &'static str {
@@ -45,9 +58,25 @@ fn schedule(schedule: &Schedule) -> v1::Schedule {
     v1::Schedule { source: Some(source) }
 }
 
-fn version(version: &Version) -> v1::Version {
+fn versions(secret: &Secret) -> Vec<v1::Version> {
+    // Most secrets have one version, and a long list must not allocate a map for each.
+    if secret.versions.len() == 1 {
+        return secret.versions.values().map(|only| version(only, 0)).collect();
+    }
+    let mut first_with = BTreeMap::new();
+    let convert = |it: &Version| {
+        let first = *first_with.entry(it.fingerprint).or_insert(it.number);
+        version(it, if first == it.number { 0 } else { first })
+    };
+    secret.versions.values().map(convert).collect()
+}
+
+fn version(version: &Version, same_as: u32) -> v1::Version {
     copied!(version => v1::Version [number size created_at_ms state_since_ms] {
         id: version.id.as_str().to_owned(),
+        same_as,
+        ends_at_ms: 0,
+        certificate_names: Vec::new(),
         name: version.name.as_str().to_owned(),
         created_by: version.created_by.as_str().to_owned(),
         state: version.state.wire().into(),
@@ -96,21 +125,45 @@ pub(crate) fn holding(state: &State, key: &HoldingKey, holding: &Holding) -> v1:
         Some(Reading::Watched) => (v1::Reading::Watched, 0),
         Some(Reading::Read(at_ms)) => (v1::Reading::Read, at_ms),
     };
+    let copy = (holding.state == HoldingState::Unconfirmed).then(|| open_copy(state, key));
     copied!(holding => v1::Holding [since_ms proven message owed] {
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),
         secret_id: key.secret.to_string(),
-        secret_name: secret_name(state, &key.secret),
+        secret_name: state.name_of_held_secret(key).unwrap_or_default().to_owned(),
         version: key.version,
         target: key.target.clone(),
         state: held.into(),
-        task_name: state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
+        task_name: task_name(state, key),
         reading: reading.into(),
         read_at_ms,
         told: false,
-        never_confirmed: holding.state == HoldingState::Unconfirmed,
+        never_confirmed: copy.is_some(),
+        copy,
     })
     .into()
+}
+
+fn task_name(state: &State, key: &HoldingKey) -> String {
+    let recorded = || state.open_copy(key).map(|copy| &copy.task_name);
+    state.tasks().get(&key.task).map(|task| &task.name).or_else(recorded).cloned().unwrap_or_default()
+}
+
+fn open_copy(state: &State, key: &HoldingKey) -> v1::OpenCopy {
+    // Before format 6, and past the limit of records, a lost file is known only as long as its task.
+    let of_task = || OpenCopy {
+        secret_name: String::new(),
+        hostname: state.removed().get(key.node.as_str()).map_or_else(|| key.node.to_string(), |it| it.name.clone()),
+        task_name: task_name(state, key),
+        holder: Holder::RemovedNode,
+    };
+    let copy = state.open_copy(key).cloned().unwrap_or_else(of_task);
+    let place = copy.place();
+    let rendered_files = match copy.holder {
+        Holder::RenderedFiles { paths } => paths,
+        _ => String::new(),
+    };
+    v1::OpenCopy { hostname: copy.hostname, place, rendered_files }
 }
 
 pub(super) fn secret_name(state: &State, id: &SecretId) -> String {

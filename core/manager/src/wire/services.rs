@@ -2,8 +2,8 @@
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::service::{Grant, Mode, Service, ServiceSpec};
-use wardroom_state::task::{SecretFile, Task};
+use wardroom_state::model::service::{Grant, Mode, Service, ServiceSpec};
+use wardroom_state::model::task::{SecretFile, Task};
 
 use super::enums::{SameNames, on_change};
 use super::run_spec;
@@ -12,6 +12,7 @@ use super::secrets::secret_name;
 pub(crate) fn service(state: &State, service: &Service) -> v1::Object {
     copied!(service => v1::Service [created_at_ms updated_at_ms version_index generation] {
         id: service.id.to_string(),
+        hidden: false,
         spec: Some(spec(state, &service.spec)),
         previous_spec: service.previous.as_ref().map(|previous| spec(state, previous)),
         update_status: service.update_status.as_ref().map(run_spec::update_status),
@@ -50,6 +51,7 @@ fn grant(state: &State, grant: &Grant) -> v1::Grant {
 pub(crate) fn task(state: &State, task: &Task) -> v1::Object {
     copied!(task => v1::Task [name slot created_at_ms version_index generation] {
         id: task.id.to_string(),
+        hidden: false,
         service_id: task.service.to_string(),
         node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
         desired: task.desired.wire().into(),

@@ -1,10 +1,10 @@
 //! Records in the id of a version whether the managers have generated its value.
 //!
-//! Clients offer a random value first only in place of such a value. The proposer chooses the id, so every released format
-//! of the state can store this fact.
+//! Clients offer a random value first only in place of such a value. The proposer chooses the id, so every released
+//! format of the state can store this fact.
 
 use wardroom_api::v1;
-use wardroom_state::ids::VersionId;
+use wardroom_state::model::ids::VersionId;
 
 /// The end of the id of a generated version. One in two billion random ids has it by chance.
 const GENERATED: &str = "random";

@@ -41,9 +41,11 @@ impl Drop for Agent {
 
 /// A channel with a worker's certificate.
 pub(crate) fn line(address: &str, tls: &NodeTls) -> Channel {
-    let (address, tls) = (address.to_owned(), tls.clone());
+    let address = address.to_owned();
+    let tls = tls.clone();
     channel::lazy(move || {
-        let (address, tls) = (address.clone(), tls.clone());
+        let address = address.clone();
+        let tls = tls.clone();
         async move {
             let stream = TcpNet.connect(&address).await.map_err(std::io::Error::other)?;
             tls.connect(stream, ExpectPeer::AnyManager).await.map_err(std::io::Error::other)
@@ -106,7 +108,8 @@ async fn serve(
     client.report(inventory).await?;
     let offer = TransitOffer::new(&OsRandom);
     let request = v1::AssignmentsRequest { session_id: session_id.clone(), transit_key: offer.public().to_vec() };
-    let (mut offer, mut transit) = (Some(offer), None);
+    let mut offer = Some(offer);
+    let mut transit = None;
     let mut assignments = client.assignments(request).await?.into_inner();
     let mut beats = tokio::time::interval(std::time::Duration::from_millis(opened.heartbeat_ms / 2));
     let mut sequence = 0;
@@ -145,7 +148,7 @@ fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut Trans
                 held.values.insert(id.clone(), opened.value.expose().to_vec());
                 held.keys.insert(id, opened.digest_key.expose().to_vec());
             }
-            Change::Task(task) => obey(held, task, &mut report),
+            Change::Task(task) => apply_assignment(held, task, &mut report),
             Change::SecretRemoved(id) => {
                 assert!(held.values.remove(&id).is_some(), "a withdrawn value was sent before");
             }
@@ -161,7 +164,7 @@ fn take_in(held: &mut Held, message: v1::AssignmentsMessage, transit: &mut Trans
     report
 }
 
-fn obey(held: &mut Held, task: v1::TaskAssignment, report: &mut v1::ReportRequest) {
+fn apply_assignment(held: &mut Held, task: v1::TaskAssignment, report: &mut v1::ReportRequest) {
     let stops = task.desired() > v1::TaskState::Running;
     let files = if stops { Vec::new() } else { task.files.clone() };
     let before = held.tasks.get(&task.id).map(|task| task.files.clone()).unwrap_or_default();

@@ -16,7 +16,8 @@ type Control = ControlClient<tonic::transport::Channel>;
 
 async fn take(control: &mut Control, request: v1::BackupRequest) -> Result<(u64, Vec<u8>), Status> {
     let mut chunks = in_time("the opening of a backup", control.backup(request)).await?.into_inner();
-    let (mut index, mut file) = (0, Vec::new());
+    let mut index = 0;
+    let mut file = Vec::new();
     while let Some(chunk) = in_time("the next chunk", chunks.message()).await? {
         assert!(chunk.data.len() <= 64 * 1024);
         index = chunk.index;
@@ -87,7 +88,7 @@ async fn a_passphrase_opens_its_backup_and_invalid_keys_are_refused() {
     assert!(matches!(backup::open(&file, &key(b"another passphrase")).err(), Some(BackupError::WrongKey)));
     let both = v1::BackupRequest { recipients: vec!["age1x".into()], ..by_passphrase(PASSPHRASE) };
     let nonsense = v1::BackupRequest { recipients: vec!["ssh-ed25519 AAAA".into()], ..Default::default() };
-    for (request, words) in [
+    for (request, expected) in [
         (by_passphrase(b"short"), "a backup's passphrase must have at least 12 characters"),
         (v1::BackupRequest::default(), "give either recipients for the backup"),
         (both, "give either recipients for the backup"),
@@ -95,7 +96,7 @@ async fn a_passphrase_opens_its_backup_and_invalid_keys_are_refused() {
     ] {
         let refused = take(&mut control, request).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument);
-        assert!(refused.message().starts_with(words), "{}", refused.message());
+        assert!(refused.message().starts_with(expected), "{}", refused.message());
     }
     fleet.stop().await;
 }

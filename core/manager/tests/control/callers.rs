@@ -69,7 +69,8 @@ pub(crate) fn nobody(fleet: &Fleet, place: usize, token: &JoinToken) -> Channel 
     let tls = JoinTls::new(token.pin(), Arc::new(SystemClock));
     let address = fleet.addresses()[place].clone();
     channel::lazy(move || {
-        let (address, tls) = (address.clone(), tls.clone());
+        let address = address.clone();
+        let tls = tls.clone();
         async move {
             let stream = TcpNet.connect(&address).await?;
             tls.connect(stream).await.map(|(stream, _root)| stream).map_err(std::io::Error::other)

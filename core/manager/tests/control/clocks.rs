@@ -90,8 +90,9 @@ async fn a_change_through_a_manager_with_a_wrong_clock_does_not_move_the_time() 
     assert!(ahead_ms < 10_000, "the cluster's time is {ahead_ms} ms ahead");
     tokio::time::pause();
     let mut status = fleet.managers[follower].status();
-    let told = status.wait_for(|status| status.troubles.iter().any(|trouble| trouble.contains("the clock of manager")));
-    assert!(in_time("a status that names the clock", told).await.is_ok());
+    let reported =
+        status.wait_for(|status| status.troubles.iter().any(|problem| problem.contains("the clock of manager")));
+    assert!(in_time("a status that names the clock", reported).await.is_ok());
     fleet.stop().await;
 }
 

@@ -24,7 +24,8 @@ async fn a_flood_of_wrong_tokens_is_limited() {
     let client = channel::join(nobody(&fleet, fleet.leader(), &pin));
     let key = KeyRequest::generate(&OsRandom);
     let flood = (0..40).map(|_| {
-        let (mut client, request) = (client.clone(), request(wrong.expose(), &key));
+        let mut client = client.clone();
+        let request = request(wrong.expose(), &key);
         async move { client.admit(request).await.unwrap_err().code() }
     });
     let codes = in_time("the flood", futures_util::future::join_all(flood)).await;
@@ -72,7 +73,8 @@ async fn callers_without_a_certificate_do_not_block_others() {
 async fn a_worker_that_the_state_does_not_list_is_limited_as_without_a_certificate() {
     let fleet = Fleet::start(0).await;
     let long_ago_ms = SystemClock.now_ms() - 2 * 3_600_000;
-    let (address, tls) = (&fleet.addresses()[0], certificate(&fleet.root, "removed", Role::Worker, long_ago_ms));
+    let address = &fleet.addresses()[0];
+    let tls = certificate(&fleet.root, "removed", Role::Worker, long_ago_ms);
     let connect = async || {
         let stream = TcpNet.connect(address).await.unwrap();
         in_time("a connection", tls.connect(stream, ExpectPeer::AnyManager)).await.unwrap()

@@ -18,19 +18,21 @@ use wardroom_ca::{Clock, IssueRequest, NODE_LIFETIME, NodeTls, Role, Root, Syste
 use wardroom_keys::{Keyring, MemKeyStore, OsRandom, SealingRoot, SecretBytes, SharedKeyring};
 use wardroom_log::Spawn;
 use wardroom_log_testing::MemDisk;
-use wardroom_manager::{Answer, Hooks, LocalConnection, Manager, ManagerConfig, Peer, Question, Seams, Timing};
+use wardroom_manager::{
+    Hooks, LocalConnection, LocalUser, Manager, ManagerConfig, Peer, Seams, SourceOperation, SourceReply, Timing,
+};
 use wardroom_state::State;
-use wardroom_state::cluster::{Cluster, JoinToken};
 use wardroom_state::command::{Actor, Command};
-use wardroom_state::ids::{ClusterId, NodeId};
-use wardroom_state::node::{Availability, Certificate, Node, NodeState};
+use wardroom_state::model::cluster::{Cluster, JoinToken};
+use wardroom_state::model::ids::{ClusterId, NodeId};
+use wardroom_state::model::node::{Availability, Certificate, Node, NodeState};
 
 const CLUSTER: &str = "testcluster";
 /// Far longer than any step takes, so that only real failures reach it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("{what} did not happen in time"))
+    tokio::time::timeout(TEST_TIMEOUT, future).await.unwrap_or_else(|_| panic!("{what} did not happen in time"))
 }
 
 pub(crate) struct Fleet {
@@ -53,7 +55,9 @@ impl Fleet {
     pub(crate) async fn start_with_clocks(workers: u32, clocks: [Arc<dyn Clock>; 3]) -> Self {
         let root = Root::create(CLUSTER, &SystemClock, &OsRandom).unwrap();
         let sealing_root = SealingRoot::generate(&OsRandom);
-        let (mut managers, mut locals, mut disks) = (Vec::new(), Vec::new(), Vec::new());
+        let mut managers = Vec::new();
+        let mut locals = Vec::new();
+        let mut disks = Vec::new();
         let renewals = watch::Sender::new(0);
         for (raft_id, clock) in (1..).zip(clocks) {
             let node_id = format!("m{raft_id}");
@@ -84,9 +88,10 @@ impl Fleet {
         let managers = members.iter().map(|(raft_id, peer)| Node {
             address: peer.address.clone(),
             raft_id: *raft_id,
-            ..node(&peer.node_id, wardroom_state::node::Role::Manager)
+            ..node(&peer.node_id, wardroom_state::model::node::Role::Manager)
         });
-        let workers = (1..=workers).map(|number| node(&format!("w{number}"), wardroom_state::node::Role::Worker));
+        let workers =
+            (1..=workers).map(|number| node(&format!("w{number}"), wardroom_state::model::node::Role::Worker));
         let cluster = Cluster {
             id: ClusterId::new(CLUSTER),
             name: "test".into(),
@@ -125,9 +130,24 @@ impl Fleet {
         (self.leader() + 1) % self.managers.len()
     }
 
+    /// Reads the newest state that a manager has. A follower may answer a call before the leader has applied it.
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&State) -> R) -> R {
+        let replicas = self.managers.iter().map(Manager::replica);
+        replicas.max_by_key(|replica| replica.index()).unwrap().read(read)
+    }
+
     /// An operator who uses the local socket of one manager.
     pub(crate) fn control(&self, place: usize) -> ControlClient<tonic::transport::Channel> {
         channel::control(self.local(place))
+    }
+
+    /// A user whom the group of a manager's socket admits.
+    pub(crate) fn unix_user(&self, place: usize, name: &str) -> ControlClient<Channel> {
+        let (local, incoming) = local_channel();
+        let user = LocalUser { name: name.to_owned(), login: None, is_by_group: true };
+        let connect = move |stream| LocalConnection { stream: Box::new(stream), user: user.clone() };
+        self.managers[place].serve_local(ReceiverStream::new(incoming).map(connect));
+        channel::control(local)
     }
 
     /// The local socket of one manager, for any service.
@@ -196,6 +216,7 @@ fn config(raft_id: u64, node_id: &str) -> ManagerConfig {
         advertise: String::new(),
         timing: Timing::default(),
         kept_entries: 1_000,
+        is_embedded: false,
     }
 }
 
@@ -229,14 +250,14 @@ impl Hooks for FakeHooks {
         &'a self,
         source: SecretBytes,
         path: &'a str,
-        question: Question<'a>,
-    ) -> BoxFuture<'a, std::io::Result<Answer>> {
-        if matches!(question, Question::Renew) {
+        operation: SourceOperation<'a>,
+    ) -> BoxFuture<'a, std::io::Result<SourceReply>> {
+        if matches!(operation, SourceOperation::Renew) {
             self.renewals.send_modify(|count| *count += 1);
         }
         let read = match path {
             "gone" => Err(std::io::Error::other("there is nothing")),
-            _ => Ok(Answer { value: source, renew_after: Some(Duration::from_secs(1)), ..Answer::default() }),
+            _ => Ok(SourceReply { value: source, renew_after: Some(Duration::from_secs(1)), ..SourceReply::default() }),
         };
         std::future::ready(read).boxed()
     }
@@ -246,7 +267,7 @@ impl Hooks for FakeHooks {
     }
 }
 
-fn node(id: &str, role: wardroom_state::node::Role) -> Node {
+fn node(id: &str, role: wardroom_state::model::node::Role) -> Node {
     Node {
         id: NodeId::new(id),
         hostname: format!("host-{id}"),
@@ -258,7 +279,7 @@ fn node(id: &str, role: wardroom_state::node::Role) -> Node {
         state_since_ms: 0,
         address: String::new(),
         raft_id: 0,
-        runs_tasks: role == wardroom_state::node::Role::Worker,
+        runs_tasks: role == wardroom_state::model::node::Role::Worker,
         version: String::new(),
         labels: BTreeMap::new(),
         certificate: Certificate::default(),

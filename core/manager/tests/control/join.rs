@@ -7,7 +7,7 @@ use wardroom_api::net::{Net, TcpNet};
 use wardroom_api::{channel, v1};
 use wardroom_ca::{ExpectPeer, JoinToken, KeyRequest, NodeTls, Role, Root, SystemClock};
 use wardroom_keys::{OsRandom, SecretBytes};
-use wardroom_state::node::Role as NodeRole;
+use wardroom_state::model::node::Role as NodeRole;
 
 use crate::callers::{for_any_number, nobody, token, with};
 use crate::fixture::{Fleet, in_time, until};
@@ -19,7 +19,7 @@ pub(crate) fn request(token: &[u8], key: &KeyRequest) -> v1::AdmitRequest {
         hostname: "newcomer".into(),
         address: ":4789".into(),
         runs_tasks: true,
-        version: "0.3.0".into(),
+        version: env!("CARGO_PKG_VERSION").into(),
         ..Default::default()
     }
 }
@@ -59,16 +59,17 @@ async fn a_worker_and_a_manager_join_with_their_tokens() {
         assert_eq!(admitted.address, "127.0.0.1:4789", "an empty host is replaced by the caller's address");
         assert_eq!(admitted.managers.len(), 3);
         assert_eq!(admitted.managers[0], fleet.addresses()[fleet.leader()], "the leader comes first");
-        let node = fleet.managers[fleet.follower()]
-            .replica()
-            .read(|state| state.find_node(&admitted.node_id).unwrap().clone());
+        let node = fleet.read(|state| state.find_node(&admitted.node_id).unwrap().clone());
         assert_eq!((node.role, node.desired_role), (state_role, state_role));
-        assert_eq!((node.hostname.as_str(), node.version.as_str(), node.runs_tasks), ("newcomer", "0.3.0", true));
+        assert_eq!(
+            (node.hostname.as_str(), node.version.as_str(), node.runs_tasks),
+            ("newcomer", env!("CARGO_PKG_VERSION"), true)
+        );
         assert_eq!(node.raft_id, admitted.raft_id);
         assert_eq!(node.certificate.key_fingerprint, key.key_fingerprint);
         assert_eq!(node.certificate.fingerprint, tls.facts().fingerprint);
     }
-    let joins = fleet.managers[fleet.follower()].replica().read(|state| {
+    let joins = fleet.read(|state| {
         let joins = state.audit().filter(|record| record.action == "node.join");
         joins.map(|record| record.actor.clone()).collect::<Vec<_>>()
     });
@@ -97,7 +98,7 @@ async fn a_node_that_joins_again_with_its_key_keeps_its_identity() {
     assert_eq!(second.node_id, first.node_id);
     assert_ne!(second.certificate_pem, first.certificate_pem);
     assert_eq!(second.address, "10.0.0.7:2377");
-    let (node, uses) = fleet.managers[fleet.leader()].replica().read(|state| {
+    let (node, uses) = fleet.read(|state| {
         let node = state.find_node(&first.node_id).unwrap().clone();
         (node, state.cluster().unwrap().worker_token.uses)
     });
@@ -121,7 +122,7 @@ async fn a_node_that_joins_again_with_its_key_keeps_its_identity() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_token_is_refused_with_a_reason_and_recorded() {
     let fleet = Fleet::start(0).await;
-    let nodes = |fleet: &Fleet| fleet.managers[fleet.leader()].replica().read(|state| state.nodes().len());
+    let nodes = |fleet: &Fleet| fleet.read(|state| state.nodes().len());
     let refused = async |pin: &JoinToken, text: &[u8]| {
         let key = KeyRequest::generate(&OsRandom);
         let status = ask(&fleet, pin, request(text, &key)).await.unwrap_err();
@@ -132,9 +133,9 @@ async fn a_wrong_token_is_refused_with_a_reason_and_recorded() {
     let (old, old_text) = token(&fleet, worker()).await;
     let (pin, text) = token(&fleet, v1::RotateJoinTokenRequest { ttl_ms: 1, ..worker() }).await;
     assert_eq!(refused(&pin, &old_text).await, (Code::InvalidArgument, unknown.into()), "rotated");
-    let (code, words) = refused(&pin, &text).await;
+    let (code, expected_text) = refused(&pin, &text).await;
     assert_eq!(code, Code::FailedPrecondition);
-    assert!(words.starts_with("this worker join token has expired; ask a manager"), "{words}");
+    assert!(expected_text.starts_with("this worker join token has expired; ask a manager"), "{expected_text}");
 
     let other = Root::create("othercluster", &SystemClock, &OsRandom).unwrap();
     let others = JoinToken::create(other.certificate_der(), &OsRandom).text();
@@ -145,9 +146,9 @@ async fn a_wrong_token_is_refused_with_a_reason_and_recorded() {
     assert_eq!(refused(&pin, moved.expose()).await, (Code::InvalidArgument, unknown.into()));
 
     for malformed in [&b""[..], b"SWMTKN-1-", &text[..text.len() - 1], b"\xff\xfe", &[b'x'; 5_000]] {
-        let (code, words) = refused(&pin, malformed).await;
+        let (code, expected_text) = refused(&pin, malformed).await;
         assert_eq!(code, Code::InvalidArgument);
-        assert!(words.starts_with("invalid join token"), "{words}");
+        assert!(expected_text.starts_with("invalid join token"), "{expected_text}");
     }
     assert_eq!(nodes(&fleet), 3, "no machine has joined");
     until(&fleet.managers[0], "the attempts are in the audit chain", |state| {
@@ -156,12 +157,12 @@ async fn a_wrong_token_is_refused_with_a_reason_and_recorded() {
             .any(|record| record.action == "access.refuse" && record.actor == "nobody" && record.object == "Join/Admit")
     })
     .await;
-    let told = fleet.managers[0].replica().read(|state| {
-        let told: Vec<String> = state.audit().map(|record| format!("{record:?}")).collect();
-        told.join("\n")
+    let reported = fleet.read(|state| {
+        let reported: Vec<String> = state.audit().map(|record| format!("{record:?}")).collect();
+        reported.join("\n")
     });
     let secret = String::from_utf8_lossy(&text[text.len() - 25..]).into_owned();
-    assert!(!told.contains(&secret), "the audit chain contains no token");
+    assert!(!reported.contains(&secret), "the audit chain contains no token");
     fleet.stop().await;
 }
 
@@ -204,13 +205,14 @@ async fn the_data_in_a_join_request_is_checked() {
         let refused = ask(&fleet, &pin, bad).await.unwrap_err();
         assert!(matches!(refused.code(), Code::InvalidArgument | Code::OutOfRange), "{refused:?}");
     }
-    assert_eq!(fleet.managers[fleet.leader()].replica().read(|state| state.nodes().len()), 3);
+    assert_eq!(fleet.read(|state| state.nodes().len()), 3);
     fleet.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_joining_machine_sends_nothing_to_another_cluster() {
-    let (fleet, other) = (Fleet::start(0).await, Fleet::start(0).await);
+    let fleet = Fleet::start(0).await;
+    let other = Fleet::start(0).await;
     let (pin, text) = token(&fleet, worker()).await;
     let key = KeyRequest::generate(&OsRandom);
     let mut client = channel::join(nobody(&other, 0, &pin));

@@ -31,18 +31,24 @@ pub(crate) fn key(response: v1::GetUnlockKeyResponse) -> UnlockKey {
     UnlockKey::parse(std::str::from_utf8(&bytes).unwrap()).unwrap()
 }
 
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Audited {
+    actor: String,
+    object: String,
+    pub(crate) detail: String,
+}
+
 /// Actor, object and detail of the audit records with that action, oldest first.
-pub(crate) fn audited(fleet: &Fleet, place: usize, action: &str) -> Vec<(String, String, String)> {
+pub(crate) fn audited(fleet: &Fleet, place: usize, action: &str) -> Vec<Audited> {
     let records = |state: &State| {
         let records = state.audit().filter(|record| record.action == action);
-        let words = records.map(|record| (record.actor.clone(), record.object.clone(), record.detail.clone()));
-        words.collect()
+        records.map(|record| summary(&record.actor, &record.object, &record.detail)).collect()
     };
     fleet.managers[place].replica().read(records)
 }
 
-fn words(actor: &str, object: &str, detail: &str) -> (String, String, String) {
-    (actor.to_owned(), object.to_owned(), detail.to_owned())
+fn summary(actor: &str, object: &str, detail: &str) -> Audited {
+    Audited { actor: actor.to_owned(), object: object.to_owned(), detail: detail.to_owned() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,7 +71,7 @@ async fn an_unlock_key_is_shown_only_with_autolock_and_after_its_audit_record() 
     assert!(audited(&fleet, place, "unlock-key.read").is_empty());
     let shown = show(&mut control, 0).await;
     // The call returns only after this manager has applied the record.
-    assert_eq!(audited(&fleet, place, "unlock-key.read"), [words("admin:test", "epoch 2", "whole")]);
+    assert_eq!(audited(&fleet, place, "unlock-key.read"), [summary("admin:test", "epoch 2", "whole")]);
     assert_eq!(shown.epoch, 2);
     let check = |state: &State| state.keys().unlock_key.as_ref().unwrap().check;
     assert_eq!(key(shown).check(), fleet.managers[place].replica().read(check));
@@ -114,9 +120,9 @@ async fn a_rotation_keeps_the_old_key_for_a_manager_that_is_down() {
     // The earlier key is still available, because the manager that is down may need it.
     assert!(key(show(&mut control, 2).await).equals(&first));
     let reads = audited(&fleet, place, "unlock-key.read");
-    let epochs: Vec<&str> = reads.iter().map(|(_, object, _)| object.as_str()).collect();
+    let epochs: Vec<&str> = reads.iter().map(|read| read.object.as_str()).collect();
     assert_eq!(epochs, ["epoch 2", "epoch 3", "epoch 2"]);
-    assert_eq!(audited(&fleet, place, "unlock-key.rotate"), [words("admin:test", "test", "epoch 2 -> 3")]);
+    assert_eq!(audited(&fleet, place, "unlock-key.rotate"), [summary("admin:test", "test", "epoch 2 -> 3")]);
     fleet.stop().await;
 }
 
@@ -150,7 +156,7 @@ async fn deks_are_rotated_on_request_and_by_a_shred() {
     .await;
     let records = audited(&fleet, place, "secret.shred");
     assert_eq!(records.len(), 1);
-    assert!(records[0].2.starts_with("v1: DEK order 2"), "{records:?}");
+    assert!(records[0].detail.starts_with("v1: DEK order 2"), "{records:?}");
 
     // Clients see the orders in the cluster object.
     let request = v1::ListRequest { kind: v1::Kind::Cluster.into(), ..Default::default() };

@@ -6,9 +6,9 @@ use aho_corasick::AhoCorasick;
 use tonic::Code;
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::holding::HoldingState;
-use wardroom_state::rotation::RotationPhase;
-use wardroom_state::secret::VersionState;
+use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::rotation::RotationPhase;
+use wardroom_state::model::secret::VersionState;
 
 use crate::agent::Agent;
 use crate::fixture::{Fleet, list, until};
@@ -48,7 +48,8 @@ async fn a_secret_can_be_managed_entirely_through_a_follower() {
     let follower = fleet.follower();
     let manager = &fleet.managers[follower];
     let mut control = fleet.control(follower);
-    let (mut one, mut other) = (Agent::start(&fleet, "w1"), Agent::start(&fleet, "w2"));
+    let mut one = Agent::start(&fleet, "w1");
+    let mut other = Agent::start(&fleet, "w2");
 
     // Create and grant the secret through a follower, which must show it at once.
     control.create_secret(create("db_password", FIRST)).await.unwrap();
@@ -87,13 +88,13 @@ async fn a_secret_can_be_managed_entirely_through_a_follower() {
     other.until("nothing is left", |held| held.values.is_empty()).await;
     control.remove_secret(v1::RemoveSecretRequest { reference: "db_password".into() }).await.unwrap();
 
-    let told = manager.replica().read(|state| {
+    let reported = manager.replica().read(|state| {
         wardroom_state::verify_chain(state.audit()).unwrap();
         state.audit().map(|record| record.action.clone()).collect::<BTreeSet<_>>()
     });
     for action in ["secret.create", "secret.deliver", "secret.rotate", "rotation.done", "secret.revoke", "secret.erase"]
     {
-        assert!(told.contains(action), "{action} is in the audit chain: {told:?}");
+        assert!(reported.contains(action), "{action} is in the audit chain: {reported:?}");
     }
     let canary = AhoCorasick::new(["c4n4ry"]).unwrap();
     for (path, bytes) in fleet.disks.iter().flat_map(wardroom_log_testing::MemDisk::dump) {
@@ -107,6 +108,7 @@ async fn rotate(fleet: &Fleet, follower: usize) {
     let mut control = fleet.control(follower);
     let ask = |plan_only: bool, basis: &str, bytes: &[u8]| v1::RotateSecretRequest {
         if_changed: false,
+        ends_at_ms: 0,
         reference: "db_password".into(),
         value: value(bytes).into(),
         plan_only,
@@ -159,7 +161,8 @@ async fn a_worker_gets_its_own_assignments_only() {
 async fn work_continues_under_a_new_leader() {
     let fleet = Fleet::start(1).await;
     let mut agent = Agent::start(&fleet, "w1");
-    let (led, follower) = (fleet.leader(), fleet.follower());
+    let led = fleet.leader();
+    let follower = fleet.follower();
     let mut control = fleet.control(follower);
     control.create_secret(create("db_password", FIRST)).await.unwrap();
     control.create_service(service("web", 1, &["db_password"])).await.unwrap();

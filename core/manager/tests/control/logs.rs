@@ -6,7 +6,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 use wardroom_api::v1::dispatcher_client::DispatcherClient;
 use wardroom_api::{channel, v1};
-use wardroom_state::ids::NodeId;
+use wardroom_state::model::ids::NodeId;
 
 use crate::agent::line;
 use crate::fixture::{Fleet, in_time, until};
@@ -31,7 +31,7 @@ impl Worker {
     /// Waits until `count` tasks have nodes, and then reports those of this worker as running.
     async fn runs(&mut self, fleet: &Fleet, node: &str, count: usize) {
         placed(fleet, count).await;
-        let mine = fleet.managers[fleet.leader()].replica().read(|state| {
+        let mine = fleet.read(|state| {
             let tasks = state.tasks_on(&NodeId::new(node));
             tasks.map(|task| task.id.to_string()).collect::<Vec<_>>()
         });
@@ -57,7 +57,7 @@ impl Worker {
     }
 }
 
-fn said(task: &str, text: &str) -> v1::LogLine {
+fn log_line(task: &str, text: &str) -> v1::LogLine {
     v1::LogLine { task_id: task.into(), text: text.into(), task_name: "forged name".into(), ..Default::default() }
 }
 
@@ -115,10 +115,10 @@ async fn lines_reach_their_reader_through_a_follower() {
     let task = &asked.task_ids[0];
 
     // The other worker has no request, so its lines are refused.
-    let strange = other.publish(&asked.id, vec![said(task, "forged")]).await.unwrap_err();
+    let strange = other.publish(&asked.id, vec![log_line(task, "forged")]).await.unwrap_err();
     assert_eq!(strange.code(), Code::NotFound);
-    let said = vec![said(task, "first"), said("other-task", "forged"), said(task, "second")];
-    one.publish(&asked.id, said).await.unwrap();
+    let log_line = vec![log_line(task, "first"), log_line("other-task", "forged"), log_line(task, "second")];
+    one.publish(&asked.id, log_line).await.unwrap();
     let mut got = Vec::new();
     while let Some(line) = in_time("a line", lines.next()).await {
         got.push(line.unwrap());
@@ -143,7 +143,7 @@ async fn a_following_reader_gets_new_tasks_and_workers_learn_of_its_end() {
     assert!(first.follow);
     let (answer, batches) = tokio::sync::mpsc::channel(1);
     let batch = |lines| v1::LogBatch { session_id: worker.session_id.clone(), request_id: first.id.clone(), lines };
-    answer.send(batch(vec![said(&first.task_ids[0], "one")])).await.unwrap();
+    answer.send(batch(vec![log_line(&first.task_ids[0], "one")])).await.unwrap();
     let mut client = worker.client.clone();
     let publishing = tokio::spawn(async move { client.publish_logs(ReceiverStream::new(batches)).await });
     assert_eq!(text(&in_time("a line", lines.next()).await.unwrap().unwrap()), "one");
@@ -157,9 +157,9 @@ async fn a_following_reader_gets_new_tasks_and_workers_learn_of_its_end() {
     drop(lines);
     let mut over = Vec::new();
     while over.len() < 2 {
-        let told = in_time("both are over", requests.message()).await.unwrap().unwrap();
-        assert!(told.over);
-        over.push(told.id);
+        let reported = in_time("both are over", requests.message()).await.unwrap().unwrap();
+        assert!(reported.over);
+        over.push(reported.id);
     }
     over.sort();
     let mut asked = vec![first.id.clone(), second.id];
@@ -178,9 +178,9 @@ async fn a_following_reader_asks_again_when_its_worker_reconnects() {
     let mut lines = control.logs(read(true)).await.unwrap().into_inner();
     let first = in_time("the request", requests.message()).await.unwrap().unwrap();
     drop(requests);
-    let word = in_time("a line about the missing logs", lines.next()).await.unwrap().unwrap();
-    assert!(text(&word).contains("the logs of web.1 are not available"), "{word:?}");
-    assert_eq!(word.number, 0, "the line is not from the task");
+    let notice = in_time("a line about the missing logs", lines.next()).await.unwrap().unwrap();
+    assert!(text(&notice).contains("the logs of web.1 are not available"), "{notice:?}");
+    assert_eq!(notice.number, 0, "the line is not from the task");
 
     let mut requests = worker.requests().await;
     let back = in_time("the end", lines.next()).await.unwrap().unwrap_err();

@@ -20,21 +20,30 @@ const EXPECTED: &str = "
     -    +      +       -      -        -     -     -         -          x       x        Ca/Depart
     -    +      +       -      -        -     -     -         -          x       x        Ca/Renew
     -    -      -       -      -        +     +     -         -          x       x        Control/AddOperator
+    -    -      -       -      -        +     +     -         -          x       x        Control/AddReceiver
     -    -      -       -      -        +     +     -         -          x       x        Control/Backup
+    -    -      -       -      +        +     +     -         -          x       x        Control/CheckDeployment
+    -    -      -       -      +        +     +     -         -          x       x        Control/ConfirmErasure
     -    -      -       -      +        +     +     -         -          x       x        Control/CreateSecret
     -    -      -       -      +        +     +     -         -          x       x        Control/CreateService
+    -    -      -       -      -        +     +     -         -          x       x        Control/CreateTeam
     -    -      -       -      -        +     +     -         -          x       x        Control/EnterTask
     -    -      -       -      -        +     +     -         -          x       x        Control/GetJoinToken
     -    -      -       -      -        +     +     -         -          x       x        Control/GetUnlockKey
     -    -      -       -      -        +     +     -         -          x       x        Control/KeepUnlockKey
     -    -      -       +      +        +     +     -         -          x       x        Control/List
     -    -      -       -      +        +     +     -         -          x       x        Control/Logs
+    -    -      -       -      -        +     +     -         -          x       x        Control/MuteFinding
     -    -      -       -      +        +     +     -         -          x       x        Control/PruneVersions
     -    -      -       +      +        +     +     -         -          x       x        Control/ReadConfig
+    -    -      -       -      -        +     +     -         -          x       x        Control/RecordBackup
     -    -      -       -      -        +     +     -         -          x       x        Control/RemoveNode
     -    -      -       -      -        +     +     -         -          x       x        Control/RemoveOperator
+    -    -      -       -      -        +     +     -         -          x       x        Control/RemoveReceiver
     -    -      -       -      +        +     +     -         -          x       x        Control/RemoveSecret
     -    -      -       -      +        +     +     -         -          x       x        Control/RemoveService
+    -    -      -       -      -        +     +     -         -          x       x        Control/RemoveTeam
+    -    -      -       +      +        +     +     -         -          x       x        Control/ReportForwarding
     -    -      -       -      +        +     +     -         -          x       x        Control/RevokeSecret
     -    -      -       -      +        +     +     -         -          x       x        Control/RollbackService
     -    -      -       -      -        +     +     -         -          x       x        Control/RotateDek
@@ -42,17 +51,23 @@ const EXPECTED: &str = "
     -    -      -       -      -        +     +     -         -          x       x        Control/RotateRoot
     -    -      -       -      +        +     +     -         -          x       x        Control/RotateSecret
     -    -      -       -      -        +     +     -         -          x       x        Control/RotateUnlockKey
+    -    -      -       -      +        +     +     -         -          x       x        Control/Scan
+    -    -      -       -      -        +     +     -         -          x       x        Control/ScheduleBackups
     -    -      -       +      +        +     +     -         -          x       x        Control/Status
     -    -      -       -      +        +     +     -         -          x       x        Control/SteerRotation
     -    -      -       -      -        +     +     -         -          x       x        Control/StepDown
+    -    -      -       -      -        +     +     -         -          x       x        Control/TestReceiver
     -    -      -       -      +        +     +     -         -          x       x        Control/TestSource
-    -    -      -       -      +        +     +     -         -          x       x        Control/Scan
     -    -      -       -      +        +     +     -         -          x       x        Control/UpdateCluster
     -    -      -       -      +        +     +     -         -          x       x        Control/UpdateGrants
+    -    -      -       -      -        +     +     -         -          x       x        Control/UpdateMonitoring
     -    -      -       -      -        +     +     -         -          x       x        Control/UpdateNode
+    -    -      -       -      -        +     +     -         -          x       x        Control/UpdateOperator
     -    -      -       -      +        +     +     -         -          x       x        Control/UpdateSecret
     -    -      -       -      +        +     +     -         -          x       x        Control/UpdateService
+    -    -      -       -      -        +     +     -         -          x       x        Control/UpdateTeam
     -    -      -       +      +        +     +     -         -          x       x        Control/Watch
+    -    -      -       -      -        +     +     -         -          x       x        Control/WriteOffCopies
     -    -      -       -      -        -     +     -         -          x       x        Daemon/Info
     -    -      -       -      -        -     +     -         -          x       x        Daemon/Init
     -    -      -       -      -        -     +     -         -          x       x        Daemon/Join
@@ -82,7 +97,7 @@ const EXPECTED: &str = "
 ";
 
 /// Calls a method without a message, so that no service changes anything.
-async fn knock(channel: &Channel, path: &str) -> (char, String) {
+async fn try_call(channel: &Channel, path: &str) -> (char, String) {
     let request = http::Request::post(path)
         .header(http::header::CONTENT_TYPE, "application/grpc")
         .body(tonic::body::Body::empty())
@@ -138,9 +153,9 @@ fn expected(columns: &[(&str, Channel)]) -> BTreeMap<String, Vec<char>> {
     assert_eq!(head, names, "the table's columns are the callers");
     lines
         .map(|line| {
-            let mut words: Vec<&str> = line.split_whitespace().collect();
-            let method = words.pop().unwrap();
-            let cells: Vec<char> = words.iter().map(|word| word.chars().next().unwrap()).collect();
+            let mut fields: Vec<&str> = line.split_whitespace().collect();
+            let method = fields.pop().unwrap();
+            let cells: Vec<char> = fields.iter().map(|field| field.chars().next().unwrap()).collect();
             assert_eq!(cells.len(), columns.len(), "{method} has a cell for every caller");
             (format!("/wardroom.v1.{method}"), cells)
         })
@@ -158,7 +173,7 @@ async fn every_method_can_be_called_only_by_the_callers_in_the_table() {
         let mut wrong = Vec::new();
         for (method, cells) in &expected {
             for ((name, channel), cell) in columns.iter().zip(cells) {
-                let (found, why) = knock(channel, method).await;
+                let (found, why) = try_call(channel, method).await;
                 if found != *cell {
                     wrong.push(format!("{method} as {name}: {found} and not {cell}: {why}"));
                 }
@@ -174,22 +189,22 @@ async fn a_denied_caller_gets_the_reason_and_is_recorded() {
     let fleet = Fleet::start(4).await;
     let place = fleet.follower();
     let columns: BTreeMap<&str, Channel> = callers(&fleet, place).await.into_iter().collect();
-    let words = async |name: &str, method: &str| knock(&columns[name], &format!("/wardroom.v1.{method}")).await.1;
+    let denial = async |name: &str, method: &str| try_call(&columns[name], &format!("/wardroom.v1.{method}")).await.1;
     let gone_node = format!("w{}", place + 2);
     assert_eq!(
-        words("gone-node", "Dispatcher/Session").await,
+        denial("gone-node", "Dispatcher/Session").await,
         format!("Permission denied: node {gone_node} was removed from swarm")
     );
     assert_eq!(
-        words("gone-admin", "Control/List").await,
-        format!("Permission denied: operator gone-{place} was removed")
+        denial("gone-admin", "Control/List").await,
+        format!("Permission denied: operator gone-{place} was removed or renewed")
     );
-    let viewer = words("viewer", "Control/CreateSecret").await;
+    let viewer = denial("viewer", "Control/CreateSecret").await;
     assert!(
         viewer.starts_with(&format!("Permission denied: viewer viewer-{place} may not create secrets; only ")),
         "{viewer}"
     );
-    assert!(words("none", "Control/List").await.contains("a caller without a certificate"));
+    assert!(denial("none", "Control/List").await.contains("a caller without a certificate"));
     for (actor, method) in [
         (format!("worker:{gone_node}"), "Dispatcher/Session"),
         (format!("remote-admin:gone-{place}"), "Control/List"),

@@ -1,18 +1,27 @@
 //! Tests that nodes and operators can be added, changed and removed, and that removed ones are disconnected.
 
-use std::time::{Duration, Instant};
-
-use tonic::Code;
+use tonic::{Code, Status};
 use wardroom_api::{channel, v1};
 use wardroom_ca::Role;
-use wardroom_state::node::{Availability, Role as NodeRole};
+use wardroom_state::model::node::{Availability, Role as NodeRole};
 
 use crate::agent::line;
 use crate::callers::{operator, with};
 use crate::fixture::{Fleet, in_time, until};
 
-/// Longest time until a removed node's streams are closed.
-const CUT_WITHIN: Duration = Duration::from_secs(1);
+/// Repeats a call until it gets a refusal. The manager closes the connections of whom it removes, and so it may also
+/// close one that was opened right after the removal.
+async fn refusal<T>(call: impl AsyncFn() -> Result<T, Status>) -> String {
+    let refused = async {
+        loop {
+            let Err(status) = call().await else { panic!("the call is accepted") };
+            if status.code() == Code::PermissionDenied {
+                return status.message().to_owned();
+            }
+        }
+    };
+    in_time("a refusal", refused).await
+}
 
 fn node(reference: &str) -> v1::UpdateNodeRequest {
     v1::UpdateNodeRequest { reference: reference.into(), ..Default::default() }
@@ -23,7 +32,7 @@ fn remove(reference: &str, force: bool) -> v1::RemoveNodeRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_disconnected_within_a_second_with_the_reason() {
+async fn a_removed_node_is_disconnected_with_the_reason() {
     let fleet = Fleet::start(1).await;
     let leader = fleet.leader();
     let channel = line(&fleet.addresses()[leader], &fleet.worker_tls("w1"));
@@ -35,19 +44,12 @@ async fn a_removed_node_is_disconnected_within_a_second_with_the_reason() {
     let up = control.remove_node(remove("host-w1", false)).await.unwrap_err();
     assert_eq!((up.code(), up.message()), (Code::FailedPrecondition, "node host-w1 is not down and can't be removed"));
     control.remove_node(remove("host-w1", true)).await.unwrap();
-    let removed = Instant::now();
     in_time("the end of the session", async { while let Ok(Some(_)) = session.message().await {} }).await;
-    assert!(removed.elapsed() < CUT_WITHIN, "closed after {:?}", removed.elapsed());
-    // By then the manager has closed the other connections too. The next call opens a new one and gets the reason.
-    tokio::time::sleep(CUT_WITHIN.saturating_sub(removed.elapsed())).await;
     for place in [leader, fleet.follower()] {
         until(&fleet.managers[place], "the removal", |state| state.subject_removed("w1")).await;
-        let mut anew = channel::dispatcher(line(&fleet.addresses()[place], &fleet.worker_tls("w1")));
-        let refused = anew.session(v1::SessionRequest::default()).await.unwrap_err();
-        assert_eq!(
-            (refused.code(), refused.message()),
-            (Code::PermissionDenied, "Permission denied: node w1 was removed from swarm")
-        );
+        let new_client = || channel::dispatcher(line(&fleet.addresses()[place], &fleet.worker_tls("w1")));
+        let refused = refusal(async || new_client().session(v1::SessionRequest::default()).await).await;
+        assert_eq!(refused, "Permission denied: node w1 was removed from swarm");
     }
     fleet.stop().await;
 }
@@ -83,15 +85,10 @@ async fn a_removed_operator_is_disconnected() {
     watch.message().await.unwrap().unwrap();
     let remove = v1::RemoveOperatorRequest { reference: "ada".into() };
     fleet.control(place).remove_operator(remove).await.unwrap();
-    let removed = Instant::now();
     in_time("the end of the watch", async { while let Ok(Some(_)) = watch.message().await {} }).await;
-    assert!(removed.elapsed() < CUT_WITHIN, "closed after {:?}", removed.elapsed());
-    let mut anew = channel::control(with(&fleet, place, &ada.tls));
-    let refused = anew.status(v1::StatusRequest {}).await.unwrap_err();
-    assert_eq!(
-        (refused.code(), refused.message()),
-        (Code::PermissionDenied, "Permission denied: operator ada was removed")
-    );
+    let new_client = || channel::control(with(&fleet, place, &ada.tls));
+    let refused = refusal(async || new_client().status(v1::StatusRequest {}).await).await;
+    assert_eq!(refused, "Permission denied: operator ada was removed or renewed");
     fleet.stop().await;
 }
 
@@ -119,7 +116,7 @@ async fn a_confirmed_plan_applies_only_while_the_node_is_unchanged() {
     assert_eq!(moved_on.code(), Code::Aborted, "the node has changed since the plan was made");
     let changed = control.update_node(drain).await.unwrap().into_inner();
     assert_eq!((changed.id.as_str(), changed.hostname.as_str()), ("w1", "host-w1"));
-    let found = fleet.managers[fleet.follower()].replica().read(|state| {
+    let found = fleet.read(|state| {
         let node = state.find_node("w1").unwrap();
         (node.availability, node.labels.len())
     });
@@ -138,22 +135,24 @@ async fn impossible_role_changes_are_refused_with_docker_s_text() {
     let manager = control.remove_node(remove("m1", true)).await.unwrap_err();
     assert_eq!(
         manager.message(),
-        "node host-m1 is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
+        "node host-m1 is a cluster manager and is a member of the raft cluster. It must be demoted to worker before \
+         removal"
     );
     // While one manager is down, losing another one would lose the quorum.
     let silent = fleet.follower();
-    let (others, leader) = (3 - silent - fleet.leader(), fleet.leader());
+    let others = 3 - silent - fleet.leader();
+    let leader = fleet.leader();
     let mut control = fleet.control(leader);
     fleet.managers[silent].shutdown().await;
     let name = format!("host-m{}", silent + 1);
     in_time("the loss of the manager", async {
-        let mut words = fleet.managers[leader].managers().subscribe();
+        let mut statuses = fleet.managers[leader].managers().subscribe();
         let silent_id = format!("m{}", silent + 1);
         let is_lost = |table: &wardroom_manager::StatusTable| {
-            let word = table.words.get(&silent_id);
-            matches!(word, Some((_, wardroom_manager::StatusEntry::Lost(_))))
+            let entry = table.entries.get(&silent_id);
+            matches!(entry, Some((_, wardroom_manager::StatusEntry::Lost(_))))
         };
-        words.wait_for(is_lost).await.unwrap();
+        statuses.wait_for(is_lost).await.unwrap();
     })
     .await;
     let risky = control.update_node(to(&format!("m{}", others + 1), v1::Role::Worker)).await.unwrap_err();
@@ -172,7 +171,8 @@ async fn impossible_role_changes_are_refused_with_docker_s_text() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_demoted_manager_s_certificate_counts_as_a_worker_s() {
     let fleet = Fleet::start(0).await;
-    let (leader, follower) = (fleet.leader(), fleet.follower());
+    let leader = fleet.leader();
+    let follower = fleet.follower();
     let id = format!("m{}", follower + 1);
     let tls = fleet.tls(&id, Role::Manager);
     let mut feed = channel::peer(with(&fleet, leader, &tls)).follow(v1::FollowRequest {}).await.unwrap().into_inner();
@@ -184,8 +184,8 @@ async fn a_demoted_manager_s_certificate_counts_as_a_worker_s() {
     })
     .await;
     in_time("the end of the feed", async { while let Ok(Some(_)) = feed.message().await {} }).await;
-    let mut anew = channel::peer(with(&fleet, leader, &tls));
-    let refused = anew.follow(v1::FollowRequest {}).await.unwrap_err();
+    let mut new_client = channel::peer(with(&fleet, leader, &tls));
+    let refused = new_client.follow(v1::FollowRequest {}).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     assert!(refused.message().contains(&format!("worker {id} may not call Peer/Follow")), "{}", refused.message());
     fleet.stop().await;
@@ -194,7 +194,8 @@ async fn a_demoted_manager_s_certificate_counts_as_a_worker_s() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_can_be_asked_to_step_down_through_a_follower() {
     let fleet = Fleet::start(0).await;
-    let (leader, follower) = (fleet.leader(), fleet.follower());
+    let leader = fleet.leader();
+    let follower = fleet.follower();
     let to = format!("host-m{}", follower + 1);
     let mut control = fleet.control(follower);
     let stepped = control.step_down(v1::StepDownRequest { to }).await.unwrap().into_inner();

@@ -3,7 +3,7 @@
 use tonic::Code;
 use wardroom_api::{channel, v1};
 use wardroom_manager::NO_LEADER;
-use wardroom_state::audit::AuditRecord;
+use wardroom_state::model::audit::AuditRecord;
 
 use crate::agent::line;
 use crate::fixture::{Fleet, in_time, until};
@@ -29,17 +29,15 @@ async fn a_worker_s_control_calls_are_denied_and_recorded_by_every_manager() {
         })
         .await;
     }
-    let notes = fleet.managers[0]
-        .replica()
-        .read(|state| state.audit().filter(|record| record.action == "access.refuse").count());
+    let notes = fleet.read(|state| state.audit().filter(|record| record.action == "access.refuse").count());
     assert!(notes <= 4, "repetitions are combined, not recorded forty times: {notes}");
     fleet.stop().await;
 }
 
 /// The number of denied calls that a record contains, according to its text.
 fn counted(record: &AuditRecord) -> u32 {
-    let words = record.detail.rsplit_once(" (").and_then(|(_, end)| end.strip_suffix(" times)"));
-    words.map_or(1, |count| count.parse().unwrap())
+    let expected_text = record.detail.rsplit_once(" (").and_then(|(_, end)| end.strip_suffix(" times)"));
+    expected_text.map_or(1, |count| count.parse().unwrap())
 }
 
 #[tokio::test]
@@ -155,7 +153,7 @@ async fn bad_input_is_refused_with_a_reason_and_changes_nothing() {
         value: Some(v1::Value::from_bytes(vec![b'x'; bytes])),
         ..Default::default()
     };
-    for (request, words) in [
+    for (request, expected_text) in [
         (create("", 1), "name must be provided"),
         (create("-x", 1), "invalid name, only 64"),
         (create("x", 0), "secret data must be larger than 0 and less than 512000 bytes"),
@@ -164,7 +162,7 @@ async fn bad_input_is_refused_with_a_reason_and_changes_nothing() {
     ] {
         let refused = control.create_secret(request).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument);
-        assert!(refused.message().starts_with(words), "{}", refused.message());
+        assert!(refused.message().starts_with(expected_text), "{}", refused.message());
     }
     control.create_secret(create("Taken", 1)).await.unwrap();
     let refused = control.create_secret(create("taken", 1)).await.unwrap_err();
@@ -186,7 +184,7 @@ async fn bad_input_is_refused_with_a_reason_and_changes_nothing() {
             .unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{target}");
     }
-    let secrets = fleet.managers[0].replica().read(|state| (state.secrets().len(), state.services().len()));
+    let secrets = fleet.read(|state| (state.secrets().len(), state.services().len()));
     assert_eq!(secrets, (1, 0));
     fleet.stop().await;
 }

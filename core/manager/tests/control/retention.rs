@@ -4,7 +4,7 @@
 use tonic::Code;
 use wardroom_api::{channel, v1};
 use wardroom_state::State;
-use wardroom_state::secret::Schedule;
+use wardroom_state::model::secret::Schedule;
 
 use crate::agent::line;
 use crate::callers::operator;
@@ -45,7 +45,7 @@ async fn the_same_value_creates_no_new_version() {
     let same = control.rotate_secret(if_changed(b"one")).await.unwrap().into_inner();
     assert_eq!((same.version, same.rotation_id.as_str()), (0, ""));
     let versions = |state: &State| state.find_secret("db").unwrap().versions.len();
-    assert_eq!(fleet.managers[fleet.leader()].replica().read(versions), 1);
+    assert_eq!(fleet.read(versions), 1);
     let other = control.rotate_secret(if_changed(b"two")).await.unwrap().into_inner();
     assert_eq!((other.version, other.version_name.as_str()), (2, "db_v2"));
     // An older value counts as a change.
@@ -100,9 +100,9 @@ async fn only_an_admin_can_set_a_hook() {
     // An operator may remove a hook, because that runs no program.
     let off = v1::UpdateSecretRequest { schedule_off: true, keep_ms: Some(86_400_000), ..update(None) };
     hers.update_secret(off).await.unwrap();
-    let told = fleet.managers[follower].replica().read(|state| last(state, "secret.update"));
-    let words = "old versions kept for none -> 1d, next value by nobody";
-    assert_eq!(told.map(|(_, detail)| detail).as_deref(), Some(words));
+    let reported = fleet.managers[follower].replica().read(|state| last(state, "secret.update"));
+    let expected_text = "old versions kept for none -> 1d, next value by nobody";
+    assert_eq!(reported.map(|(_, detail)| detail).as_deref(), Some(expected_text));
     fleet.stop().await;
 }
 
@@ -165,8 +165,8 @@ async fn old_versions_are_pruned_with_a_plan() {
     let confirmed = v1::PruneVersionsRequest { plan_basis: plan.basis, ..prune(Some(1), false) };
     let pruned = control.prune_versions(confirmed).await.unwrap().into_inner();
     assert_eq!(pruned.destroyed, ["db", "db_v2"]);
-    let told = fleet.managers[follower].replica().read(|state| last(state, "secret.destroy"));
-    assert_eq!(told.map(|(_, detail)| detail).as_deref(), Some("pruned by an operator"));
+    let reported = fleet.managers[follower].replica().read(|state| last(state, "secret.destroy"));
+    assert_eq!(reported.map(|(_, detail)| detail).as_deref(), Some("pruned by an operator"));
     let all = control.prune_versions(v1::PruneVersionsRequest::default()).await.unwrap();
     assert_eq!(all.into_inner().destroyed, ["db_v3"]);
     fleet.stop().await;

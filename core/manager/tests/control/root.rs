@@ -61,7 +61,7 @@ async fn a_node_renews_its_certificate_and_leaves() {
     let gone = channel::ca(with(&fleet, place, &new)).depart(v1::DepartRequest {}).await;
     gone.unwrap();
     let known = fleet.managers[place].replica().read(|state| state.find_node("w1").unwrap().clone());
-    assert_eq!((known.state, known.message.as_str()), (wardroom_state::node::NodeState::Down, "left the swarm"));
+    assert_eq!((known.state, known.message.as_str()), (wardroom_state::model::node::NodeState::Down, "left the swarm"));
     fleet.stop().await;
 }
 

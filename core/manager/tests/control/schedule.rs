@@ -2,7 +2,7 @@
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::rotation::RotationCause;
+use wardroom_state::model::rotation::RotationCause;
 
 use crate::fixture::{Fleet, in_time, until};
 
@@ -60,12 +60,12 @@ async fn a_hook_runs_once_and_its_value_is_used_once() {
     let failure = |state: &State| state.find_secret("key").unwrap().schedule_failure.clone();
     until(&fleet.managers[follower], "a failure", |state| failure(state).is_some()).await;
     // The hook does not run again within a minute, even under a new leader.
-    let told = |state: &State| {
+    let reported = |state: &State| {
         let failures = state.audit().filter(|record| record.action == "rotation.failed" && record.object == "key");
         failures.map(|record| record.detail.clone()).collect::<Vec<_>>()
     };
-    let words = "scheduled: hook break: it ended with exit status: 1";
-    assert_eq!(fleet.managers[follower].replica().read(told), [words]);
+    let expected_text = "scheduled: hook break: it ended with exit status: 1";
+    assert_eq!(fleet.managers[follower].replica().read(reported), [expected_text]);
     let leader = fleet.leader();
     fleet.control(leader).step_down(v1::StepDownRequest::default()).await.unwrap();
     until_led_by_another(&fleet, leader).await;
@@ -73,7 +73,7 @@ async fn a_hook_runs_once_and_its_value_is_used_once() {
     control.create_secret(create("last", hook("break"))).await.unwrap();
     let last = |state: &State| state.find_secret("last").is_ok_and(|secret| secret.schedule_failure.is_some());
     until(&fleet.managers[follower], "the new leader runs due hooks", last).await;
-    assert_eq!(fleet.managers[follower].replica().read(told), [words]);
+    assert_eq!(fleet.managers[follower].replica().read(reported), [expected_text]);
     fleet.stop().await;
 }
 

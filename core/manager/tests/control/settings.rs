@@ -20,7 +20,7 @@ async fn a_join_token_is_shown_unchanged() {
     assert_eq!(shown.token.unwrap().bytes, made);
     let read =
         |state: &State| state.audit().any(|record| record.action == "join-token.read" && record.object == "worker");
-    assert!(fleet.managers[fleet.follower()].replica().read(read), "the access is recorded before the token is shown");
+    assert!(fleet.read(read), "the access is recorded before the token is shown");
     assert_eq!(shown.address, fleet.addresses()[fleet.follower()]);
     let facts = shown.facts.unwrap();
     assert_eq!((facts.role(), facts.max_uses, facts.uses), (v1::Role::Worker, 3, 0));
@@ -77,8 +77,9 @@ async fn settings_and_policies_are_checked_before_they_are_proposed() {
     };
     assert_eq!(control.update_secret(lease(1)).await.unwrap_err().code(), Code::InvalidArgument);
     control.update_secret(lease(3_600_000)).await.unwrap();
-    let found = fleet.managers[fleet.follower()].replica().read(|state| {
-        let (cluster, secret) = (state.cluster().unwrap(), state.find_secret("db").unwrap());
+    let found = fleet.read(|state| {
+        let cluster = state.cluster().unwrap();
+        let secret = state.find_secret("db").unwrap();
         (cluster.certificate_life_ms, cluster.task_history, secret.lease_ms, secret.labels.len())
     });
     assert_eq!(found, (7_200_000, 2, 3_600_000, 1));
@@ -108,6 +109,6 @@ async fn concurrent_label_changes_are_all_kept() {
     };
     futures_util::future::join_all((0..12).map(set)).await;
     let labels = |state: &State| state.find_secret("db").unwrap().labels.len();
-    assert_eq!(fleet.managers[fleet.follower()].replica().read(labels), 12);
+    assert_eq!(fleet.read(labels), 12);
     fleet.stop().await;
 }

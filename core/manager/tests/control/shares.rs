@@ -30,6 +30,6 @@ async fn enough_shares_recover_the_unlock_key() {
     assert!(collected.combine().unwrap().equals(&whole));
     let reads = audited(&fleet, fleet.follower(), "unlock-key.read");
     assert_eq!(reads.len(), 2);
-    assert_eq!(reads[1].2, "in 5 shares, of which 3 open");
+    assert_eq!(reads[1].detail, "in 5 shares, of which 3 open");
     fleet.stop().await;
 }

@@ -37,13 +37,21 @@ fn names(body: &Message, into: &mut Vec<String>) {
     }
 }
 
+struct Received {
+    snapshot: bool,
+    names: Vec<String>,
+    at: u64,
+}
+
 /// Collects the names that a client receives up to `until_index`. The first value tells whether the stream began with a
 /// snapshot.
-async fn watch(control: &mut Control, resume_index: u64, until_index: u64) -> (bool, Vec<String>, u64) {
+async fn watch(control: &mut Control, resume_index: u64, until_index: u64) -> Received {
     let kinds = vec![v1::Kind::Secret.into()];
     let request = v1::WatchRequest { resume_index, kinds, ..Default::default() };
     let mut stream = control.watch(request).await.unwrap().into_inner();
-    let (mut seen, mut snapshot, mut at) = (Vec::new(), false, resume_index);
+    let mut seen = Vec::new();
+    let mut snapshot = false;
+    let mut at = resume_index;
     while at < until_index {
         let message = in_time("the next message", stream.message()).await.unwrap().unwrap();
         assert!(message.index >= at, "the index never decreases");
@@ -52,7 +60,7 @@ async fn watch(control: &mut Control, resume_index: u64, until_index: u64) -> (b
         snapshot |= matches!(body, Message::Snapshot(_));
         names(&body, &mut seen);
     }
-    (snapshot, seen, at)
+    Received { snapshot, names: seen, at }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -60,12 +68,12 @@ async fn a_client_resumes_without_gaps_or_duplicates() {
     let fleet = Fleet::start(0).await;
     let mut control = fleet.control(fleet.follower());
     let index = create(&mut control, 0..5).await;
-    let (snapshot, first, at) = watch(&mut control, 0, index).await;
+    let Received { snapshot, names: first, at } = watch(&mut control, 0, index).await;
     assert!(snapshot);
     assert_eq!(first.len(), 5);
 
     let index = create(&mut control, 5..20).await;
-    let (snapshot, second, _) = watch(&mut control, at, index).await;
+    let Received { snapshot, names: second, .. } = watch(&mut control, at, index).await;
     assert!(!snapshot, "known objects are not sent again");
     let all: BTreeSet<String> = first.iter().chain(&second).cloned().collect();
     assert_eq!((second.len(), all.len()), (15, 20));
@@ -75,7 +83,8 @@ async fn a_client_resumes_without_gaps_or_duplicates() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_arrive_while_watching() {
     let fleet = Fleet::start(0).await;
-    let (mut watcher, mut writer) = (fleet.control(0), fleet.control(1));
+    let mut watcher = fleet.control(0);
+    let mut writer = fleet.control(1);
     let watching = tokio::spawn(async move {
         let request = v1::WatchRequest { kinds: vec![v1::Kind::Secret.into()], ..Default::default() };
         let mut stream = watcher.watch(request).await.unwrap().into_inner();
@@ -126,8 +135,8 @@ async fn the_stream_includes_the_managers_statuses() {
     fleet.managers[lost].shutdown().await;
     loop {
         let message = in_time("the loss of a manager", stream.message()).await.unwrap().unwrap();
-        if let Some(Message::ManagerLost(word)) = message.body {
-            assert_eq!(word.node_id, format!("m{}", lost + 1));
+        if let Some(Message::ManagerLost(lost_manager)) = message.body {
+            assert_eq!(lost_manager.node_id, format!("m{}", lost + 1));
             break;
         }
     }

@@ -60,7 +60,7 @@ async fn listed(control: &mut Control, name: &str) -> v1::Service {
 }
 
 fn last(fleet: &Fleet, action: &str) -> String {
-    fleet.managers[fleet.follower()].replica().read(|state| {
+    fleet.read(|state| {
         let mut found = state.audit().filter(|record| record.action == action);
         found.next_back().unwrap().detail.clone()
     })
@@ -136,15 +136,15 @@ async fn an_invalid_spec_is_refused_before_it_is_proposed() {
     let fleet = Fleet::start(0).await;
     let mut control = fleet.control(fleet.follower());
     secret(&mut control, "db").await;
-    for (change, words) in REFUSED {
+    for (change, expected) in REFUSED {
         let mut spec = container("cache");
         change(&mut spec);
         let status = create(&mut control, spec).await.unwrap_err();
         assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
-        assert!(status.message().contains(words), "{}", status.message());
+        assert!(status.message().contains(expected), "{}", status.message());
         assert!(!status.message().contains("hunter2"), "the error contains no value");
     }
-    let services = fleet.managers[fleet.leader()].replica().read(|state| state.services().len());
+    let services = fleet.read(|state| state.services().len());
     assert_eq!(services, 0);
     fleet.stop().await;
 }
@@ -195,8 +195,8 @@ async fn a_rollback_needs_a_previous_spec() {
     );
     let scale = v1::UpdateServiceRequest { reference: "cache".into(), replicas: Some(1), ..Default::default() };
     control.update_service(scale).await.unwrap();
-    let told = control.rollback_service(back(true)).await.unwrap().into_inner();
-    assert!(told.plan.unwrap().steps[0].detail.starts_with("1 task"), "the plan shows the rollback first");
+    let reported = control.rollback_service(back(true)).await.unwrap().into_inner();
+    assert!(reported.plan.unwrap().steps[0].detail.starts_with("1 task"), "the plan shows the rollback first");
     assert_eq!(listed(&mut control, "cache").await.spec.unwrap().replicas, 1);
     fleet.stop().await;
 }

@@ -5,10 +5,10 @@ use super::audit::shorten;
 use super::node::{check_key, learn_root};
 use super::runner;
 use super::transaction::Transaction;
-use crate::ids::OperatorId;
-use crate::node::{Node, NodeState, Role};
+use crate::model::ids::OperatorId;
+use crate::model::node::{Node, NodeState, Role};
 use crate::refusal::{Noun, Refusal};
-use crate::state::State;
+use crate::store::State;
 use crate::validate;
 
 pub(super) const VERSION_SHOWN: usize = 64;
@@ -40,6 +40,9 @@ pub(super) fn apply(step: &mut Transaction<'_>, node: &Node, token_digest: &[u8;
     insert_joined(step, node, role);
     let uses = count_use(step, role);
     step.audit("node.join", &node.hostname, format!("as a {role}, with its token{uses}"));
+    if role == Role::Manager {
+        step.alert("new-manager", &format!("{} has joined as a manager", node.hostname));
+    }
     Ok(())
 }
 
@@ -51,7 +54,8 @@ fn check_role(node: Role, token: Role, hostname: &str) -> Result<(), Refusal> {
 }
 
 pub(super) fn check_ids(state: &State, node: &Node) -> Result<(), Refusal> {
-    let (noun, id) = (Noun::Node, node.id.to_string());
+    let noun = Noun::Node;
+    let id = node.id.to_string();
     if state.subject_removed(&id) {
         return Err(Refusal::IdRetired { noun, id });
     }
@@ -94,15 +98,15 @@ pub(super) fn insert_joined(step: &mut Transaction<'_>, node: &Node, role: Role)
 }
 
 fn count_use(step: &mut Transaction<'_>, role: Role) -> String {
-    let mut words = String::new();
+    let mut description = String::new();
     step.edit_cluster_quietly(|cluster| {
         let token = cluster.token_mut(role);
         token.uses = token.uses.saturating_add(1);
         if token.max_uses > 0 {
-            words = format!(" (use {} of {})", token.uses, token.max_uses);
+            description = format!(" (use {} of {})", token.uses, token.max_uses);
         }
     });
-    words
+    description
 }
 
 fn rejoin(step: &mut Transaction<'_>, node: &Node) {

@@ -1,10 +1,10 @@
 //! Appends records to the audit chain, which keeps only the newest ones and earlier changes by operators.
 
 use super::transaction::Transaction;
-use crate::audit::{AUDIT_KEPT, AuditRecord};
 use crate::event::ObjectKey;
-use crate::holding::HoldingKey;
-use crate::ids::NodeId;
+use crate::model::audit::{AUDIT_KEPT, AuditRecord, refused_calls};
+use crate::model::holding::HoldingKey;
+use crate::model::ids::NodeId;
 
 /// The outcome of an action.
 #[derive(Clone, Copy)]
@@ -37,10 +37,12 @@ impl Transaction<'_> {
         detail: impl Into<String>,
     ) {
         self.make_room();
-        let (length, head) = (self.state.facts.audit_length, self.state.facts.audit_head);
+        let length = self.state.facts.audit_length;
+        let head = self.state.facts.audit_head;
         self.on_undo(move |state| {
             state.facts.audit.pop_back();
-            (state.facts.audit_length, state.facts.audit_head) = (length, head);
+            state.facts.audit_length = length;
+            state.facts.audit_head = head;
         });
         let facts = &mut self.state.facts;
         let mut record = AuditRecord {
@@ -63,8 +65,8 @@ impl Transaction<'_> {
         self.put(ObjectKey::Audit(record.sequence));
     }
 
-    /// Deletes the oldest record if the chain is full. It stays verifiable, because the next record contains the hash of
-    /// the deleted one.
+    /// Deletes the oldest record if the chain is full. It stays verifiable, because the next record contains the hash
+    /// of the deleted one.
     fn make_room(&mut self) {
         while self.state.facts.audit.len() >= AUDIT_KEPT {
             let Some(deleted) = self.state.facts.audit.pop_front() else { return };
@@ -95,18 +97,25 @@ impl Transaction<'_> {
     /// The version and its task, as `db_password v2 -> ember web.1`.
     pub(super) fn delivery(&self, key: &HoldingKey) -> String {
         let task = self.state.tasks().get(&key.task).map_or(key.task.as_str(), |task| task.name.as_str());
-        let (secret, host) = (self.state.secret_name(&key.secret), self.hostname(&key.node));
+        let secret = self.state.secret_name(&key.secret);
+        let host = self.hostname(&key.node);
         format!("{secret} v{} -> {host} {task}", key.version)
     }
 }
 
 pub(super) fn note_refusal(step: &mut Transaction<'_>, method: &str, reason: &str) {
     step.audit_outcome("access.refuse", shorten(method, 200), Outcome::Denied, shorten(reason, 500));
+    if step.state.format() >= 6 {
+        let before = step.state.format6.refusals;
+        step.state.format6.refusals = before.saturating_add(refused_calls(reason));
+        step.on_undo(move |state| state.format6.refusals = before);
+    }
 }
 
 /// Records an action that changes nothing else, such as reading a key.
 pub(super) fn note_access(step: &mut Transaction<'_>, action: &str, object: &str, detail: &str) {
     step.audit(&shorten(action, 64), shorten(object, 200), shorten(detail, 500));
+    step.alert_of_access(action, object, detail);
 }
 
 /// Limits the length of external text, so that callers cannot fill the state.
@@ -131,10 +140,10 @@ pub(super) fn changed_setting<T: Copy + PartialEq>(
     name: &str,
     old: T,
     new: Option<T>,
-    words: impl Fn(T) -> String,
+    describe: impl Fn(T) -> String,
 ) -> Option<String> {
     let new = new.filter(|new| *new != old)?;
-    Some(format!("{name} {} -> {}", words(old), words(new)))
+    Some(format!("{name} {} -> {}", describe(old), describe(new)))
 }
 
 /// The count with its noun, as `1 file` or `2 files`.
@@ -145,8 +154,8 @@ pub(super) fn counted(count: usize, noun: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::shorten;
-    use crate::audit::AUDIT_KEPT;
     use crate::command::{Actor, Command, Proposal};
+    use crate::model::audit::AUDIT_KEPT;
     use crate::testing::{Script, expect};
     use crate::verify_chain;
 

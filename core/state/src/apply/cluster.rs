@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use super::audit::{changed_setting, counted, duration, shorten};
 use super::check_unchanged;
 use super::transaction::Transaction;
-use crate::cluster::{Cluster, JoinToken, RetiringRoot};
 use crate::command::{RotateRoot, UpdateCluster};
 use crate::encoding::OLDEST_FORMAT;
 use crate::event::ObjectKey;
-use crate::indexes::NETWORKS;
-use crate::network::Network;
-use crate::node::{Node, Role};
-use crate::operator::{Operator, OperatorRole};
+use crate::model::cluster::{Cluster, JoinToken, RetiringRoot};
+use crate::model::network::Network;
+use crate::model::node::{Node, Role};
+use crate::model::operator::{Operator, OperatorRole};
+use crate::model::service::Service;
 use crate::refusal::{Noun, Refusal};
-use crate::service::Service;
-use crate::state::Format5;
+use crate::store::Format5;
+use crate::store::indexes::NETWORKS;
 use crate::validate;
 
 /// Creates the cluster with its first nodes.
@@ -42,7 +42,9 @@ pub(super) fn bootstrap(step: &mut Transaction<'_>, cluster: &Cluster, nodes: &[
 }
 
 fn check_members(nodes: &[Node]) -> Result<(), Refusal> {
-    let (mut ids, mut raft_ids, mut keys) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut raft_ids = BTreeSet::new();
+    let mut keys = BTreeSet::new();
     for node in nodes {
         let invalid = |problem: &str| Refusal::MemberInvalid { node: node.hostname.clone(), problem: problem.into() };
         if !ids.insert(&node.id) {
@@ -78,15 +80,15 @@ pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateCluster) -> Result<
         changed_setting("task history", cluster.task_history, new.task_history, |tasks| tasks.to_string()),
         changed_setting("snapshot every", cluster.snapshot_every, new.snapshot_every, |entries| entries.to_string()),
     ];
-    let words: Vec<String> = changes.into_iter().flatten().collect();
-    if !words.is_empty() {
+    let details: Vec<String> = changes.into_iter().flatten().collect();
+    if !details.is_empty() {
         step.edit_cluster(|cluster| {
             cluster.certificate_life_ms = new.certificate_life_ms.unwrap_or(cluster.certificate_life_ms);
             cluster.heartbeat_ms = new.heartbeat_ms.unwrap_or(cluster.heartbeat_ms);
             cluster.task_history = new.task_history.unwrap_or(cluster.task_history);
             cluster.snapshot_every = new.snapshot_every.unwrap_or(cluster.snapshot_every);
         });
-        step.audit("cluster.update", step.cluster_name(), words.join(", "));
+        step.audit("cluster.update", step.cluster_name(), details.join(", "));
     }
     Ok(())
 }
@@ -97,9 +99,9 @@ pub(super) fn rotate_token(step: &mut Transaction<'_>, role: Role, token: &JoinT
     if step.state.token_by_digest(&token.digest).is_some() {
         return Err(Refusal::TokenInvalid);
     }
-    let words = format!("{}, {}", life_words(token), uses_words(token.max_uses));
+    let details = format!("{}, {}", describe_lifetime(token), describe_uses(token.max_uses));
     step.edit_cluster(|cluster| *cluster.token_mut(role) = unused(token));
-    step.audit("token.rotate", role.as_str(), words);
+    step.audit("token.rotate", role.as_str(), details);
     Ok(())
 }
 
@@ -112,7 +114,7 @@ fn check_token(token: &JoinToken) -> Result<(), Refusal> {
     if token.digest == [0; 32] || token.sealed_secret.is_empty() { Err(Refusal::TokenInvalid) } else { Ok(()) }
 }
 
-fn life_words(token: &JoinToken) -> String {
+fn describe_lifetime(token: &JoinToken) -> String {
     if token.expires_at_ms == 0 {
         return "does not expire".to_owned();
     }
@@ -120,7 +122,7 @@ fn life_words(token: &JoinToken) -> String {
     format!("expires in {}", duration(u64::try_from(life).unwrap_or(0)))
 }
 
-fn uses_words(max_uses: u32) -> String {
+fn describe_uses(max_uses: u32) -> String {
     if max_uses == 0 {
         "for any number of nodes".to_owned()
     } else {
@@ -145,8 +147,8 @@ pub(super) fn allow_operators_on_managers(step: &mut Transaction<'_>, allowed: b
 
 /// Records that something is allowed to everybody from now on, or refused.
 pub(super) fn audit_policy(step: &mut Transaction<'_>, what: &str, allowed: bool) {
-    let word = if allowed { "allowed" } else { "refused" };
-    step.audit("cluster.update", step.cluster_name(), format!("{what} {word}"));
+    let policy = if allowed { "allowed" } else { "refused" };
+    step.audit("cluster.update", step.cluster_name(), format!("{what} {policy}"));
 }
 
 /// Raises the format of commands and states. A manager that does not support the new one refuses the log entry by that
@@ -156,7 +158,7 @@ pub(super) fn raise_format(step: &mut Transaction<'_>, format: u8) {
     if format <= before {
         return;
     }
-    if format >= 5 {
+    if before < 5 && format >= 5 {
         // Operators who exist already keep what they may do.
         let is_restricted = |operator: &Operator| operator.role == OperatorRole::Operator;
         let format5 = Format5 {
@@ -167,6 +169,13 @@ pub(super) fn raise_format(step: &mut Transaction<'_>, format: u8) {
         step.edit_part(|state| &mut state.format5, |part| *part = format5);
     }
     step.edit_part(|state| &mut state.raised_by, |raised_by| *raised_by = format - OLDEST_FORMAT);
+    if before < 6 && format >= 6 {
+        step.put(ObjectKey::Monitoring);
+        step.put(ObjectKey::Teams);
+    }
+    if before < 6 {
+        super::open_copy::open_earlier_lost(step);
+    }
     // A new cluster gets the newest format right after its first change, so nothing is upgraded. Formats before 5 have
     // this record in any case, because released managers write it.
     if format < 5 || step.state.audit_length() > 1 {

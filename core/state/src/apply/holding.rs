@@ -3,16 +3,16 @@
 //! ```text
 //! assigned -> Pending -> Present (proven) -> cut: owed -> Erased
 //!                     -> Failed           -> cut: owed -> Erased
-//!                                         -> owed, and the node is removed -> Unconfirmed
+//!                                         -> owed, and the node is removed -> Unconfirmed (an open copy)
 //! ```
 
 use super::audit::Outcome;
 use super::transaction::Transaction;
-use super::version;
-use crate::holding::{Holding, HoldingKey, HoldingState};
-use crate::ids::{NodeId, TaskId};
-use crate::node::Node;
-use crate::task::{SecretFile, TaskState};
+use super::{open_copy, version};
+use crate::model::holding::{Holding, HoldingKey, HoldingState};
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::node::Node;
+use crate::model::task::{SecretFile, TaskState};
 
 const UNCONFIRMED: &str = "node removed before it confirmed";
 
@@ -31,13 +31,15 @@ impl Holding {
 pub(super) fn assign(step: &mut Transaction<'_>, task: &TaskId, node: &NodeId, files: &[SecretFile]) {
     for file in files {
         let key = key_of(task, node, file);
+        open_copy::open_rendered(step, &key);
         match step.state.holdings().get(&key) {
             // The bytes and the path are the same. A new owner or mode needs no new proof.
             Some(holding) if holding.is_live() && !holding.owed => {}
             Some(_) => step.edit_holding(&key, |holding| holding.turn(HoldingState::Pending, "")),
             None => {
                 let since_ms = step.now_ms;
-                let (state, message) = (HoldingState::Pending, String::new());
+                let state = HoldingState::Pending;
+                let message = String::new();
                 step.insert(key, Holding { state, since_ms, proven: false, owed: false, message });
             }
         }
@@ -50,7 +52,8 @@ pub(super) fn cut(step: &mut Transaction<'_>, key: &HoldingKey) -> bool {
     let Some(holding) = step.state.holdings().get(key) else {
         return false;
     };
-    let (is_live, owed) = (holding.is_live(), holding.owed);
+    let is_live = holding.is_live();
+    let owed = holding.owed;
     if is_live && has_left(step, &key.node) {
         let detail = format!("target {}: its node has left with nothing", key.target);
         erase(step, key, &detail);
@@ -97,6 +100,7 @@ pub(super) fn erase(step: &mut Transaction<'_>, key: &HoldingKey, detail: &str) 
 
 /// Marks the holding as unconfirmed: its node was removed, so it can never confirm the erasure.
 pub(super) fn mark_unconfirmed(step: &mut Transaction<'_>, key: &HoldingKey) {
+    open_copy::open_lost(step, key);
     step.edit_holding(key, |holding| holding.turn(HoldingState::Unconfirmed, UNCONFIRMED));
     let delivery = step.delivery(key);
     let detail = format!("target {}: {UNCONFIRMED}", key.target);
@@ -114,8 +118,8 @@ fn settled(step: &mut Transaction<'_>, key: &HoldingKey) {
     }
 }
 
-/// Marks the files of an ended task as erased that the worker never confirmed. Since format 5, a file that a worker failed
-/// to erase before is not among them, unless the task was rejected: such a task never had its files.
+/// Marks the files of an ended task as erased that the worker never confirmed. Since format 5, a file that a worker
+/// failed to erase before is not among them, unless the task was rejected: such a task never had its files.
 pub(super) fn erase_unconfirmed(step: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = step.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);
     let counts_owed = had_files && step.state.format() >= 5;

@@ -10,12 +10,12 @@ use super::audit::{counted, shorten};
 use super::check_unchanged;
 use super::transaction::Transaction;
 use crate::command::NewUnlockKey;
-use crate::ids::NodeId;
-use crate::keys::{
+use crate::model::ids::NodeId;
+use crate::model::keys::{
     FINISHED_ORDERS_KEPT, KeyFacts, ManagerKeys, Order, OrderReason, UNFINISHED_ORDERS_MAX, UnlockKeyRecord,
 };
 use crate::refusal::Refusal;
-use crate::state::State;
+use crate::store::State;
 
 pub(super) fn set_lock(
     step: &mut Transaction<'_>,
@@ -209,7 +209,8 @@ fn check(state: &State, id: &NodeId, keys: &ManagerKeys) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// Deletes the keys of a node that keeps no log any more. The caller then calls [`forget_finished`], once all nodes are changed.
+/// Deletes the keys of a node that keeps no log any more. The caller then calls [`forget_finished`], once all nodes are
+/// changed.
 pub(super) fn forget(step: &mut Transaction<'_>, id: &NodeId) {
     if step.state.keys().managers.contains_key(id) {
         step.edit_keys(|facts| {
@@ -234,9 +235,9 @@ pub(super) fn forget_finished(step: &mut Transaction<'_>) {
 
 fn finish_orders(step: &mut Transaction<'_>) {
     let orders = step.state.keys().unfinished_orders();
-    let paid = orders.filter(|order| step.state.owing(order.number).is_empty());
-    let paid: Vec<u64> = paid.map(|order| order.number).collect();
-    for number in paid {
+    let fulfilled = orders.filter(|order| step.state.owing(order.number).is_empty());
+    let fulfilled: Vec<u64> = fulfilled.map(|order| order.number).collect();
+    for number in fulfilled {
         // 0 would mean that the order is not finished.
         let now_ms = step.now_ms.max(1);
         step.edit_keys(|facts| {
@@ -244,13 +245,13 @@ fn finish_orders(step: &mut Transaction<'_>) {
                 order.finished_at_ms = now_ms;
             }
         });
-        let detail = step.state.keys().order(number).map(|order| done_words(step.state, order));
+        let detail = step.state.keys().order(number).map(|order| describe_done(step.state, order));
         step.audit("dek.done", format!("order {number}"), detail.unwrap_or_default());
     }
 }
 
 /// The finished order and its managers, as `db v1 shredded: harbour, opal`.
-fn done_words(state: &State, order: &Order) -> String {
+fn describe_done(state: &State, order: &Order) -> String {
     let hosts = order.done.keys().filter_map(|id| state.nodes().get(id));
     let hosts: Vec<&str> = hosts.map(|node| node.hostname.as_str()).collect();
     shorten(&format!("{}: {}", order.reason, hosts.join(", ")), 500)
@@ -263,9 +264,9 @@ fn forget_orders(step: &mut Transaction<'_>) {
     if surplus > 0 {
         step.edit_keys(|facts| {
             facts.orders.retain(|order| {
-                let goes = order.is_finished() && surplus > 0;
-                surplus -= usize::from(goes);
-                !goes
+                let is_dropped = order.is_finished() && surplus > 0;
+                surplus -= usize::from(is_dropped);
+                !is_dropped
             });
         });
     }

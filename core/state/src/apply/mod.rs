@@ -6,7 +6,9 @@ mod audit;
 mod cluster;
 mod holding;
 mod manager_keys;
+mod monitoring;
 mod node;
+mod open_copy;
 mod operator;
 mod report;
 mod revoke;
@@ -27,9 +29,10 @@ use std::fmt;
 
 use crate::command::{Command, Proposal};
 use crate::event::Event;
-use crate::indexes::Id;
 use crate::refusal::Refusal;
-use crate::state::State;
+use crate::store::State;
+use crate::store::indexes::Id;
+use service::SpecChange;
 use transaction::Transaction;
 
 impl State {
@@ -86,7 +89,9 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
         Command::RevokeSecret { secret, version, expected } => revoke::apply(step, secret, *version, *expected)?,
         Command::RemoveSecret { secret } => secret::remove(step, secret)?,
         Command::CreateService { id, spec } => service::create(step, id, spec)?,
-        Command::UpdateService { id, spec, expected } => service::update(step, [(id, spec, *expected)])?,
+        Command::UpdateService { id, spec, expected } => {
+            service::update(step, [SpecChange { id, spec, expected: *expected }])?;
+        }
         Command::RemoveService { id } => service::remove(step, id)?,
         Command::CreateTasks { tasks } => task::create(step, tasks)?,
         Command::ChangeTasks { changes } => task::change(step, changes)?,
@@ -123,7 +128,14 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
         Command::KeepUnlockKey { epoch } => manager_keys::keep(step, *epoch)?,
         Command::RollbackService { id, expected } => service::roll_back(step, id, *expected)?,
         Command::UpdateServices { updates } => {
-            service::update(step, updates.iter().map(|update| (&update.id, &update.spec, update.expected)))?;
+            service::update(
+                step,
+                updates.iter().map(|update| SpecChange {
+                    id: &update.id,
+                    spec: &update.spec,
+                    expected: update.expected,
+                }),
+            )?;
         }
         Command::AdvanceUpdate { service, state, message } => service::advance(step, service, *state, message)?,
         Command::SteerRotation { rotation, steer } => rotation::steer(step, rotation, *steer)?,
@@ -150,6 +162,11 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
         Command::ConfirmOldClusterGone => cluster::confirm_old_cluster_gone(step),
         Command::AddRunner { operator, runner } => operator::add(step, operator, Some(runner))?,
         Command::AllowRunners { allowed } => runner::allow(step, *allowed),
+        Command::CloseCopies { copies, closure } => open_copy::close(step, copies, closure),
+        Command::SetIssuerCa { operator, pem } => runner::set_issuer_ca(step, operator, pem)?,
+        Command::SetValueEnd { secret, version, end } => version::set_end(step, secret, version, end.as_ref())?,
+        Command::Monitoring(change) => monitoring::apply(step, change)?,
+        Command::Team(change) => operator::team::apply(step, change)?,
     }
     Ok(())
 }

@@ -9,17 +9,18 @@ use super::audit::{counted, shorten};
 use super::task::orphan;
 use super::transaction::Transaction;
 use super::{cluster, holding, manager_keys};
-use crate::holding::HoldingKey;
-use crate::ids::{NodeId, TaskId};
-use crate::node::{Availability, Certificate, Node, NodeState, Role};
+use crate::model::holding::HoldingKey;
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
 use crate::refusal::{Noun, Refusal};
-use crate::state::State;
+use crate::store::State;
 use crate::validate;
 
 pub(super) fn set_state(step: &mut Transaction<'_>, id: &NodeId, to: NodeState, message: &str) -> Result<(), Refusal> {
     let node = step.state.known(id)?;
     let message = shorten(message, 500);
-    let (hostname, from) = (node.hostname.clone(), node.state);
+    let hostname = node.hostname.clone();
+    let from = node.state;
     if from == to && node.message == message {
         return Ok(());
     }
@@ -33,7 +34,7 @@ pub(super) fn set_state(step: &mut Transaction<'_>, id: &NodeId, to: NodeState, 
     });
     if from != to {
         let reason = if message.is_empty() { String::new() } else { format!(": {message}") };
-        step.audit("node.state", hostname, format!("{} -> {}{reason}", word(from), word(to)));
+        step.audit("node.state", hostname, format!("{} -> {}{reason}", lowercase_name(from), lowercase_name(to)));
     }
     if step.state.nodes().get(id).is_some_and(Node::has_left) {
         holding::waive_receipts(step, id);
@@ -44,7 +45,7 @@ pub(super) fn set_state(step: &mut Transaction<'_>, id: &NodeId, to: NodeState, 
 pub(super) fn set_availability(step: &mut Transaction<'_>, id: &NodeId, to: Availability) -> Result<(), Refusal> {
     let from = step.state.known(id)?.availability;
     if from != to {
-        let detail = format!("{} -> {}", word(from), word(to));
+        let detail = format!("{} -> {}", lowercase_name(from), lowercase_name(to));
         change(step, id, "node.availability", detail, |node| node.availability = to);
     }
     Ok(())
@@ -110,15 +111,15 @@ pub(super) fn describe(step: &mut Transaction<'_>, id: &NodeId, hostname: &str, 
     let node = step.state.known(id)?;
     validate::hostname(hostname)?;
     let version = shorten(version, VERSION_SHOWN);
-    let mut words = Vec::new();
+    let mut details = Vec::new();
     if node.hostname != hostname {
-        words.push(format!("hostname {} -> {hostname}", node.hostname));
+        details.push(format!("hostname {} -> {hostname}", node.hostname));
     }
     if node.version != version {
-        words.push(format!("version {} -> {version}", or_none(&node.version)));
+        details.push(format!("version {} -> {version}", or_none(&node.version)));
     }
-    if !words.is_empty() {
-        change(step, id, "node.describe", words.join(", "), |node| {
+    if !details.is_empty() {
+        change(step, id, "node.describe", details.join(", "), |node| {
             hostname.clone_into(&mut node.hostname);
             node.version = version;
         });
@@ -142,10 +143,10 @@ pub(super) fn set_labels(
 /// The changed labels, as `-disk, zone=eu`.
 fn label_changes(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> String {
     let gone = old.keys().filter(|key| !new.contains_key(*key));
-    let mut words: Vec<String> = gone.map(|key| format!("-{key}")).collect();
+    let mut details: Vec<String> = gone.map(|key| format!("-{key}")).collect();
     let set = new.iter().filter(|(key, value)| old.get(*key) != Some(value));
-    words.extend(set.map(|(key, value)| format!("{key}={value}")));
-    shorten(&words.join(", "), 500)
+    details.extend(set.map(|(key, value)| format!("{key}={value}")));
+    shorten(&details.join(", "), 500)
 }
 
 fn or_none(text: &str) -> &str {
@@ -153,7 +154,7 @@ fn or_none(text: &str) -> &str {
 }
 
 /// The name of a state or an availability.
-fn word(value: impl fmt::Debug) -> String {
+fn lowercase_name(value: impl fmt::Debug) -> String {
     format!("{value:?}").to_lowercase()
 }
 
@@ -182,6 +183,7 @@ fn promote(step: &mut Transaction<'_>, id: &NodeId, raft_id: u64) -> Result<(), 
         node.desired_role = Role::Manager;
         node.raft_id = raft_id;
     });
+    step.alert("new-manager", &format!("{hostname} was promoted to a manager"));
     Ok(())
 }
 
@@ -207,7 +209,10 @@ pub(super) fn set_role(
     certificate: Option<&Certificate>,
 ) -> Result<(), Refusal> {
     let node = step.state.known(id)?;
-    let (hostname, from, desired, raft_id) = (node.hostname.clone(), node.role, node.desired_role, node.raft_id);
+    let hostname = node.hostname.clone();
+    let from = node.role;
+    let desired = node.desired_role;
+    let raft_id = node.raft_id;
     if to != desired {
         return Err(Refusal::RoleNotDesired { node: hostname, desired });
     }
@@ -243,14 +248,15 @@ pub(super) fn set_role(
 
 pub(super) fn remove(step: &mut Transaction<'_>, id: &NodeId, force: bool) -> Result<(), Refusal> {
     let node = step.state.known(id)?;
-    let (hostname, down) = (node.hostname.clone(), node.state == NodeState::Down);
+    let hostname = node.hostname.clone();
+    let down = node.state == NodeState::Down;
     if node.is_in_raft() {
         return Err(Refusal::NodeIsManager { node: hostname });
     }
     if !down && !force {
         return Err(Refusal::NodeNotDown { node: hostname });
     }
-    let left = bury(step, id);
+    let left = add_tombstone(step, id);
     let forced = if down { "" } else { ", by force" };
     step.audit("node.rm", hostname, format!("{left}{forced}"));
     Ok(())
@@ -268,7 +274,7 @@ pub(super) fn force_new_cluster(step: &mut Transaction<'_>, survivor: &Node) -> 
     }
     install_survivor(step, survivor);
     for (id, hostname) in &others {
-        let left = bury(step, id);
+        let left = add_tombstone(step, id);
         step.audit("node.rm", hostname, format!("{left}, as a new cluster was forced"));
     }
     let detail = format!("the only manager; {} removed", counted(others.len(), "other manager"));
@@ -278,7 +284,8 @@ pub(super) fn force_new_cluster(step: &mut Transaction<'_>, survivor: &Node) -> 
 }
 
 fn check_survivor(step: &Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {
-    let (state, id) = (&*step.state, survivor.id.to_string());
+    let state = &*step.state;
+    let id = survivor.id.to_string();
     if state.subject_removed(&id) {
         return Err(Refusal::IdRetired { noun: Noun::Node, id });
     }
@@ -315,7 +322,7 @@ fn install_survivor(step: &mut Transaction<'_>, survivor: &Node) {
 }
 
 /// Removes the node. Its tasks become orphans, and its missing erasure receipts are no longer expected.
-fn bury(step: &mut Transaction<'_>, id: &NodeId) -> String {
+fn add_tombstone(step: &mut Transaction<'_>, id: &NodeId) -> String {
     let tasks: Vec<TaskId> = step.state.tasks_on(id).map(|task| task.id.clone()).collect();
     let reason = format!("node {} was removed", step.hostname(id));
     for task in &tasks {
@@ -391,7 +398,8 @@ mod tests {
         );
         expect(
             &script.play(move_to("fd00::5:2377")),
-            "Invalid: 'fd00::5:2377' is not an address at which a node can be reached; give host:port, like 10.0.0.5:2377",
+            "Invalid: 'fd00::5:2377' is not an address at which a node can be reached; give host:port, like \
+             10.0.0.5:2377",
         );
     }
 

@@ -8,10 +8,10 @@ use super::holding::{cut_task, erase, erase_unconfirmed};
 use super::transaction::Transaction;
 use super::version;
 use crate::command::{ReadReceipt, Receipt, TaskReport};
-use crate::holding::{Holding, HoldingKey, HoldingState, Reading};
-use crate::ids::{NodeId, TaskId};
+use crate::model::holding::{Holding, HoldingKey, HoldingState, Reading};
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::task::{Task, TaskState, TaskStatus};
 use crate::refusal::Refusal;
-use crate::task::{Task, TaskState, TaskStatus};
 
 const MISMATCH: &str = "the bytes read back are not this version's";
 
@@ -68,19 +68,27 @@ fn may_be_failed_erasure(receipt: &Receipt, tasks: &[TaskReport]) -> bool {
 
 fn take_receipt(step: &mut Transaction<'_>, node: &NodeId, receipt: &Receipt) {
     let key = key_in(node, receipt);
-    if !step.state.holdings().contains_key(&key) {
+    if !step.state.holdings().contains_key(&key) || step.state.open_copy(&key).is_some() {
         return;
     }
-    // For a removed secret only erasures matter, because its values can no longer be verified.
     let known = step.state.secrets().contains_key(&key.secret);
     match receipt.state {
         HoldingState::Pending | HoldingState::Unconfirmed => {}
-        HoldingState::Present | HoldingState::Failed if !known => {}
+        HoldingState::Present | HoldingState::Failed if !known => note_unverified(step, &key, receipt.state),
         HoldingState::Erased if awaits_delivery(step, &key) => {}
-        HoldingState::Erased => erase(step, &key, &erased_words(&key, &receipt.message)),
+        HoldingState::Erased => erase(step, &key, &describe_erasure(&key, &receipt.message)),
         HoldingState::Failed => failed(step, &key, &shorten(&receipt.message, 500)),
         HoldingState::Present if proves(step, &key, receipt) => present(step, &key),
         HoldingState::Present => failed(step, &key, MISMATCH),
+    }
+}
+
+/// Records that a file of a removed secret has arrived, although its value can no longer be verified. As long as it was
+/// pending, it would count as erased without a receipt. Since format 6.
+fn note_unverified(step: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState) {
+    let is_pending = step.state.holdings().get(key).is_some_and(|holding| holding.state == HoldingState::Pending);
+    if is_pending && step.state.format() >= 6 {
+        step.edit_holding(key, |holding| holding.state = state);
     }
 }
 
@@ -102,7 +110,7 @@ fn present(step: &mut Transaction<'_>, key: &HoldingKey) {
     }
     change(step, key, HoldingState::Present, "");
     let delivery = step.delivery(key);
-    step.audit("secret.deliver", delivery, format!("{}, proven", target_words(key)));
+    step.audit("secret.deliver", delivery, format!("{}, proven", describe_target(key)));
     erase_undelivered(step, key);
 }
 
@@ -112,13 +120,13 @@ fn failed(step: &mut Transaction<'_>, key: &HoldingKey, message: &str) {
     };
     let task = step.state.tasks().get(&key.task);
     let ended_without = !holding.is_live() && task.is_none_or(|task| task.status.state.is_final());
-    let told = holding.state == HoldingState::Failed && holding.message == message;
-    if told || ended_without {
+    let is_known = holding.state == HoldingState::Failed && holding.message == message;
+    if is_known || ended_without {
         return;
     }
     change(step, key, HoldingState::Failed, message);
     let delivery = step.delivery(key);
-    let detail = format!("{}: {message}", target_words(key));
+    let detail = format!("{}: {message}", describe_target(key));
     step.audit_outcome("secret.deliver", delivery, Outcome::Failed, detail);
 }
 
@@ -146,7 +154,7 @@ fn erase_undelivered(step: &mut Transaction<'_>, now_there: &HoldingKey) {
     });
     let keys: Vec<HoldingKey> = unseen.map(|(key, _)| key.clone()).collect();
     for key in keys {
-        erase(step, &key, &format!("{}, replaced before it arrived", target_words(&key)));
+        erase(step, &key, &format!("{}, replaced before it arrived", describe_target(&key)));
     }
 }
 
@@ -161,12 +169,12 @@ fn apply_inventory(step: &mut Transaction<'_>, node: &NodeId, receipts: &[Receip
     for key in missing {
         let claimed = is_claimed(step, &key);
         let unseen = step.state.holdings().get(&key).is_some_and(|holding| holding.state == HoldingState::Pending);
-        // The leader may have sent the file after the worker had listed its files. If it is withdrawn meanwhile, the worker
-        // confirms the erasure, or the leader does so for a file that it has not sent.
+        // The leader may have sent the file after the worker had listed its files. If it is withdrawn meanwhile, the
+        // worker confirms the erasure, or the leader does so for a file that it has not sent.
         if unseen && (claimed || step.state.format() >= 5) {
             continue;
         }
-        erase(step, &key, &format!("{}, not in the worker's inventory", target_words(&key)));
+        erase(step, &key, &format!("{}, not in the worker's inventory", describe_target(&key)));
         if claimed {
             // The task still needs the file, so it will be delivered again.
             step.edit_holding(&key, |holding| holding.state = HoldingState::Pending);
@@ -183,7 +191,7 @@ fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport) {
     let Some(task) = step.state.tasks().get(&report.task) else {
         return;
     };
-    if task.node.as_ref() != Some(node) || !is_news(task, report.state) {
+    if task.node.as_ref() != Some(node) || !is_change(task, report.state) {
         return;
     }
     let moved = report.state != task.status.state;
@@ -212,9 +220,9 @@ fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport) {
 }
 
 /// Whether the state is new. States only move forward, and only to those that a worker can observe.
-fn is_news(task: &Task, state: TaskState) -> bool {
-    let sayable = (TaskState::Accepted..=TaskState::Rejected).contains(&state);
-    sayable && !task.status.state.is_final() && state >= task.status.state
+fn is_change(task: &Task, state: TaskState) -> bool {
+    let is_reportable = (TaskState::Accepted..=TaskState::Rejected).contains(&state);
+    is_reportable && !task.status.state.is_final() && state >= task.status.state
 }
 
 /// Removes the files of an ended task. Delivered files must be erased; files that were never confirmed count as erased.
@@ -224,14 +232,14 @@ fn ended(step: &mut Transaction<'_>, task: &TaskId) {
 }
 
 /// The text for the audit chain, with the worker's reason if it gave one.
-fn erased_words(key: &HoldingKey, reason: &str) -> String {
+fn describe_erasure(key: &HoldingKey, reason: &str) -> String {
     match reason {
-        "" => target_words(key),
-        reason => format!("{}: {}", target_words(key), shorten(reason, 500)),
+        "" => describe_target(key),
+        reason => format!("{}: {}", describe_target(key), shorten(reason, 500)),
     }
 }
 
-fn target_words(key: &HoldingKey) -> String {
+fn describe_target(key: &HoldingKey) -> String {
     format!("target {}", key.target)
 }
 
@@ -242,20 +250,20 @@ pub(super) fn take_reads(step: &mut Transaction<'_>, node: &NodeId, reads: &[Rea
         let key = HoldingKey::new(&read.secret, read.version, node, &read.task, &read.target);
         let before = step.state.reading(&key);
         let known = step.state.holdings().contains_key(&key);
-        let is_news = match (before, read.reading) {
+        let is_change = match (before, read.reading) {
             (Some(Reading::Read(first_ms)), Some(Reading::Read(at_ms))) => {
                 has_read_another(step, &key, first_ms, at_ms)
             }
             (Some(Reading::Read(_)), _) => false,
             (before, now) => before != now,
         };
-        if !known || !is_news {
+        if !known || !is_change {
             continue;
         }
         step.set_reading(&key, read.reading);
         if let Some(Reading::Read(_)) = read.reading {
             let delivery = step.delivery(&key);
-            step.audit("secret.read", delivery, target_words(&key));
+            step.audit("secret.read", delivery, describe_target(&key));
         }
     }
 }

@@ -2,17 +2,16 @@
 //! the last worker has confirmed the erasure.
 
 use super::audit::counted;
-use super::check_unchanged;
 use super::rotation::end;
 use super::transaction::Transaction;
-use super::{holding, manager_keys, version};
-use crate::holding::HoldingKey;
-use crate::ids::{SecretId, ServiceId, TaskId};
-use crate::keys::{OrderReason, version_list};
+use super::{check_unchanged, holding, manager_keys, version};
+use crate::model::holding::HoldingKey;
+use crate::model::ids::{SecretId, ServiceId, TaskId};
+use crate::model::keys::{OrderReason, version_list};
+use crate::model::rotation::RotationPhase;
+use crate::model::secret::{Secret, VersionState};
+use crate::model::task::Task;
 use crate::refusal::Refusal;
-use crate::rotation::RotationPhase;
-use crate::secret::{Secret, VersionState};
-use crate::task::Task;
 
 /// Revokes one version, or all of them.
 pub(super) fn apply(
@@ -44,9 +43,9 @@ pub(super) fn shred(
     let secret = step.state.known(id)?;
     let name = secret.name.to_string();
     let versions = version.map_or_else(|| secret.versions.keys().copied().collect(), |number| vec![number]);
-    let words = version_list(&versions);
+    let description = version_list(&versions);
     let order = manager_keys::give(step, OrderReason::Shred { secret: id.clone(), name: name.clone(), versions });
-    let detail = format!("{words}: DEK order {order}, {}", manager_keys::owed(step.state, order));
+    let detail = format!("{description}: DEK order {order}, {}", manager_keys::owed(step.state, order));
     step.audit("secret.shred", name, detail);
     Ok(())
 }
@@ -54,7 +53,8 @@ pub(super) fn shred(
 /// Revokes every version, and removes the grants too.
 fn revoke_all(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = step.state.known(id)?;
-    let (name, live) = (secret.name.to_string(), live_versions(secret));
+    let name = secret.name.to_string();
+    let live = live_versions(secret);
     let services: Vec<ServiceId> = step.state.services_with(id).map(|service| service.id.clone()).collect();
     if live.is_empty() && services.is_empty() {
         return Err(Refusal::AlreadyRevoked { secret: name });
@@ -106,15 +106,15 @@ fn live_versions(secret: &Secret) -> Vec<u32> {
     secret.versions.values().filter(|version| !gone(version.state)).map(|version| version.number).collect()
 }
 
-/// Deletes the values of the `live` versions, and orders the erasure of all files whose version `goes`. Returns how many
-/// workers have to confirm it, as `2 erasure receipts owed`.
-fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], goes: impl Fn(u32) -> bool) -> String {
-    let has_one = |task: &&Task| task.files.iter().any(|file| file.secret == *id && goes(file.version));
+/// Deletes the values of the `live` versions, and orders the erasure of all files whose version `is_affected`. Returns
+/// how many workers have to confirm it, as `2 erasure receipts owed`.
+fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected: impl Fn(u32) -> bool) -> String {
+    let has_one = |task: &&Task| task.files.iter().any(|file| file.secret == *id && is_affected(file.version));
     let tasks: Vec<TaskId> = step.state.tasks_with(id).filter(has_one).map(|task| task.id.clone()).collect();
     for task in &tasks {
-        step.edit(task, |task| task.files.retain(|file| file.secret != *id || !goes(file.version)));
+        step.edit(task, |task| task.files.retain(|file| file.secret != *id || !is_affected(file.version)));
     }
-    let keys = step.state.holdings_of_secret(id).map(|(key, _)| key).filter(|key| goes(key.version));
+    let keys = step.state.holdings_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
     let keys: Vec<HoldingKey> = keys.cloned().collect();
     let mut owing = 0;
     for key in &keys {
@@ -127,15 +127,20 @@ fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], goes: impl 
         }
         secret.current = secret.current.filter(|current| !live.contains(current));
     });
-    if owing == 0 { "no worker holds it".to_owned() } else { format!("{} owed", counted(owing, "erasure receipt")) }
+    let open = keys.iter().filter(|key| step.state.open_copy(key).is_some()).count();
+    match (owing, open) {
+        (0, 0) => "no worker holds it".to_owned(),
+        (owing, 0) => format!("{} owed", counted(owing, "erasure receipt")),
+        (owing, open) => format!("{} owed, {open} open elsewhere", counted(owing, "erasure receipt")),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::command::{Command, TaskChange};
-    use crate::holding::HoldingState::{Erased, Present};
-    use crate::ids::TaskId;
-    use crate::secret::VersionState;
+    use crate::model::holding::HoldingState::{Erased, Present};
+    use crate::model::ids::TaskId;
+    use crate::model::secret::VersionState;
     use crate::testing::{self, Script, change, expect, inventory, receipt, receipts, revoke, rotate, spec, update};
 
     #[test]
@@ -253,14 +258,14 @@ mod tests {
     #[test]
     fn a_worker_that_has_the_file_again_must_erase_it_again() {
         let mut script = Script::with_web(&["db"]);
-        let say = |state| receipts("n1", vec![receipt("t1", "db", 1, state)]);
-        script.play(say(Present));
+        let report_state = |state| receipts("n1", vec![receipt("t1", "db", 1, state)]);
+        script.play(report_state(Present));
         script.play(revoke("db", None));
-        script.play(say(Erased));
+        script.play(report_state(Erased));
         assert_eq!(script.version("db", 1), VersionState::Destroyed);
-        script.play(say(Present));
+        script.play(report_state(Present));
         assert_eq!(script.version("db", 1), VersionState::Revoked);
-        script.play(say(Erased));
+        script.play(report_state(Erased));
         assert_eq!(script.version("db", 1), VersionState::Destroyed);
         expect(
             &script.play(Command::RemoveSecret { secret: testing::secret("db") }),

@@ -8,11 +8,11 @@ use super::secret::{check_size, version_of};
 use super::transaction::Transaction;
 use super::version::prune;
 use crate::command::RotateSecret;
-use crate::ids::{RotationId, SecretId};
+use crate::model::ids::{RotationId, SecretId};
+use crate::model::rotation::{Rotation, RotationPhase, RotationProgress, RotationSteer};
+use crate::model::secret::{Secret, VersionState};
 use crate::refusal::{Noun, Refusal};
-use crate::rotation::{Rotation, RotationPhase, RotationProgress, RotationSteer};
-use crate::secret::{Secret, VersionState};
-use crate::state::State;
+use crate::store::State;
 use crate::validate;
 
 /// The number of finished rotations to keep for each secret.
@@ -24,7 +24,7 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
     let secret = step.state.known(id)?;
     check_unchanged(secret.version_index, command.expected)?;
     check_size(&secret.name, new)?;
-    let (number, name) = next_version(step.state, secret)?;
+    let (number, name) = step.state.next_version(secret)?;
     if secret.versions.values().any(|version| version.id == new.id) {
         return Err(Refusal::IdTaken { noun: Noun::Secret, id: new.id.to_string() });
     }
@@ -32,12 +32,19 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
         return Err(Refusal::IdTaken { noun: Noun::Rotation, id: rotation.to_string() });
     }
 
-    let (from, secret_name) = (secret.current, secret.name.to_string());
+    let from = secret.current;
+    let secret_name = secret.name.to_string();
+    let same_value = secret.versions.values().rev().find(|version| version.fingerprint == new.fingerprint);
+    let earlier = same_value.map(|version| version.number);
     // The newer rotation replaces a running one, so that a leaked value does not stay in use because a rollout is
     // stuck.
     end(step, id, RotationPhase::Failed, &format!("overtaken by the rotation to v{number}"));
-    let detail = format!("{} -> v{number} ({name}), {} bytes", version_or_none(from), new.size);
-    let (version, now_ms) = (version_of(step, new, number, &name), step.now_ms);
+    let mut detail = format!("{} -> v{number} ({name}), {} bytes", version_or_none(from), new.size);
+    if let Some(earlier) = earlier.filter(|_| step.state.format() >= 6) {
+        detail = format!("{detail}, the value of v{earlier}");
+    }
+    let version = version_of(step, new, number, &name);
+    let now_ms = step.now_ms;
     step.edit(id, |secret| {
         if let Some(before) = secret.current {
             secret.turn(before, VersionState::Superseded, now_ms);
@@ -48,18 +55,27 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
     });
     start(step, command, from, number);
     prune(step, id);
+    super::version::forget_oldest(step, id);
     step.audit("secret.rotate", secret_name, detail);
     Ok(())
 }
 
-fn next_version(state: &State, secret: &Secret) -> Result<(u32, String), Refusal> {
-    let newest = secret.versions.last_key_value().map_or(0, |(number, _)| *number);
-    let version = newest.saturating_add(1);
-    let name = validate::version_name(&secret.name, version)?;
-    if state.secret_named(&name.to_lowercase()).is_some() {
-        return Err(Refusal::VersionNameTaken { secret: secret.name.to_string(), version, name });
+impl State {
+    /// The number and the name of the secret's next version. Since format 6 it skips the names of other secrets, which
+    /// Docker's guides tell users to create.
+    pub fn next_version(&self, secret: &Secret) -> Result<(u32, String), Refusal> {
+        let mut version = secret.versions.last_key_value().map_or(0, |(number, _)| *number);
+        loop {
+            version = version.saturating_add(1);
+            let name = validate::version_name(&secret.name, version)?;
+            if self.secret_named(&name.to_lowercase()).is_none() {
+                return Ok((version, name));
+            }
+            if self.format() < 6 || version == u32::MAX {
+                return Err(Refusal::VersionNameTaken { secret: secret.name.to_string(), version, name });
+            }
+        }
     }
-    Ok((version, name))
 }
 
 fn start(step: &mut Transaction<'_>, command: &RotateSecret, from: Option<u32>, to: u32) {
@@ -177,7 +193,8 @@ fn return_to_previous_version(step: &mut Transaction<'_>, rotation: &Rotation) {
 
 fn record(step: &mut Transaction<'_>, rotation: &Rotation, phase: RotationPhase, message: &str) {
     let name = step.state.secret_name(&rotation.secret).to_owned();
-    let (from, to) = (version_or_none(rotation.from), rotation.to);
+    let from = version_or_none(rotation.from);
+    let to = rotation.to;
     let reason = if message.is_empty() { String::new() } else { format!(": {message}") };
     let (action, outcome, detail) = match phase {
         RotationPhase::Rolling | RotationPhase::Verifying => return,

@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 
 use super::audit::shorten;
-use crate::service::{Executor, RunSpec};
+use crate::model::service::{Executor, RunSpec};
 
 /// The changes, as `image redis:7 -> redis:8, new command, env +LEVEL -DEBUG`. Empty if nothing has changed.
 pub(super) fn difference(old: &RunSpec, new: &RunSpec) -> Vec<String> {
-    let mut words = Vec::new();
+    let mut details = Vec::new();
     if old.executor.is_container() && new.executor.is_container() {
-        words.extend((old.executor != new.executor).then(|| "other container options".to_owned()));
+        details.extend((old.executor != new.executor).then(|| "other container options".to_owned()));
     } else if old.executor != new.executor {
-        words.push(format!("{} -> {}", executor_word(&old.executor), executor_word(&new.executor)));
+        details.push(format!("{} -> {}", executor_name(&old.executor), executor_name(&new.executor)));
     }
     if old.image != new.image {
-        words.push(format!("image {} -> {}", named(&old.image), named(&new.image)));
+        details.push(format!("image {} -> {}", named(&old.image), named(&new.image)));
     }
     if old.env != new.env {
-        words.push(environment(&old.env, &new.env));
+        details.push(environment(&old.env, &new.env));
     }
     let changed = [
         ("new command", old.command != new.command || old.entrypoint != new.entrypoint),
@@ -36,11 +36,11 @@ pub(super) fn difference(old: &RunSpec, new: &RunSpec) -> Vec<String> {
         ),
         ("replaced by force", old.force != new.force),
     ];
-    words.extend(changed.into_iter().filter(|(_, changed)| *changed).map(|(word, _)| word.to_owned()));
-    words
+    details.extend(changed.into_iter().filter(|(_, changed)| *changed).map(|(field, _)| field.to_owned()));
+    details
 }
 
-fn executor_word(executor: &Executor) -> &'static str {
+fn executor_name(executor: &Executor) -> &'static str {
     match executor {
         Executor::Process => "process",
         Executor::Files => "files",
@@ -54,12 +54,13 @@ fn named(image: &str) -> &str {
 
 /// The changes of variables, as `env +LEVEL -DEBUG ~PATH`: added, removed and changed.
 fn environment(old: &[String], new: &[String]) -> String {
-    let (old, new) = (variables(old), variables(new));
-    let came = new.keys().filter(|name| !old.contains_key(*name)).map(|name| format!("+{name}"));
-    let went = old.keys().filter(|name| !new.contains_key(*name)).map(|name| format!("-{name}"));
+    let old = variables(old);
+    let new = variables(new);
+    let added = new.keys().filter(|name| !old.contains_key(*name)).map(|name| format!("+{name}"));
+    let removed = old.keys().filter(|name| !new.contains_key(*name)).map(|name| format!("-{name}"));
     let changed = new.iter().filter(|(name, value)| old.get(*name).is_some_and(|before| before != *value));
     let changed = changed.map(|(name, _)| format!("~{name}"));
-    let all: Vec<String> = came.chain(went).chain(changed).collect();
+    let all: Vec<String> = added.chain(removed).chain(changed).collect();
     if all.is_empty() {
         return "env in another order".to_owned();
     }
@@ -92,15 +93,15 @@ mod tests {
             force: 1,
             ..run("redis:8", &["LEVEL=info", "TOKEN=hunter3", "NEW=hunter4"])
         };
-        let words = difference(&old, &new).join(", ");
-        assert_eq!(words, "image redis:7 -> redis:8, env +NEW -OLD ~TOKEN, new command, replaced by force");
+        let details = difference(&old, &new).join(", ");
+        assert_eq!(details, "image redis:7 -> redis:8, env +NEW -OLD ~TOKEN, new command, replaced by force");
         assert!(difference(&old, &old).is_empty());
     }
 
     #[test]
     fn changes_without_a_name_are_recorded_too() {
-        let words = difference(&run("a", &["A=1", "B=2"]), &run("a", &["B=2", "A=1"]));
-        assert_eq!(words, ["env in another order"]);
+        let details = difference(&run("a", &["A=1", "B=2"]), &run("a", &["B=2", "A=1"]));
+        assert_eq!(details, ["env in another order"]);
         let process = RunSpec { command: vec!["serve".into()], stop_grace_ms: Some(1), ..RunSpec::default() };
         assert_eq!(
             difference(&run("a", &[]), &process).join(", "),

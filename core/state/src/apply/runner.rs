@@ -4,23 +4,37 @@ use super::admit::{check_ids, insert_joined};
 use super::cluster::audit_policy;
 use super::node::{check_key, take_certificate};
 use super::transaction::Transaction;
-use crate::ids::{NodeId, OperatorId};
-use crate::indexes::{REMOVED, RUNNER_NODES, RUNNERS};
-use crate::node::{Node, Role};
+use crate::event::ObjectKey;
+use crate::model::ids::{NodeId, OperatorId};
+use crate::model::node::{Node, Role};
+use crate::model::runner::Runner;
 use crate::refusal::Refusal;
-use crate::runner::Runner;
+use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 
 pub(super) fn put(step: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
     if step.state.runner(operator).is_some() || runner.is_some() {
         step.set_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
     }
+    if step.state.issuer_ca(operator).is_some() {
+        step.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, None);
+    }
+}
+
+pub(super) fn set_issuer_ca(step: &mut Transaction<'_>, operator: &OperatorId, pem: &str) -> Result<(), Refusal> {
+    step.state.known(operator)?;
+    if step.state.format() >= 6 {
+        step.set_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
+        step.put(ObjectKey::Operator(operator.clone()));
+    }
+    Ok(())
 }
 
 /// Admits a worker that runs only what its operator allows. A runner that got no answer asks again with its key.
 pub(super) fn admit(step: &mut Transaction<'_>, node: &Node, operator: &OperatorId) -> Result<(), Refusal> {
     let operator = step.state.known(operator)?;
     step.state.check_new_runner(operator, step.now_ms)?;
-    let (id, name) = (operator.id.clone(), operator.name.clone());
+    let id = operator.id.clone();
+    let name = operator.name.clone();
     if node.role != Role::Worker {
         return Err(Refusal::NodeIsRunner { node: node.hostname.clone() });
     }
@@ -58,11 +72,11 @@ pub(super) fn allow(step: &mut Transaction<'_>, allowed: bool) {
 #[cfg(test)]
 mod tests {
     use crate::command::Command;
-    use crate::ids::{NodeId, OperatorId};
-    use crate::node::{Certificate, Node, Role};
-    use crate::operator::{Operator, OperatorRole};
-    use crate::runner::Runner;
-    use crate::service::ServiceSpec;
+    use crate::model::ids::{NodeId, OperatorId};
+    use crate::model::node::{Certificate, Node, Role};
+    use crate::model::operator::{Operator, OperatorRole};
+    use crate::model::runner::Runner;
+    use crate::model::service::ServiceSpec;
     use crate::testing::{Script, admit, desire_role, expect, joiner, remove_node, spec};
 
     fn add(id: &str, name: &str, ends_at_ms: i64) -> Command {
@@ -98,12 +112,13 @@ mod tests {
             "operator o1\noperator.add ci [ok] runner, for prod.*, ends in 7ms",
         );
         expect(&script.play(admit(&runner("r1"), 9)), "node r1\nnode.join builder [ok] as a runner of ci");
-        let (state, node) = (&script.state, NodeId::new("r1"));
+        let state = &script.state;
+        let node = NodeId::new("r1");
         let allowed = state.operator_of_runner(&node).unwrap().1;
         assert!(allowed.allows("Prod.db") && !allowed.allows("prod") && !allowed.allows("x.prod.db"));
         let own = |text: &str| ServiceSpec {
             one_off: true,
-            constraints: vec![crate::constraint::Constraint::parse(text).unwrap()],
+            constraints: vec![crate::model::constraint::Constraint::parse(text).unwrap()],
             ..spec("run-x", &[])
         };
         assert!(state.admits_service(&node, &own("node.id==r1")));

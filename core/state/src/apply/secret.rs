@@ -1,18 +1,18 @@
-//! Creates and removes secrets, and changes how they are kept: labels, ages, lease, old versions, and how new values are
-//! made.
+//! Creates and removes secrets, and changes how they are kept: labels, ages, lease, old versions, and how new values
+//! are made.
 
 use std::collections::BTreeSet;
 
 use super::audit::{Outcome, changed_setting, counted, duration, shorten};
 use super::transaction::Transaction;
-use super::version::{discard, prune};
+use super::version::{discard, forget_ends, prune};
 use super::{check_unchanged, holding};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
-use crate::ids::{SecretId, ServiceId, TaskId};
+use crate::model::ids::{SecretId, ServiceId, TaskId};
+use crate::model::secret::{Schedule, Secret, Version, VersionState, Versions};
+use crate::model::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::refusal::{Noun, Refusal};
-use crate::secret::{Schedule, Secret, Version, VersionState, Versions};
-use crate::service::{Service, ServiceSpec, UpdateState, UpdateStatus};
-use crate::state::State;
+use crate::store::State;
 use crate::validate;
 
 /// The number of superseded versions that a new secret keeps for a rollback.
@@ -80,7 +80,8 @@ pub(super) fn version_of(step: &Transaction<'_>, new: &NewVersion, number: u32, 
 /// that a later rollback is refused as a whole.
 pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = step.state.known(id)?;
-    let (name, versions) = (secret.name.to_string(), secret.versions.len());
+    let name = secret.name.to_string();
+    let versions = secret.versions.len();
     if let Some(refusal) = in_use(step.state, secret) {
         return Err(refusal);
     }
@@ -94,9 +95,10 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
         step.remove_rotation(&rotation);
     }
     let owing = keep_unconfirmed_holdings(step, id, &name);
+    forget_ends(step, id);
     step.remove(id);
-    let debts = if owing == 0 { String::new() } else { format!(", {} owed", counted(owing, "erasure receipt")) };
-    step.audit("secret.remove", name, format!("{}{debts}{lost}", counted(versions, "version")));
+    let owed = if owing == 0 { String::new() } else { format!(", {} owed", counted(owing, "erasure receipt")) };
+    step.audit("secret.remove", name, format!("{}{owed}{lost}", counted(versions, "version")));
     Ok(())
 }
 
@@ -143,7 +145,7 @@ fn keep_unconfirmed_holdings(step: &mut Transaction<'_>, id: &SecretId, name: &s
     for key in keys {
         if holding::cut(step, &key) {
             owing += 1;
-            step.edit_holding(&key, |holding| holding.message = format!("secret {name} was removed"));
+            step.edit_holding(&key, |holding| holding.note_removed_secret(name));
         } else {
             step.remove_holding(&key);
         }
@@ -155,13 +157,13 @@ pub(super) fn update(step: &mut Transaction<'_>, new: &UpdateSecret) -> Result<(
     let secret = step.state.known(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
     new.lease_ms.map_or(Ok(()), validate::lease)?;
-    let words = [
+    let details = [
         new.labels.as_ref().filter(|labels| **labels != secret.labels).map(|_| "new labels".to_owned()),
         changed_setting("max age", secret.max_age_ms, new.max_age_ms, time_or_none),
         changed_setting("versions kept", secret.keep_versions, new.keep_versions, |count| count.to_string()),
         changed_setting("lease", secret.lease_ms, new.lease_ms, time_or_none),
     ];
-    let is_changed = record(step, &new.secret, words, |secret| {
+    let is_changed = record(step, &new.secret, details, |secret| {
         if let Some(labels) = &new.labels {
             secret.labels.clone_from(labels);
         }
@@ -182,12 +184,12 @@ pub(super) fn update_retention(step: &mut Transaction<'_>, new: &UpdateRetention
         check_schedule(schedule, secret.max_age_ms)?;
     }
     let schedule = new.schedule.as_ref().filter(|schedule| schedule.as_ref() != secret.schedule.as_deref());
-    let maker = schedule.map(|schedule| schedule.as_ref().map_or_else(|| "nobody".to_owned(), schedule_words));
-    let words = [
+    let origin = schedule.map(|schedule| schedule.as_ref().map_or_else(|| "nobody".to_owned(), describe_schedule));
+    let details = [
         changed_setting("old versions kept for", secret.keep_ms, new.keep_ms, time_or_none),
-        maker.map(|maker| format!("next value by {maker}")),
+        origin.map(|origin| format!("next value by {origin}")),
     ];
-    record(step, &new.secret, words, |secret| {
+    record(step, &new.secret, details, |secret| {
         secret.keep_ms = new.keep_ms.unwrap_or(secret.keep_ms);
         if let Some(schedule) = schedule {
             secret.schedule = schedule.clone().map(Box::new);
@@ -201,15 +203,15 @@ pub(super) fn update_retention(step: &mut Transaction<'_>, new: &UpdateRetention
 fn record<const N: usize>(
     step: &mut Transaction<'_>,
     id: &SecretId,
-    words: [Option<String>; N],
+    details: [Option<String>; N],
     edit: impl FnOnce(&mut Secret),
 ) -> bool {
-    let words: Vec<String> = words.into_iter().flatten().collect();
-    if !words.is_empty() {
+    let details: Vec<String> = details.into_iter().flatten().collect();
+    if !details.is_empty() {
         step.edit(id, edit);
-        step.audit("secret.update", step.state.secret_name(id).to_owned(), words.join(", "));
+        step.audit("secret.update", step.state.secret_name(id).to_owned(), details.join(", "));
     }
-    !words.is_empty()
+    !details.is_empty()
 }
 
 fn time_or_none(ms: u64) -> String {
@@ -225,7 +227,7 @@ fn check_schedule(schedule: &Schedule, max_age_ms: u64) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn schedule_words(schedule: &Schedule) -> String {
+fn describe_schedule(schedule: &Schedule) -> String {
     match schedule {
         Schedule::Generate(length) => format!("a generator of {length} characters"),
         Schedule::Hook(name) => format!("hook {name}"),
@@ -242,7 +244,9 @@ pub(super) fn note_failure(step: &mut Transaction<'_>, id: &SecretId, reason: &s
         return Ok(());
     };
     let follows = matches!(schedule, Schedule::Follow { .. });
-    let (name, reason, now_ms) = (secret.name.to_string(), shorten(reason, 500), step.now_ms);
+    let name = secret.name.to_string();
+    let reason = shorten(reason, 500);
+    let now_ms = step.now_ms;
     let failure = (!reason.is_empty()).then(|| Box::new((now_ms, reason.clone())));
     step.edit(id, |secret| secret.schedule_failure = failure);
     match reason.as_str() {
@@ -270,7 +274,8 @@ pub(super) fn destroy(step: &mut Transaction<'_>, id: &SecretId, versions: &[u32
 }
 
 fn check_spare(state: &State, secret: &Secret, number: u32) -> Result<(), Refusal> {
-    let (name, version) = (secret.name.to_string(), number);
+    let name = secret.name.to_string();
+    let version = number;
     let Some(found) = secret.versions.get(&number) else {
         return Err(Refusal::VersionNotFound { secret: name, version });
     };

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::audit::{Outcome, counted, shorten};
 use super::transaction::Transaction;
 use super::{check_unchanged, holding, run_spec_diff};
-use crate::constraint::Constraint;
-use crate::ids::{SecretId, ServiceId, TaskId};
+use crate::model::constraint::Constraint;
+use crate::model::ids::{SecretId, ServiceId, TaskId};
+use crate::model::service::{Grant, Mode, OnChange, Service, ServiceSpec, UpdateState, UpdateStatus};
+use crate::model::task::TaskState;
 use crate::refusal::{Noun, Refusal};
-use crate::service::{Grant, Mode, OnChange, Service, ServiceSpec, UpdateState, UpdateStatus};
-use crate::state::State;
-use crate::task::TaskState;
+use crate::store::State;
 use crate::validate;
 
 pub(super) fn create(step: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
@@ -25,11 +25,11 @@ pub(super) fn create(step: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceS
         return Err(Refusal::NameTaken { noun: Noun::Service, name: spec.name });
     }
     let name = spec.name.clone();
-    let mut detail = vec![mode_words(spec.mode)];
+    let mut detail = vec![describe_mode(spec.mode)];
     if !spec.constraints.is_empty() {
-        detail.push(constraint_words(&spec.constraints));
+        detail.push(describe_constraints(&spec.constraints));
     }
-    detail.extend(spec.grants.iter().map(|grant| format!("+{}", grant_words(step, grant))));
+    detail.extend(spec.grants.iter().map(|grant| format!("+{}", describe_grant(step, grant))));
     let service = Service {
         id: id.clone(),
         spec,
@@ -68,7 +68,7 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &ServiceId) -> Result<(), R
 /// The spec with its grants in canonical form. Existing grants may refer to a revoked secret, so that the service can
 /// still be scaled after a revoke.
 fn canonical(state: &State, spec: &ServiceSpec, before: &[Grant]) -> Result<ServiceSpec, Refusal> {
-    validate::service_spec(spec)?;
+    validate::service_spec(spec, state.format())?;
     let unknown = spec.grants.iter().map(|grant| &grant.secret).filter(|id| !state.secrets().contains_key(*id));
     let unknown: BTreeSet<String> = unknown.map(SecretId::to_string).collect();
     if !unknown.is_empty() {
@@ -101,28 +101,28 @@ fn check_live(state: &State, grant: &Grant) -> Result<(), Refusal> {
 fn difference(step: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> String {
     let added = new.grants.iter().filter(|grant| !old.grants.contains(grant));
     let removed = old.grants.iter().filter(|grant| !new.grants.contains(grant));
-    let mut words: Vec<String> = removed.map(|grant| format!("-{}", grant_words(step, grant))).collect();
-    words.extend(added.map(|grant| format!("+{}", grant_words(step, grant))));
+    let mut details: Vec<String> = removed.map(|grant| format!("-{}", describe_grant(step, grant))).collect();
+    details.extend(added.map(|grant| format!("+{}", describe_grant(step, grant))));
     if old.mode != new.mode {
-        words.push(format!("{} -> {}", mode_words(old.mode), mode_words(new.mode)));
+        details.push(format!("{} -> {}", describe_mode(old.mode), describe_mode(new.mode)));
     }
-    words.extend(run_spec_diff::difference(&old.run, &new.run));
+    details.extend(run_spec_diff::difference(&old.run, &new.run));
     if old.constraints != new.constraints {
-        words.push(constraint_words(&new.constraints));
+        details.push(describe_constraints(&new.constraints));
     }
     if old.labels != new.labels {
-        words.push("new labels".to_owned());
+        details.push("new labels".to_owned());
     }
     if (old.update, old.rollback) != (new.update, new.rollback) {
-        words.push("new update settings".to_owned());
+        details.push("new update settings".to_owned());
     }
     if (old.restart, old.max_per_node, old.one_off) != (new.restart, new.max_per_node, new.one_off) {
-        words.push("new task settings".to_owned());
+        details.push("new task settings".to_owned());
     }
-    words.join(", ")
+    details.join(", ")
 }
 
-fn grant_words(step: &Transaction<'_>, grant: &Grant) -> String {
+fn describe_grant(step: &Transaction<'_>, grant: &Grant) -> String {
     let secret = step.state.secret_name(&grant.secret);
     let pinned = grant.pinned.map_or_else(String::new, |version| format!(" v{version}"));
     let target = if grant.target == secret { String::new() } else { format!(" as {}", grant.target) };
@@ -135,7 +135,7 @@ fn grant_words(step: &Transaction<'_>, grant: &Grant) -> String {
     format!("{secret}{pinned}{target} ({on_change})")
 }
 
-fn constraint_words(constraints: &[Constraint]) -> String {
+fn describe_constraints(constraints: &[Constraint]) -> String {
     if constraints.is_empty() {
         return "on any node".to_owned();
     }
@@ -143,20 +143,29 @@ fn constraint_words(constraints: &[Constraint]) -> String {
     shorten(&format!("on nodes with {}", all.join(" and ")), 500)
 }
 
-fn mode_words(mode: Mode) -> String {
+fn describe_mode(mode: Mode) -> String {
     match mode {
         Mode::Replicated(replicas) => counted(usize::try_from(replicas).unwrap_or(usize::MAX), "replica"),
         Mode::Global => "global".to_owned(),
     }
 }
 
-/// Updates services to these specs, all of them or none. Each may have the version index that the caller expects.
+/// The next spec of a service.
+pub(super) struct SpecChange<'a> {
+    pub(super) id: &'a ServiceId,
+    pub(super) spec: &'a ServiceSpec,
+    /// The version index that the caller expects the service to have.
+    pub(super) expected: Option<u64>,
+}
+
+/// Updates services to these specs, all of them or none.
 pub(super) fn update<'a>(
     step: &mut Transaction<'_>,
-    updates: impl IntoIterator<Item = (&'a ServiceId, &'a ServiceSpec, Option<u64>)>,
+    updates: impl IntoIterator<Item = SpecChange<'a>>,
 ) -> Result<(), Refusal> {
-    let (mut named, mut ready) = (BTreeSet::new(), Vec::new());
-    for (id, spec, expected) in updates {
+    let mut named = BTreeSet::new();
+    let mut ready = Vec::new();
+    for SpecChange { id, spec, expected } in updates {
         let spec = checked(step.state, id, spec, expected)?;
         if !named.insert(id) {
             return Err(Refusal::ServiceNamedTwice { service: spec.name });
@@ -188,7 +197,8 @@ fn begin(step: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
         return;
     };
     let old = &service.spec;
-    let (same, paused) = (*old == spec, service.is_paused());
+    let same = *old == spec;
+    let paused = service.is_paused();
     if same && !paused {
         return;
     }
@@ -196,10 +206,11 @@ fn begin(step: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
     let moves = step.state.has_format_4() && old.constraints != spec.constraints;
     let rolls = old.run != spec.run || old.grants != spec.grants || moves || paused;
     let detail = match difference(step, old, &spec) {
-        words if same => format!("resumed{words}"),
-        words => words,
+        details if same => format!("resumed{details}"),
+        details => details,
     };
-    let (name, previous) = (spec.name.clone(), if same { service.previous.clone() } else { Some(old.clone()) });
+    let name = spec.name.clone();
+    let previous = if same { service.previous.clone() } else { Some(old.clone()) };
     let status = if rolls {
         Some(status(step, UpdateState::Updating, "update in progress"))
     } else {
@@ -275,10 +286,11 @@ pub(super) fn roll_back(step: &mut Transaction<'_>, id: &ServiceId, expected: Op
     let service = step.state.known(id)?;
     check_unchanged(service.version_index, expected)?;
     let spec = step.state.rollback_spec(service)?.clone();
-    let (name, before) = (spec.name.clone(), service.spec.clone());
+    let name = spec.name.clone();
+    let before = service.spec.clone();
     let detail = match difference(step, &before, &spec) {
-        words if words.is_empty() => "nothing changes".to_owned(),
-        words => words,
+        details if details.is_empty() => "nothing changes".to_owned(),
+        details => details,
     };
     let status = status(step, UpdateState::RollbackStarted, "manually requested rollback");
     put_spec(step, id, spec, Some(before), Some(status));

@@ -9,11 +9,11 @@ use super::audit::shorten;
 use super::holding::{assign, cut, cut_task, key_of};
 use super::transaction::Transaction;
 use crate::command::{NewTask, TaskChange};
-use crate::ids::{NodeId, TaskId};
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::service::{Mode, Service};
+use crate::model::task::{SecretFile, Task, TaskState, TaskStatus};
 use crate::refusal::{Noun, Refusal};
-use crate::service::{Mode, Service};
-use crate::state::State;
-use crate::task::{SecretFile, Task, TaskState, TaskStatus};
+use crate::store::State;
 use crate::validate;
 
 pub(super) fn create(step: &mut Transaction<'_>, tasks: &[NewTask]) -> Result<(), Refusal> {
@@ -26,7 +26,9 @@ pub(super) fn create(step: &mut Transaction<'_>, tasks: &[NewTask]) -> Result<()
         ready.push(built(step, new)?);
     }
     for task in ready {
-        let (id, node, files) = (task.id.clone(), task.node.clone(), task.files.clone());
+        let id = task.id.clone();
+        let node = task.node.clone();
+        let files = task.files.clone();
         step.insert(id.clone(), task);
         if let Some(node) = node {
             assign(step, &id, &node, &files);
@@ -116,7 +118,8 @@ pub(super) fn change(step: &mut Transaction<'_>, changes: &[TaskChange]) -> Resu
 
 /// Checks all changes before the first one is applied. In one command, a task is placed at most once and removed last.
 fn check(state: &State, changes: &[TaskChange]) -> Result<(), Refusal> {
-    let (mut placed_now, mut reaped_now) = (BTreeSet::new(), BTreeSet::new());
+    let mut placed_now = BTreeSet::new();
+    let mut reaped_now = BTreeSet::new();
     for change in changes {
         let id = subject(change);
         let unknown = || Refusal::NotFound { noun: Noun::Task, reference: id.to_string() };
@@ -170,7 +173,9 @@ fn desire(step: &mut Transaction<'_>, id: &TaskId, desired: TaskState) {
     let Some(task) = step.state.tasks().get(id).filter(|task| task.desired < desired) else {
         return;
     };
-    let (was_final, unplaced, now_ms) = (task.desired.is_final(), task.node.is_none(), step.now_ms);
+    let was_final = task.desired.is_final();
+    let unplaced = task.node.is_none();
+    let now_ms = step.now_ms;
     step.edit(id, |task| {
         task.desired = desired;
         // A task that was never placed has no worker to report its end.
@@ -188,7 +193,8 @@ fn place(step: &mut Transaction<'_>, id: &TaskId, node: &NodeId) {
     let Some(task) = step.state.tasks().get(id).filter(|task| task.is_live()) else {
         return;
     };
-    let (files, now_ms) = (task.files.clone(), step.now_ms);
+    let files = task.files.clone();
+    let now_ms = step.now_ms;
     step.edit(id, |task| {
         task.node = Some(node.clone());
         if task.status.state < TaskState::Assigned {
@@ -218,7 +224,8 @@ fn replace_files(step: &mut Transaction<'_>, id: &TaskId, files: &[SecretFile]) 
     if task.files == files {
         return;
     }
-    let (node, old) = (task.node.clone(), task.files.clone());
+    let node = task.node.clone();
+    let old = task.files.clone();
     step.edit(id, |task| task.files.clone_from(&files));
     if let Some(node) = node {
         for file in &old {

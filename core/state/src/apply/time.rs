@@ -7,10 +7,10 @@ use super::audit::duration;
 use super::cluster::put_network;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
-use crate::holding::{HoldingKey, Reading};
-use crate::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
-use crate::indexes::Id;
-use crate::network::Network;
+use crate::model::holding::{HoldingKey, Reading};
+use crate::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
+use crate::model::network::Network;
+use crate::store::indexes::Id;
 
 /// Does nothing if the time of the proposal is not earlier than the state's.
 pub(super) fn set_back(step: &mut Transaction<'_>) {
@@ -56,6 +56,12 @@ pub(super) fn set_back(step: &mut Transaction<'_>) {
     for network in later.cloned().collect::<Vec<_>>() {
         put_network(step, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
     }
+    step.edit_monitoring(|monitoring| {
+        monitoring.findings.values_mut().for_each(|finding| limit(&mut [&mut finding.since_ms]));
+        monitoring.backups.iter_mut().for_each(|backup| limit(&mut [&mut backup.at_ms]));
+        monitoring.former_operators.iter_mut().for_each(|former| limit(&mut [&mut former.removed_at_ms]));
+        monitoring.backup_schedule.iter_mut().for_each(|schedule| limit(&mut [&mut schedule.since_ms]));
+    });
     step.put(ObjectKey::Cluster);
     let back = duration(ahead_ms - ahead_ms % 1_000);
     step.audit("cluster.time", step.cluster_name(), format!("{back} back, because a clock was wrong"));
@@ -77,8 +83,8 @@ fn edit_changed<I: Id<Object: PartialEq>>(step: &mut Transaction<'_>, edit: impl
 #[cfg(test)]
 mod tests {
     use crate::command::{Actor, Command, Proposal};
-    use crate::holding::{HoldingState, Reading};
-    use crate::state::State;
+    use crate::model::holding::{HoldingState, Reading};
+    use crate::store::State;
     use crate::testing::{Script, create, receipt, receipts, rotate, secret};
 
     const HOUR_MS: i64 = 3_600_000;

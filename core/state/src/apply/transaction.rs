@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::cluster::Cluster;
 use crate::command::{Actor, Command, Proposal};
 use crate::event::{Event, ObjectKey};
-use crate::holding::{Holding, HoldingKey, Reading};
-use crate::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
-use crate::indexes::{ERASE_OLD, Id, NODE_FACTS, READS, REMOVED};
-use crate::keys::KeyFacts;
-use crate::node::Tombstone;
-use crate::state::State;
+use crate::model::cluster::Cluster;
+use crate::model::holding::{Holding, HoldingKey, Reading};
+use crate::model::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
+use crate::model::keys::KeyFacts;
+use crate::model::node::Tombstone;
+use crate::store::State;
+use crate::store::indexes::{ERASE_OLD, Id, NODE_FACTS, READS, REMOVED, hash_part};
 
 /// Restores what one change replaced.
 type Restore = Box<dyn FnOnce(&mut State)>;
@@ -76,7 +76,8 @@ impl<'a> Transaction<'a> {
     /// Records an object for undo before it is changed.
     fn remember<I: Id>(&mut self, id: &I) {
         if self.undo.is_some() {
-            let (id, old) = (id.clone(), I::all(&self.state.facts).shared(id).cloned());
+            let old = I::all(&self.state.facts).shared(id).cloned();
+            let id = id.clone();
             self.on_undo(move |state| drop(state.replace(&id, old)));
         }
     }
@@ -91,7 +92,8 @@ impl<'a> Transaction<'a> {
     /// Changes an object, if it exists.
     pub(super) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) {
         self.remember(id);
-        let (index, now_ms) = (self.index, self.now_ms);
+        let index = self.index;
+        let now_ms = self.now_ms;
         let edit = |object: &mut I::Object| {
             edit(object);
             I::mark_changed(object, index, now_ms);
@@ -101,8 +103,8 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Removes an object, but nothing that belongs to it. Nodes, operators, tasks, holdings and rotations have functions of
-    /// their own.
+    /// Removes an object, but nothing that belongs to it. Nodes, operators, tasks, holdings and rotations have
+    /// functions of their own.
     pub(super) fn remove<I: Id>(&mut self, id: &I) -> Option<I::Object> {
         self.remember(id);
         let old = self.state.replace(id, None)?;
@@ -115,7 +117,7 @@ impl<'a> Transaction<'a> {
         self.set_node_facts(id, &BTreeMap::new());
         if let Some(node) = self.remove(id) {
             self.retire_raft_id(node.raft_id);
-            self.bury(id.as_str(), node.hostname, node.raft_id);
+            self.add_tombstone(id.as_str(), node.hostname, node.raft_id);
         }
     }
 
@@ -130,11 +132,11 @@ impl<'a> Transaction<'a> {
 
     pub(super) fn remove_operator(&mut self, id: &OperatorId) {
         if let Some(operator) = self.remove(id) {
-            self.bury(id.as_str(), operator.name, 0);
+            self.add_tombstone(id.as_str(), operator.name, 0);
         }
     }
 
-    fn bury(&mut self, id: &str, name: String, raft_id: u64) {
+    fn add_tombstone(&mut self, id: &str, name: String, raft_id: u64) {
         let tombstone = Tombstone { id: id.to_owned(), name, raft_id, removed_at_ms: self.now_ms };
         self.set_entry(REMOVED, |state| &mut state.facts.removed, &id.to_owned(), Some(tombstone));
     }
@@ -172,6 +174,28 @@ impl<'a> Transaction<'a> {
         }
         edit(part(self.state));
         self.put(ObjectKey::Cluster);
+    }
+
+    /// Replaces a part of the state that is one object for clients, if the new one differs.
+    pub(super) fn set_part<T: Default + PartialEq + Serialize + 'static>(
+        &mut self,
+        name: &'static str,
+        part: fn(&mut State) -> &mut T,
+        key: ObjectKey,
+        new: T,
+    ) {
+        if *part(self.state) == new {
+            return;
+        }
+        let set = move |state: &mut State, new: T| {
+            hash_part(&mut state.indexes.hash, name, &new, true);
+            let old = std::mem::replace(part(state), new);
+            hash_part(&mut state.indexes.hash, name, &old, false);
+            old
+        };
+        let old = set(self.state, new);
+        self.on_undo(move |state| drop(set(state, old)));
+        self.put(key);
     }
 
     /// Sets an entry of a map that has no index, or removes it with `None`. The caller records the event.
@@ -240,9 +264,12 @@ impl<'a> Transaction<'a> {
         }
     }
 
+    /// Removes a holding, unless it is an open copy: whatever else is removed, that record stays until it is closed.
     pub(super) fn remove_holding(&mut self, key: &HoldingKey) {
-        self.set_reading(key, None);
-        self.remove(key);
+        if self.state.open_copy(key).is_none() {
+            self.set_reading(key, None);
+            self.remove(key);
+        }
     }
 
     pub(super) fn holding_keys_of(&self, task: &TaskId) -> Vec<HoldingKey> {

@@ -5,12 +5,17 @@ use std::collections::BTreeSet;
 
 use super::audit::counted;
 use super::transaction::Transaction;
-use crate::holding::{HoldingKey, HoldingState, Reading};
-use crate::ids::{NodeId, SecretId};
-use crate::secret::{Secret, VersionState};
-use crate::service::ServiceSpec;
-use crate::state::State;
-use crate::task::Task;
+use crate::model::holding::{HoldingKey, HoldingState, Reading};
+use crate::model::ids::{NodeId, SecretId, VersionId};
+use crate::model::secret::{Secret, ValueEnd, VersionState};
+use crate::model::service::ServiceSpec;
+use crate::model::task::Task;
+use crate::refusal::Refusal;
+use crate::store::State;
+use crate::store::indexes::VALUE_ENDS;
+
+/// The most destroyed versions that a secret lists. They are kept to recognise a value that comes back.
+const DESTROYED_KEPT: usize = if cfg!(test) { 20 } else { 500 };
 
 impl Secret {
     /// Changes the state of a version, if it exists. Deletes the sealed value if the new state has none.
@@ -19,9 +24,42 @@ impl Secret {
             if matches!(state, VersionState::Revoked | VersionState::Destroyed) {
                 version.sealed = None;
             }
-            (version.state, version.state_since_ms) = (state, now_ms);
+            version.state = state;
+            version.state_since_ms = now_ms;
         }
     }
+}
+
+/// Sets when the value of a version ends, and forgets the ends of the values that are gone.
+pub(super) fn set_end(
+    step: &mut Transaction<'_>,
+    id: &SecretId,
+    version: &VersionId,
+    end: Option<&ValueEnd>,
+) -> Result<(), Refusal> {
+    let secret = step.state.known(id)?;
+    let version = secret.versions.values().find(|known| known.id == *version).ok_or(Refusal::OutOfSequence)?;
+    let number = version.number;
+    if step.state.format() < 6 || step.state.value_end(id, number) == end {
+        return Ok(());
+    }
+    // The record of a version that this entry has created says enough.
+    let is_new = secret.version_index == step.index && version.created_at_ms == step.now_ms;
+    let name = secret.name.to_string();
+    let mut ends = step.state.format6.value_ends.get(id).cloned().unwrap_or_default();
+    ends.retain(|kept, _| *kept != number && secret.versions.get(kept).is_some_and(|kept| kept.sealed.is_some()));
+    ends.extend(end.map(|end| (number, end.clone())));
+    step.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, (!ends.is_empty()).then_some(ends));
+    step.edit(id, |_| {});
+    if !is_new {
+        let change = if end.is_some() { "a new end" } else { "no end" };
+        step.audit("secret.update", name, format!("{change} for v{number}"));
+    }
+    Ok(())
+}
+
+pub(super) fn forget_ends(step: &mut Transaction<'_>, id: &SecretId) {
+    step.set_entry(VALUE_ENDS, |state| &mut state.format6.value_ends, id, None);
 }
 
 /// Destroys the version if it is no longer needed. Called after a receipt, or after a reference to the version is
@@ -43,6 +81,7 @@ pub(super) fn finish_revoked(step: &mut Transaction<'_>, secret: &SecretId, numb
     let unconfirmed = holdings().filter(|(_, holding)| holding.state == HoldingState::Unconfirmed);
     let why = match unconfirmed.count() {
         0 => "revoked, and no worker holds it".to_owned(),
+        count if step.state.format() >= 6 => format!("revoked; {} not confirmed", counted(count, "erasure")),
         count => format!("revoked; {} never came: node removed", counted(count, "erasure receipt")),
     };
     destroy(step, secret, number, &why);
@@ -70,6 +109,19 @@ pub(super) fn prune(step: &mut Transaction<'_>, id: &SecretId) {
     }
 }
 
+/// Removes the oldest destroyed versions past the limit, unless something still refers to them. Since format 6.
+pub(super) fn forget_oldest(step: &mut Transaction<'_>, id: &SecretId) {
+    let Some(secret) = step.state.secrets().get(id).filter(|_| step.state.format() >= 6) else {
+        return;
+    };
+    let destroyed = secret.versions.values().rev().filter(|version| version.state == VersionState::Destroyed);
+    let surplus = destroyed.skip(DESTROYED_KEPT).map(|version| version.number);
+    let surplus: BTreeSet<u32> = surplus.filter(|number| !step.state.is_referred_to(id, *number)).collect();
+    if !surplus.is_empty() {
+        step.edit(id, |secret| secret.versions.retain(|version| !surplus.contains(&version.number)));
+    }
+}
+
 fn destroy(step: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
     let now_ms = step.now_ms;
     step.edit(id, |secret| secret.turn(number, VersionState::Destroyed, now_ms));
@@ -87,6 +139,14 @@ impl State {
             return Some("the running rotation may return to it".to_owned());
         }
         self.pins(id, number).or_else(|| self.assignments(id, number)).or_else(|| self.holders(id, number))
+    }
+
+    fn is_referred_to(&self, id: &SecretId, number: u32) -> bool {
+        let has_file = |task: &Task| task.files.iter().any(|file| file.secret == *id && file.version == number);
+        self.pins(id, number).is_some()
+            || self.holdings_of_version(id, number).next().is_some()
+            || self.tasks_with(id).any(has_file)
+            || self.rotations_of(id).any(|rotation| rotation.from == Some(number) || rotation.to == number)
     }
 
     fn pins(&self, id: &SecretId, number: u32) -> Option<String> {
@@ -123,9 +183,9 @@ impl State {
     }
 }
 
-/// Deletes the version's value, and the records of its erased files, so that they do not accumulate with every rotation.
-/// The audit chain still has them. A record stays if it was the last version that a running program has read, because
-/// the program still has that value in memory.
+/// Deletes the version's value, and the records of its erased files, so that they do not accumulate with every
+/// rotation. The audit chain still has them. A record stays if it was the last version that a running program has read,
+/// because the program still has that value in memory.
 pub(super) fn discard(step: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
     destroy(step, id, number, why);
     let holdings = step.state.holdings_of_version(id, number).map(|(key, _)| key);

@@ -1,5 +1,5 @@
-//! Checks the invariants of the whole state, and describes each one that is broken. Tests do so after every command, and
-//! managers before they restore a backup.
+//! Checks the invariants of the whole state, and describes each one that is broken. Tests do so after every command,
+//! and managers before they restore a backup.
 
 #[cfg(test)]
 mod tests;
@@ -7,22 +7,22 @@ mod tests;
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
-use crate::audit::{AUDIT_KEPT, AuditRecord, EarlierChanges, hash_after};
-use crate::cluster::{Cluster, JoinToken};
-use crate::holding::{Holding, HoldingKey, HoldingState};
-use crate::indexes::Indexes;
-use crate::keys::{FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, KeyFacts, Order, UNFINISHED_ORDERS_MAX};
-use crate::node::{Node, Role};
-use crate::secret::{Secret, VersionState};
-use crate::service::{Service, ServiceSpec, UpdateState};
-use crate::state::State;
-use crate::task::{Task, TaskState};
+use crate::model::audit::{AUDIT_KEPT, AuditRecord, EarlierChanges, hash_after};
+use crate::model::cluster::{Cluster, JoinToken};
+use crate::model::holding::{Holding, HoldingKey, HoldingState};
+use crate::model::keys::{FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, KeyFacts, Order, UNFINISHED_ORDERS_MAX};
+use crate::model::node::{Node, Role};
+use crate::model::secret::{Secret, VersionState};
+use crate::model::service::{Service, ServiceSpec, UpdateState};
+use crate::model::task::{Task, TaskState};
+use crate::store::State;
+use crate::store::indexes::Indexes;
 
 /// Describes what is broken, unless the condition holds.
 macro_rules! unless {
-    ($broken:ident, $holds:expr, $($words:tt)+) => {
+    ($broken:ident, $holds:expr, $($message:tt)+) => {
         if !$holds {
-            $broken.push(format!($($words)+));
+            $broken.push(format!($($message)+));
         }
     };
 }
@@ -45,6 +45,10 @@ impl State {
             let is_known = self.holdings().contains_key(key);
             unless!(broken, is_known, "a reading of {} v{} belongs to no holding", key.secret, key.version);
         }
+        for (key, _) in self.open_copies() {
+            let is_known = self.holdings().contains_key(key);
+            unless!(broken, is_known, "an open copy of {} v{} belongs to no holding", key.secret, key.version);
+        }
         check_rotations(self, &mut broken);
         check_audit(self, &mut broken);
         let misnamed = self.networks().iter().find(|(name, network)| **name != network.name);
@@ -58,7 +62,9 @@ impl State {
 fn check_secret(state: &State, secret: &Secret, broken: &mut Vec<String>) {
     let name = &secret.name;
     for version in secret.versions.values() {
-        let (number, state_now, current) = (version.number, version.state, secret.current);
+        let number = version.number;
+        let state_now = version.state;
+        let current = secret.current;
         let fits = (state_now == VersionState::Current) == (current == Some(number));
         unless!(broken, fits, "{name} v{number} is {state_now:?} and the current version is {current:?}");
         let has_value = !matches!(state_now, VersionState::Revoked | VersionState::Destroyed);
@@ -149,6 +155,12 @@ fn check_task(state: &State, task: &Task, broken: &mut Vec<String>) {
 
 fn check_holding(state: &State, key: &HoldingKey, holding: &Holding, broken: &mut Vec<String>) {
     let place = || format!("holding of {} v{} at {} on task {}", key.secret, key.version, key.target, key.task);
+    // An open copy outlives everything that it refers to.
+    if state.open_copy(key).is_some() {
+        let is_unconfirmed = holding.state == HoldingState::Unconfirmed && !holding.owed;
+        unless!(broken, is_unconfirmed, "{}: an open copy, but a worker is asked about it", place());
+        return;
+    }
     let task = state.tasks().get(&key.task);
     unless!(broken, task.is_some(), "{}: the task is missing", place());
     let same_node = task.is_none_or(|task| task.node.as_ref() == Some(&key.node));
@@ -165,11 +177,11 @@ fn check_holding(state: &State, key: &HoldingKey, holding: &Holding, broken: &mu
     unless!(broken, !holding.owed || holding.is_live(), "{}: erased and owed", place());
     unless!(broken, !holding.proven || holding.state == HoldingState::Present, "{}: proven, not there", place());
     let wanted = task.is_some_and(|task| task.is_live() && task.files.iter().any(|file| key.is_of(file)));
-    let goes = wanted || holding.owed || !holding.is_live();
-    unless!(broken, goes, "{}: not needed by its task, but no erasure is ordered", place());
+    let is_accounted_for = wanted || holding.owed || !holding.is_live();
+    unless!(broken, is_accounted_for, "{}: not needed by its task, but no erasure is ordered", place());
     if let Some(version) = secret.and_then(|secret| secret.versions.get(&key.version)) {
-        let quits = version.state != VersionState::Destroyed || !holding.is_live();
-        unless!(broken, quits, "{}: its version is destroyed, but the file may still exist", place());
+        let is_settled = version.state != VersionState::Destroyed || !holding.is_live();
+        unless!(broken, is_settled, "{}: its version is destroyed, but the file may still exist", place());
     }
 }
 
@@ -264,7 +276,8 @@ fn check_removed(state: &State, broken: &mut Vec<String>) {
 }
 
 fn check_tokens(cluster: &Cluster, broken: &mut Vec<String>) {
-    let (worker, manager) = (&cluster.worker_token, &cluster.manager_token);
+    let worker = &cluster.worker_token;
+    let manager = &cluster.manager_token;
     unless!(broken, !worker.is(&manager.digest), "the join tokens for managers and workers are the same");
     let within = |token: &JoinToken| token.max_uses == 0 || token.uses <= token.max_uses;
     unless!(broken, within(worker) && within(manager), "a join token was used more often than allowed");

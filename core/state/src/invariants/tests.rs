@@ -1,22 +1,22 @@
 //! Tests that `State::check` finds every broken invariant, with one defect at a time.
 
 use super::*;
-use crate::cluster::{Cluster, RetiringRoot};
-use crate::ids::{NodeId, OperatorId, SecretId, TaskId};
-use crate::keys::ManagerKeys;
-use crate::node::{Certificate, Node, Role, Tombstone};
-use crate::objects::Objects;
-use crate::operator::{Operator, OperatorRole};
-use crate::service::{RunSpec, UpdateStatus};
-use crate::state::Facts;
+use crate::model::cluster::{Cluster, RetiringRoot};
+use crate::model::ids::{NodeId, OperatorId, SecretId, TaskId};
+use crate::model::keys::ManagerKeys;
+use crate::model::node::{Certificate, Node, Role, Tombstone};
+use crate::model::operator::{Operator, OperatorRole};
+use crate::model::service::{RunSpec, UpdateStatus};
+use crate::store::Facts;
+use crate::store::objects::Objects;
 use crate::testing::{Script, keep, lock, record, secret, service_id};
 
 /// Breaks one invariant, and expects a message about it.
-fn check(break_it: impl FnOnce(&mut Facts), words: &str) {
+fn check(break_it: impl FnOnce(&mut Facts), expected: &str) {
     let mut facts = Script::with_web(&["db"]).state.facts;
     break_it(&mut facts);
     let broken = State { indexes: Indexes::of(&facts), facts, ..State::default() }.check();
-    assert!(broken.iter().any(|line| line.contains(words)), "{words:?} is not in {broken:?}");
+    assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
 }
 
 fn db(facts: &mut Facts) -> &mut Secret {
@@ -85,7 +85,7 @@ fn every_broken_invariant_is_reported() {
 #[test]
 fn indexes_are_compared_with_the_facts() {
     let mut state = Script::with_web(&["db"]).state;
-    state.indexes.secret_names = crate::names::Names::default();
+    state.indexes.secret_names = crate::store::names::Names::default();
     assert_eq!(state.check(), ["the indexes differ from the facts"]);
 }
 
@@ -133,18 +133,19 @@ fn inconsistent_nodes_are_reported() {
 
 #[test]
 fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
-    let bury = |facts: &mut Facts, filed: &str, id: &str, raft_id: u64| {
+    let add_tombstone = |facts: &mut Facts, filed: &str, id: &str, raft_id: u64| {
         let tombstone = Tombstone { id: id.into(), name: String::new(), raft_id, removed_at_ms: 0 };
         facts.removed.insert(filed.into(), tombstone);
     };
-    check(|facts| bury(facts, "n1", "n1", 0), "node ember was removed but still exists");
-    check(|facts| bury(facts, "a", "b", 0), "the removed a is stored under another id");
-    check(|facts| bury(facts, "a", "a", 9), "could be reused");
+    check(|facts| add_tombstone(facts, "n1", "n1", 0), "node ember was removed but still exists");
+    check(|facts| add_tombstone(facts, "a", "b", 0), "the removed a is stored under another id");
+    check(|facts| add_tombstone(facts, "a", "a", 9), "could be reused");
     check(|facts| cluster(facts).manager_token.digest = [1; 32], "for managers and workers are the same");
     check(
         |facts| {
             let token = &mut cluster(facts).worker_token;
-            (token.uses, token.max_uses) = (3, 2);
+            token.uses = 3;
+            token.max_uses = 2;
         },
         "more often than allowed",
     );
@@ -183,7 +184,7 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
     check(|facts| add(facts, operator("n1", "ada")), "operator ada has a node's id");
     check(
         |facts| {
-            bury(facts, "o1", "o1", 0);
+            add_tombstone(facts, "o1", "o1", 0);
             add(facts, operator("o1", "ada"));
         },
         "operator ada was removed but still exists",
@@ -192,7 +193,7 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
 
 /// Breaks an invariant of a cluster that is locked with the unlock key of epoch 3, and has finished order 1 but not
 /// order 2.
-fn check_keys(break_it: impl FnOnce(&mut Facts), words: &str) {
+fn check_keys(break_it: impl FnOnce(&mut Facts), expected: &str) {
     let mut script = Script::new();
     script.play(lock(2));
     script.play(keep(2));
@@ -202,11 +203,11 @@ fn check_keys(break_it: impl FnOnce(&mut Facts), words: &str) {
     let mut facts = script.state.facts;
     break_it(&mut facts);
     let broken = State { indexes: Indexes::of(&facts), facts, ..State::default() }.check();
-    assert!(broken.iter().any(|line| line.contains(words)), "{words:?} is not in {broken:?}");
+    assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
 }
 
 /// The keys that harbour reported.
-fn told(facts: &mut Facts) -> &mut ManagerKeys {
+fn reported_keys(facts: &mut Facts) -> &mut ManagerKeys {
     facts.keys.managers.get_mut(&NodeId::new("m1")).unwrap()
 }
 
@@ -225,14 +226,14 @@ fn inconsistent_keys_are_reported() {
             &format!("the unlock key of epoch {epoch} is not an earlier one"),
         );
     }
-    check_keys(|facts| told(facts).kek_epoch = 3, "no manager needs the unlock key of epoch 2 any more");
-    check_keys(|facts| told(facts).kek_epoch = 4, "unknown orders or unlock keys");
-    check_keys(|facts| told(facts).order = 9, "unknown orders or unlock keys");
-    check_keys(|facts| told(facts).order = 2, "every manager has fulfilled order 2, but it is not finished");
+    check_keys(|facts| reported_keys(facts).kek_epoch = 3, "no manager needs the unlock key of epoch 2 any more");
+    check_keys(|facts| reported_keys(facts).kek_epoch = 4, "unknown orders or unlock keys");
+    check_keys(|facts| reported_keys(facts).order = 9, "unknown orders or unlock keys");
+    check_keys(|facts| reported_keys(facts).order = 2, "every manager has fulfilled order 2, but it is not finished");
     check_keys(
         |facts| {
-            let told = told(facts).clone();
-            facts.keys.managers.insert(NodeId::new("n1"), told);
+            let reported_keys = reported_keys(facts).clone();
+            facts.keys.managers.insert(NodeId::new("n1"), reported_keys);
         },
         "keys of n1, which is not a manager",
     );

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::node::Role;
+use crate::model::node::Role;
 
 /// The kind of a refusal, from which callers derive a status code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,8 @@ refusals! {
         #[error("name must be provided")]
         NameMissing,
         #[error(
-            "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]"
+            "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be \
+             [a-zA-Z0-9]"
         )]
         NameInvalid,
         #[error("secret data must be larger than 0 and less than 512000 bytes")]
@@ -53,7 +54,8 @@ refusals! {
         #[error("name must be 63 characters or fewer")]
         ServiceNameTooLong,
         #[error(
-            "the name of version {version}, '{name}', would be longer than 64 characters; create the secret again under a shorter name"
+            "the name of version {version}, '{name}', would be longer than 64 characters; create the secret again \
+             under a shorter name"
         )]
         VersionNameTooLong { version: u32, name: String },
         #[error("{noun} ID must be provided")]
@@ -72,7 +74,7 @@ refusals! {
         TargetConflict { first: String, second: String, target: String },
         #[error("invalid mode specified: {mode:o} has more than permission bits; use 0000 to 0777, like 0444")]
         ModeInvalid { mode: u32 },
-        #[error("signal '{signal}' is not known; use one of {}", crate::validate::SIGNALS.join(", "))]
+        #[error("signal '{signal}' is not known; use one of {}", crate::model::service::SIGNALS.join(", "))]
         SignalUnknown { signal: String },
         #[error("a service that runs a {executor} needs a command")]
         CommandMissing { executor: String },
@@ -96,7 +98,10 @@ refusals! {
         SlotInvalid,
         #[error("A valid join token is necessary to join this cluster")]
         TokenUnknown,
-        #[error("{} would join as a {node}, but this join token is for a {token}; use the {node} token", node_or(.hostname, "this node"))]
+        #[error(
+            "{} would join as a {node}, but this join token is for a {token}; use the {node} token",
+            node_or(.hostname, "this node")
+        )]
         TokenOfOtherRole { hostname: String, node: Role, token: Role },
         #[error("a node cannot join: {problem}")]
         NodeInvalid { problem: String },
@@ -110,6 +115,13 @@ refusals! {
         CertificateLifeTooShort,
         #[error("{setting} must be {limits}")]
         SettingInvalid { setting: String, limits: String },
+        #[error("an admin reaches everything, and so cannot be in a team; choose the role operator, or no team")]
+        AdminInTeam,
+        #[error(
+            "only a Unix user can change between viewer, operator and admin; a person with a certificate needs a new \
+             one: `wardroom operator renew {name} --role ROLE`"
+        )]
+        RoleIsFixed { name: String },
         #[error("Cannot update to a cert with an identical key")]
         RootKeyReused,
         #[error("operator name '{name}' is not valid; use up to 64 of [a-zA-Z0-9-_.@], with a letter or digit first")]
@@ -117,7 +129,8 @@ refusals! {
         #[error("a lease is 0 (never) or between 10 seconds and 365 days")]
         LeaseInvalid,
         #[error(
-            "invalid placement constraint '{text}': {problem}; write KEY==VALUE or KEY!=VALUE with node.id, node.hostname, node.role or node.labels.NAME"
+            "invalid placement constraint '{text}': {problem}; write KEY==VALUE or KEY!=VALUE with node.id, \
+             node.hostname, node.role or node.labels.NAME"
         )]
         ConstraintInvalid { text: String, problem: String },
         #[error("autolock needs a new sealed unlock key; turn it on with one, after the cluster is initialised")]
@@ -132,12 +145,16 @@ refusals! {
         RootNotRetiring { fingerprint: String },
     }
     AlreadyExists {
+        #[error("Unix user {user} is operator {operator} already; change that one with \
+             `wardroom operator update {operator}`")]
+        UnixUserTaken { user: String, operator: String },
         #[error("{noun} {name} already exists")]
         NameTaken { noun: Noun, name: String },
         #[error("{noun} id {id} already exists; propose again with a new id")]
         IdTaken { noun: Noun, id: String },
         #[error(
-            "secret {name} already exists, and version {version} of '{secret}' needs that name; remove it, or create '{secret}' again under another name"
+            "secret {name} already exists, and version {version} of '{secret}' needs that name; remove it, or create \
+             '{secret}' again under another name"
         )]
         VersionNameTaken { secret: String, version: u32, name: String },
         #[error("node {hostname} has this key already; propose again with its id, {id}")]
@@ -148,6 +165,10 @@ refusals! {
         RaftIdTaken { raft_id: u64 },
     }
     Precondition {
+        #[error("pattern {pattern} overlaps {other} of team {team}; no name may match the patterns of two teams")]
+        PatternsOverlap { pattern: String, other: String, team: String },
+        #[error("team {team} still has members: {}; remove them, or give them another team", shortened(.members))]
+        TeamHasMembers { team: String, members: Vec<String> },
         #[error(
             "secret '{secret}' is in use by the following service{}: {}{}",
             plural(.services.len() == 1), .services.join(", "), may_return(*.only_previous)
@@ -166,7 +187,8 @@ refusals! {
         #[error("secret '{secret}' has no current version; rotate it first")]
         NoCurrentVersion { secret: String },
         #[error(
-            "version {version} of secret '{secret}' has no value any more; name another version or follow the current one"
+            "version {version} of secret '{secret}' has no value any more; name another version or follow the current \
+             one"
         )]
         VersionGone { secret: String, version: u32 },
         #[error("version {version} of secret '{secret}' stays: {need}")]
@@ -174,7 +196,8 @@ refusals! {
         #[error("service {service} does not have a previous spec")]
         NoPreviousSpec { service: String },
         #[error(
-            "service {service} cannot be rolled back: its previous spec uses version {version} of secret '{secret}', which has no value any more; update the service instead"
+            "service {service} cannot be rolled back: its previous spec uses version {version} of secret '{secret}', \
+             which has no value any more; update the service instead"
         )]
         WayBackGone { service: String, secret: String, version: u32 },
         #[error("this cluster is not initialised yet; initialise it first")]
@@ -192,11 +215,13 @@ refusals! {
         #[error("the rotation of '{secret}' is not proven: {proven} of {tasks} tasks; wait for their receipts")]
         RotationUnproven { secret: String, proven: u32, tasks: u32 },
         #[error(
-            "this {role} join token has expired; ask a manager for a new one with `wardroom swarm join-token --rotate {role}`"
+            "this {role} join token has expired; ask a manager for a new one with `wardroom swarm join-token --rotate \
+             {role}`"
         )]
         TokenExpired { role: Role },
         #[error(
-            "this {role} join token allowed {max_uses} join{} and is used up; ask a manager for a new one with `wardroom swarm join-token --rotate {role}`",
+            "this {role} join token allowed {max_uses} join{} and is used up; ask a manager for a new one with \
+             `wardroom swarm join-token --rotate {role}`",
             plural(*.max_uses == 1)
         )]
         TokenUsedUp { role: Role, max_uses: u32 },
@@ -205,7 +230,8 @@ refusals! {
         )]
         RunnersRefused,
         #[error(
-            "the token of runner {name} has ended; ask an administrator for a new one: `wardroom operator add {name} --role runner --secret NAME`"
+            "the token of runner {name} has ended; ask an administrator for a new one: \
+             `wardroom operator renew {name}`"
         )]
         RunnerEnded { name: String },
         #[error(
@@ -221,11 +247,13 @@ refusals! {
         #[error("node {node} is not down and can't be removed")]
         NodeNotDown { node: String },
         #[error(
-            "node {node} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
+            "node {node} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before \
+             removal"
         )]
         NodeIsManager { node: String },
         #[error(
-            "{retiring} older roots are still in use; wait until they have retired, or remove the nodes that still use them"
+            "{retiring} older roots are still in use; wait until they have retired, or remove the nodes that still use \
+             them"
         )]
         RootsTooMany { retiring: usize },
         #[error(
@@ -242,6 +270,8 @@ refusals! {
         OrdersTooMany { orders: usize, owing: Vec<String> },
         #[error("network {network} is in use by service {service}")]
         NetworkInUse { network: String, service: String },
+        #[error("a cluster has at most {most} {noun}s; remove one first")]
+        TooMany { noun: Noun, most: usize },
     }
     Conflict {
         #[error("update out of sequence")]
@@ -284,6 +314,12 @@ pub enum Noun {
     Operator,
     Network,
     Holding,
+    Receiver,
+    Mute,
+    Forwarder,
+    Backup,
+    Team,
+    Pattern,
 }
 
 impl fmt::Display for Noun {

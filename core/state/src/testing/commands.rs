@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Cluster, JoinToken};
 use crate::command::{Command, CreateSecret, NewVersion, Receipt, RotateSecret, ServiceUpdate, TaskChange, TaskReport};
-use crate::holding::HoldingState;
-use crate::ids::{ClusterId, NodeId, RotationId, SecretId, ServiceId, TaskId, VersionId};
-use crate::node::{Availability, Certificate, Node, NodeState, Role};
-use crate::rotation::{RotationCause, RotationPhase};
-use crate::secret::{SealedValue, Template};
-use crate::service::{Executor, Grant, OnChange, RollSettings, RunSpec, ServiceSpec, UpdateState};
-use crate::task::TaskState;
+use crate::model::cluster::{Cluster, JoinToken};
+use crate::model::holding::HoldingState;
+use crate::model::ids::{ClusterId, NodeId, RotationId, SecretId, ServiceId, TaskId, VersionId};
+use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
+use crate::model::rotation::{RotationCause, RotationPhase};
+use crate::model::secret::{SealedValue, Template};
+use crate::model::service::{Executor, Grant, OnChange, RollSettings, RunSpec, ServiceSpec, UpdateState};
+use crate::model::task::TaskState;
 
 pub(crate) fn cluster() -> Cluster {
     Cluster {
@@ -126,7 +126,8 @@ pub(crate) fn new_version(secret: &str, number: u8) -> NewVersion {
 }
 
 pub(crate) fn create(name: &str) -> Command {
-    let (labels, version) = (BTreeMap::new(), new_version(name, 1));
+    let labels = BTreeMap::new();
+    let version = new_version(name, 1);
     Command::CreateSecret(CreateSecret {
         id: secret(name),
         name: name.into(),

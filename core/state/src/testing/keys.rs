@@ -2,8 +2,8 @@
 
 use super::commands::secret;
 use crate::command::{Command, NewUnlockKey};
-use crate::ids::NodeId;
-use crate::keys::ManagerKeys;
+use crate::model::ids::NodeId;
+use crate::model::keys::ManagerKeys;
 
 /// An unlock key whose check value repeats the epoch.
 pub(crate) fn unlock_key(epoch: u32) -> NewUnlockKey {

@@ -3,12 +3,12 @@
 
 use crate::command::{Actor, Command, NewTask, Proposal, TaskChange};
 use crate::event::{Event, ObjectKey};
-use crate::holding::HoldingKey;
-use crate::ids::{NodeId, TaskId};
-use crate::secret::VersionState;
-use crate::service::Service;
-use crate::state::State;
-use crate::task::SecretFile;
+use crate::model::holding::HoldingKey;
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::secret::VersionState;
+use crate::model::service::Service;
+use crate::model::task::SecretFile;
+use crate::store::State;
 use crate::testing::{change, cluster, create, node, service};
 
 /// A cluster with the manager harbour and the workers ember (n1) and flint (n2).
@@ -97,7 +97,7 @@ impl Script {
                     self.state.digest() == before,
                     "there are events for every change, and only then"
                 );
-                events.iter().map(|event| self.words(event)).collect::<Vec<_>>().join("\n")
+                events.iter().map(|event| self.describe(event)).collect::<Vec<_>>().join("\n")
             }
             Err(refusal) => {
                 assert_eq!(self.state.digest(), before, "a refusal changes nothing");
@@ -106,18 +106,20 @@ impl Script {
         }
     }
 
-    fn words(&self, event: &Event) -> String {
+    fn describe(&self, event: &Event) -> String {
         let (sign, key) = match event {
             Event::Put(key) => ("", key),
             Event::Removed(key) => ("-", key),
         };
-        let words = match key {
+        let describe = match key {
             ObjectKey::Audit(sequence) => {
                 let record = self.state.audit_record(*sequence).expect("a record just written");
                 format!("{} {} [{}] {}", record.action, record.object, record.outcome, record.detail)
             }
-            ObjectKey::Holding(key) => format!("holding {}", self.holding_words(key)),
+            ObjectKey::Holding(key) => format!("holding {}", self.describe_holding(key)),
             ObjectKey::Cluster => "cluster".to_owned(),
+            ObjectKey::Monitoring => "monitoring".to_owned(),
+            ObjectKey::Teams => "teams".to_owned(),
             ObjectKey::Node(id) => format!("node {id}"),
             ObjectKey::Operator(id) => format!("operator {id}"),
             ObjectKey::Secret(id) => format!("secret {id}"),
@@ -125,10 +127,10 @@ impl Script {
             ObjectKey::Task(id) => format!("task {id}"),
             ObjectKey::Rotation(id) => format!("rotation {id}"),
         };
-        format!("{sign}{words}")
+        format!("{sign}{describe}")
     }
 
-    fn holding_words(&self, key: &HoldingKey) -> String {
+    fn describe_holding(&self, key: &HoldingKey) -> String {
         let place = format!("{} v{} {}", key.secret, key.version, key.task);
         let Some(holding) = self.state.holdings().get(key) else {
             return place;

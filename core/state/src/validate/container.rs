@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::run_spec::absolute;
 use super::target::{SECRETS_DIR, is_below};
 use super::{quoted, require};
+use crate::model::service::{Mount, MountKind, Port, RunSpec};
 use crate::refusal::Refusal;
-use crate::service::{Mount, MountKind, Port, RunSpec};
 
 /// The beginning of a template, which the worker expands for each task, in a hostname or a mount. Since format 4.
 pub const TEMPLATE: &str = "{{";
@@ -97,10 +97,18 @@ fn mounts(mounts: &[Mount]) -> Result<(), Refusal> {
     let mut seen = BTreeSet::new();
     for mount in mounts {
         let target = mount_target(&mount.target)?;
-        let hides_secrets = target == SECRETS_DIR || is_below(&target, SECRETS_DIR);
-        require(!hides_secrets, "mount", || format!("'{target}' would hide the secrets; mount it elsewhere"))?;
         source(mount)?;
         require(seen.insert(target), "mount", || format!("Duplicate mount point: {}", quoted(&mount.target)))?;
+    }
+    Ok(())
+}
+
+/// Refuses a mount in place of the folder of secrets, or inside it.
+pub(super) fn check_secrets_are_visible(mounts: &[Mount]) -> Result<(), Refusal> {
+    for mount in mounts {
+        let target = mount_target(&mount.target)?;
+        let hides_secrets = target == SECRETS_DIR || is_below(&target, SECRETS_DIR);
+        require(!hides_secrets, "mount", || format!("'{target}' would hide the secrets; mount it elsewhere"))?;
     }
     Ok(())
 }

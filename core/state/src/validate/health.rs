@@ -3,8 +3,8 @@
 
 use super::update_settings::{PERIOD_LIMIT, fits};
 use super::{invalid, require};
+use crate::model::service::{Executor, HealthCheck};
 use crate::refusal::Refusal;
-use crate::service::{Executor, HealthCheck};
 
 const RETRIES_MAX: u32 = 1_000_000;
 const PART: &str = "health check";

@@ -1,4 +1,4 @@
-//! Checks hostnames, addresses, operator names and cluster settings.
+//! Checks hostnames, addresses, operator names, teams and cluster settings.
 
 use super::SECRET_NAME_MAX;
 use crate::refusal::Refusal;
@@ -7,6 +7,8 @@ pub const HOSTNAME_MAX: usize = 255;
 pub const OPERATOR_NAME_MAX: usize = 64;
 const ADDRESS_MAX: usize = 300;
 const SECRET_PATTERNS_MAX: usize = 100;
+const TEAMS_MAX: usize = 1_000;
+const TEAM_PATTERNS_MAX: usize = 32;
 /// The longest time for which a runner's token may be valid: 90 days, as for the certificates of nodes.
 pub const RUNNER_LIFE_MAX_MS: u64 = 90 * 86_400_000;
 
@@ -62,6 +64,31 @@ pub fn secret_patterns(patterns: &[String]) -> Result<(), Refusal> {
     let is_pattern = |text: &String| (1..=SECRET_NAME_MAX * 2).contains(&text.len()) && text.bytes().all(fits);
     let is_valid = (1..=SECRET_PATTERNS_MAX).contains(&patterns.len()) && patterns.iter().all(is_pattern);
     setting("the secrets of a runner", is_valid, "1 to 100 names, in which * stands for any text")
+}
+
+/// `others` is the number of teams that exist.
+pub fn new_team(name: &str, others: usize) -> Result<(), Refusal> {
+    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    let is_valid = (1..=OPERATOR_NAME_MAX).contains(&name.len()) && name.bytes().all(fits) && !name.starts_with('-');
+    setting("the name of a team", is_valid, "1 to 64 of [a-z0-9-_]")?;
+    setting("the number of teams", others < TEAMS_MAX, "at most 1,000")
+}
+
+pub fn team_patterns(patterns: &[String]) -> Result<(), Refusal> {
+    let is_pattern = |text: &String| {
+        let signs: &[u8] = if text.contains(':') { b"-_.*:/@+=" } else { b"-_.*" };
+        let fits = |byte: u8| byte.is_ascii_alphanumeric() || signs.contains(&byte);
+        (1..=SECRET_NAME_MAX * 2).contains(&text.len()) && text.bytes().all(fits)
+    };
+    let is_valid = (1..=TEAM_PATTERNS_MAX).contains(&patterns.len()) && patterns.iter().all(is_pattern);
+    setting("the patterns of a team", is_valid, "1 to 32 separate words, each like 'shop_*' or 'vault:kv/shop/*'")
+}
+
+pub fn unix_user(name: &str) -> Result<(), Refusal> {
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@$".contains(&byte);
+    let is_valid = (1..=OPERATOR_NAME_MAX).contains(&name.len()) && name.bytes().all(fits);
+    setting("a Unix user", is_valid, "1 to 64 of [a-zA-Z0-9-_.@$]")?;
+    setting("a Unix user", name != "root", "another one than root, who is always an admin")
 }
 
 /// Checks the lifetime of certificates, which is at least one hour.

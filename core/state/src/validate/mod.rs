@@ -1,6 +1,7 @@
 //! Checks names, sizes and specs without looking at the state. Callers use these checks before they propose a command,
 //! and `apply` repeats them.
 
+mod constraint;
 mod container;
 mod health;
 mod members;
@@ -9,13 +10,13 @@ mod schedule;
 mod target;
 mod update_settings;
 
+use crate::model::service::{Mode, SIGNALS, ServiceSpec};
 use crate::refusal::Refusal;
-use crate::service::{Mode, ServiceSpec};
 pub use container::{OF_EVERY_ENGINE, TEMPLATE, new_network};
 pub use members::{
     CERTIFICATE_LIFE_MAX_MS, CERTIFICATE_LIFE_MIN_MS, HEARTBEAT_MAX_MS, HEARTBEAT_MIN_MS, HOSTNAME_MAX, LEASE_MAX_MS,
     LEASE_MIN_MS, OPERATOR_NAME_MAX, RUNNER_LIFE_MAX_MS, SNAPSHOT_EVERY_MIN, address, certificate_life, heartbeat,
-    hostname, lease, operator_name, secret_patterns, snapshot_every,
+    hostname, lease, new_team, operator_name, secret_patterns, snapshot_every, team_patterns, unix_user,
 };
 pub use run_spec::{STOP_SIGNALS, stop_signal};
 pub use schedule::{FOLLOW_MAX_MS, FOLLOW_MIN_MS, HOOK_NAME_MAX, schedule};
@@ -29,10 +30,6 @@ pub const SECRET_NAME_MAX: usize = 64;
 pub const SERVICE_NAME_MAX: usize = 63;
 /// The most replicas, so that a typing mistake cannot start a hundred thousand processes.
 pub const REPLICAS_MAX: u32 = 1_000;
-
-/// The signals that a grant can send.
-pub const SIGNALS: [&str; 9] =
-    ["SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGTERM", "SIGCONT", "SIGWINCH", "SIGALRM"];
 
 /// Prefix of a config's name. A config is stored like a secret but is not secret, and its name need only be unique
 /// among configs. Since format 4.
@@ -118,9 +115,13 @@ pub fn signal(name: &str) -> Result<(), Refusal> {
 
 /// Checks everything in a spec that does not depend on the state. Of the grants, checks only that the executor supports
 /// their targets; [`grants`] checks the rest.
-pub fn service_spec(spec: &ServiceSpec) -> Result<(), Refusal> {
+pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     service_name(&spec.name)?;
     run_spec::check(&spec.run)?;
+    // Since format 6, a service without secrets may mount a volume in their place, which another service fills.
+    if format < 6 || !spec.grants.is_empty() {
+        container::check_secrets_are_visible(&spec.run.mounts)?;
+    }
     update_settings::restart(&spec.restart)?;
     update_settings::update(&spec.update)?;
     update_settings::rollback(&spec.rollback)?;

@@ -1,8 +1,8 @@
 //! Checks that a run spec is well-formed, and that its executor supports it.
 
 use super::{container, health, invalid, quoted, require};
+use crate::model::service::{Executor, Reload, RunSpec};
 use crate::refusal::Refusal;
-use crate::service::{Executor, Reload, RunSpec};
 
 /// The signals that can stop a task.
 pub const STOP_SIGNALS: [&str; 13] = [

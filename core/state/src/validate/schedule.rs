@@ -1,8 +1,8 @@
 //! Checks a secret's schedule: a length to generate, a hook, or a place at a source.
 
 use super::{quoted, require, secret_name, secret_size};
+use crate::model::secret::Schedule;
 use crate::refusal::Refusal;
-use crate::secret::Schedule;
 
 pub const HOOK_NAME_MAX: usize = 64;
 /// The shortest time between two checks of a source, which limits the load on the source.

@@ -2,8 +2,8 @@
 //! anywhere.
 
 use super::{mode, quoted, signal};
+use crate::model::service::{Grant, OnChange};
 use crate::refusal::Refusal;
-use crate::service::{Grant, OnChange};
 
 /// The directory of a task's secrets. Relative targets are below it.
 pub const SECRETS_DIR: &str = "/run/secrets";
@@ -61,7 +61,8 @@ pub fn grants(grants: &[Grant], name_of: impl Fn(&Grant) -> String) -> Result<Ve
     for (place, second) in canonical.iter().enumerate() {
         for first in &canonical[..place] {
             if let Some(target) = conflict(&first.target, &second.target) {
-                let (first, second) = (name_of(first), name_of(second));
+                let first = name_of(first);
+                let second = name_of(second);
                 return Err(Refusal::TargetConflict { first, second, target });
             }
         }
@@ -72,7 +73,8 @@ pub fn grants(grants: &[Grant], name_of: impl Fn(&Grant) -> String) -> Result<Ve
 
 /// Returns the conflict if both targets are the same, or if one is a directory of the other.
 fn conflict(one: &str, other: &str) -> Option<String> {
-    let (one_path, other_path) = (absolute(one), absolute(other));
+    let one_path = absolute(one);
+    let other_path = absolute(other);
     let same = one_path == other_path || is_below(&one_path, &other_path) || is_below(&other_path, &one_path);
     same.then(|| if one_path.len() <= other_path.len() { one.to_owned() } else { other.to_owned() })
 }
@@ -88,7 +90,7 @@ pub(super) fn is_below(path: &str, directory: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::SecretId;
+    use crate::model::ids::SecretId;
 
     fn grant(target: &str, secret: &str) -> Grant {
         Grant {

@@ -1,8 +1,8 @@
 //! Checks restart policies and update settings by Docker's rules. Also limits all times.
 
 use super::require;
+use crate::model::service::{FailureAction, RestartPolicy, RollSettings};
 use crate::refusal::Refusal;
-use crate::service::{FailureAction, RestartPolicy, RollSettings};
 
 const PERIOD_MAX_MS: u64 = 365 * 86_400_000;
 pub(super) const PERIOD_LIMIT: &str = "at most 365 days";

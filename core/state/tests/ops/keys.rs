@@ -2,14 +2,14 @@
 
 use proptest::prelude::*;
 use wardroom_state::command::{Command, NewUnlockKey};
-use wardroom_state::ids::SecretId;
-use wardroom_state::keys::ManagerKeys;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::keys::ManagerKeys;
 
 use super::members::{Picks, any_node};
 use super::nth;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Deed {
+pub(super) enum Action {
     Lock,
     Unlock,
     Keep,
@@ -22,8 +22,8 @@ pub(super) enum Deed {
     Read,
 }
 
-pub(super) fn deed() -> impl Strategy<Value = Deed> {
-    use Deed::*;
+pub(super) fn action() -> impl Strategy<Value = Action> {
+    use Action::*;
     prop_oneof![
         6 => Just(Settle),
         3 => prop_oneof![Just(Lock), Just(Keep), Just(Order)],
@@ -32,11 +32,13 @@ pub(super) fn deed() -> impl Strategy<Value = Deed> {
     ]
 }
 
-pub(super) fn command(picks: Picks<'_>, deed: Deed) -> Command {
-    let (state, pick, other) = (picks.state, picks.pick, picks.other);
+pub(super) fn command(picks: Picks<'_>, action: Action) -> Command {
+    let state = picks.state;
+    let pick = picks.pick;
+    let other = picks.other;
     let keys = state.keys();
-    match deed {
-        Deed::Lock => Command::SetLock {
+    match action {
+        Action::Lock => Command::SetLock {
             autolock: other != 1,
             unlock_key: (other != 2).then(|| NewUnlockKey {
                 epoch: keys.unlock_epoch().wrapping_add(u32::from(other != 3)),
@@ -45,10 +47,10 @@ pub(super) fn command(picks: Picks<'_>, deed: Deed) -> Command {
             }),
             expected: (other == 5).then_some(0),
         },
-        Deed::Unlock => Command::SetLock { autolock: false, unlock_key: None, expected: None },
-        Deed::Keep => Command::KeepUnlockKey { epoch: keys.unlock_epoch().wrapping_add(u32::from(other == 3)) },
-        Deed::Order => Command::OrderDek,
-        Deed::Shred => {
+        Action::Unlock => Command::SetLock { autolock: false, unlock_key: None, expected: None },
+        Action::Keep => Command::KeepUnlockKey { epoch: keys.unlock_epoch().wrapping_add(u32::from(other == 3)) },
+        Action::Order => Command::OrderDek,
+        Action::Shred => {
             let secret = nth(state.secrets().values(), pick);
             let version = secret.as_ref().and_then(|secret| nth(secret.versions.keys(), other));
             Command::ShredSecret {
@@ -57,13 +59,13 @@ pub(super) fn command(picks: Picks<'_>, deed: Deed) -> Command {
                 expected: None,
             }
         }
-        Deed::Settle => record(picks, keys.kept_unlock_key().0, keys.last_order, true),
-        Deed::Claim => {
+        Action::Settle => record(picks, keys.kept_unlock_key().0, keys.last_order, true),
+        Action::Claim => {
             let behind = u64::try_from(other % 4).unwrap();
             let epoch = (keys.unlock_epoch() + 1).saturating_sub(u32::try_from(other % 3).unwrap());
             record(picks, epoch, (keys.last_order + 1).saturating_sub(behind), false)
         }
-        Deed::Read => {
+        Action::Read => {
             Command::NoteAccess { action: "join-token.read".into(), object: "worker".into(), detail: String::new() }
         }
     }

@@ -2,17 +2,17 @@
 
 use proptest::prelude::*;
 use wardroom_state::State;
-use wardroom_state::cluster::JoinToken;
 use wardroom_state::command::{Command, RotateRoot, UpdateCluster, UpdateSecret};
-use wardroom_state::ids::{NodeId, OperatorId, SecretId};
-use wardroom_state::node::{Certificate, Node, Role};
-use wardroom_state::operator::{Operator, OperatorRole};
+use wardroom_state::model::cluster::JoinToken;
+use wardroom_state::model::ids::{NodeId, OperatorId, SecretId};
+use wardroom_state::model::node::{Certificate, Node, Role};
+use wardroom_state::model::operator::{Operator, OperatorRole};
 
 use super::nth;
 use super::world::{node, token};
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Deed {
+pub(super) enum Action {
     Admit,
     Rejoin,
     RotateToken,
@@ -37,8 +37,8 @@ pub(super) enum Deed {
     ConfirmOldClusterGone,
 }
 
-pub(super) fn deed() -> impl Strategy<Value = Deed> {
-    use Deed::*;
+pub(super) fn action() -> impl Strategy<Value = Action> {
+    use Action::*;
     prop_oneof![
         6 => prop_oneof![Just(Admit), Just(FollowRole), Just(Promote), Just(Demote)],
         3 => prop_oneof![Just(Rejoin), Just(SetRole), Just(Renew), Just(Address), Just(Labels), Just(Remove)],
@@ -59,48 +59,48 @@ pub(super) struct Picks<'a> {
 }
 
 impl Picks<'_> {
-    pub(super) fn command(self, deed: Deed) -> Command {
-        match deed {
-            Deed::Admit => self.admit(&self.joiner(&format!("n{}", self.index))),
-            Deed::Rejoin => self.admit(&self.known()),
-            Deed::RotateToken => self.rotate_token(),
-            Deed::UpdateCluster => self.update_cluster(),
-            Deed::RotateRoot => self.rotate_root(),
-            Deed::RetireRoot => self.retire_root(),
-            Deed::Promote => self.desire(Role::Manager),
-            Deed::Demote => self.desire(Role::Worker),
-            Deed::FollowRole => self.follow_role(),
-            Deed::SetRole => Command::SetRole {
+    pub(super) fn command(self, action: Action) -> Command {
+        match action {
+            Action::Admit => self.admit(&self.joiner(&format!("n{}", self.index))),
+            Action::Rejoin => self.admit(&self.known()),
+            Action::RotateToken => self.rotate_token(),
+            Action::UpdateCluster => self.update_cluster(),
+            Action::RotateRoot => self.rotate_root(),
+            Action::RetireRoot => self.retire_root(),
+            Action::Promote => self.desire(Role::Manager),
+            Action::Demote => self.desire(Role::Worker),
+            Action::FollowRole => self.follow_role(),
+            Action::SetRole => Command::SetRole {
                 node: self.known().id,
                 role: self.role(),
                 certificate: (self.other < 8).then(|| self.certificate("stolen")),
             },
-            Deed::Renew => Command::SetCertificate {
+            Action::Renew => Command::SetCertificate {
                 node: self.known().id,
                 certificate: Certificate {
                     key_fingerprint: self.known().certificate.key_fingerprint,
                     ..self.certificate("")
                 },
             },
-            Deed::Address => Command::SetNodeAddress {
+            Action::Address => Command::SetNodeAddress {
                 node: self.known().id,
                 address: ["ember:1", "10.0.0.1:2377", "nowhere"][self.other % 3].to_owned(),
             },
-            Deed::Labels => Command::SetLabels {
+            Action::Labels => Command::SetLabels {
                 node: self.known().id,
                 labels: [("zone".to_owned(), self.other.to_string())].into(),
             },
-            Deed::Remove => Command::RemoveNode { node: self.known().id, force: self.other.is_multiple_of(2) },
-            Deed::ForceNewCluster => Command::ForceNewCluster { node: self.survivor() },
-            Deed::AddOperator => self.add_operator(),
-            Deed::RemoveOperator => Command::RemoveOperator {
+            Action::Remove => Command::RemoveNode { node: self.known().id, force: self.other.is_multiple_of(2) },
+            Action::ForceNewCluster => Command::ForceNewCluster { node: self.survivor() },
+            Action::AddOperator => self.add_operator(),
+            Action::RemoveOperator => Command::RemoveOperator {
                 id: nth(self.state.operators().keys(), self.pick).unwrap_or_else(|| OperatorId::new("none")),
             },
-            Deed::UpdateSecret => self.update_secret(),
-            Deed::CreateNetwork => {
+            Action::UpdateSecret => self.update_secret(),
+            Action::CreateNetwork => {
                 Command::CreateNetwork { name: ["edge", "back", "a b"][self.other % 3].to_owned(), settings: vec![1] }
             }
-            Deed::RemoveNetwork => match nth(self.state.networks().keys(), self.pick) {
+            Action::RemoveNetwork => match nth(self.state.networks().keys(), self.pick) {
                 Some(name) => Command::RemoveNetwork { name },
                 // Few sequences have created a network before.
                 None => Command::All(vec![
@@ -108,10 +108,10 @@ impl Picks<'_> {
                     Command::RemoveNetwork { name: "edge".to_owned() },
                 ]),
             },
-            Deed::AllowOperatorsOnManagers => {
+            Action::AllowOperatorsOnManagers => {
                 Command::AllowOperatorsOnManagers { allowed: self.other.is_multiple_of(2) }
             }
-            Deed::ConfirmOldClusterGone => Command::ConfirmOldClusterGone,
+            Action::ConfirmOldClusterGone => Command::ConfirmOldClusterGone,
         }
     }
 

@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use wardroom_state::State;
 use wardroom_state::command::{Command, CreateSecret, NewTask, RotateSecret, ServiceUpdate, TaskChange};
-use wardroom_state::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
-use wardroom_state::node::{Availability, NodeState};
-use wardroom_state::rotation::{RotationCause, RotationPhase};
-use wardroom_state::secret::Template;
-use wardroom_state::service::{
+use wardroom_state::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
+use wardroom_state::model::node::{Availability, NodeState};
+use wardroom_state::model::rotation::{RotationCause, RotationPhase};
+use wardroom_state::model::secret::Template;
+use wardroom_state::model::service::{
     Executor, Grant, Mode, OnChange, RollSettings, RunSpec, Service, ServiceSpec, UpdateState,
 };
-use wardroom_state::task::{SecretFile, TaskState};
+use wardroom_state::model::task::{SecretFile, TaskState};
 
 use world::version;
 pub(crate) use world::{actor, bootstrap};
@@ -26,13 +26,13 @@ pub(crate) use world::{actor, bootstrap};
 /// An operation, and the numbers that choose its objects.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
-    deed: Deed,
+    action: Action,
     pick: usize,
     other: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Deed {
+enum Action {
     CreateSecret,
     Rotate,
     Revoke,
@@ -58,23 +58,30 @@ enum Deed {
     Status,
     Advance,
     Node,
-    Member(members::Deed),
-    Key(keys::Deed),
+    Member(members::Action),
+    Key(keys::Action),
 }
 
 pub(crate) fn op() -> impl Strategy<Value = Op> {
-    use Deed::*;
-    let deed = prop_oneof![
+    use Action::*;
+    let action = prop_oneof![
         3 => prop_oneof![Just(CreateSecret), Just(CreateService), Just(UpdateService)],
         2 => prop_oneof![Just(UpdateServices), Just(RollBack), Just(AdvanceUpdate)],
         3 => prop_oneof![Just(CreateTask), Just(CreateUnplaced), Just(Place), Just(Desire), Just(Orphan), Just(Reap)],
         3 => prop_oneof![Just(Rotate), Just(Advance)],
         1 => prop_oneof![Just(Revoke), Just(RevokeVersion), Just(RemoveSecret), Just(RemoveService), Just(Node)],
-        2 => members::deed().prop_map(Member),
-        1 => keys::deed().prop_map(Key),
-        4 => prop_oneof![Just(Refresh), Just(GoodReceipts), Just(Receipt), Just(OldFiles), Just(Inventory), Just(Status)],
+        2 => members::action().prop_map(Member),
+        1 => keys::action().prop_map(Key),
+        4 => prop_oneof![
+            Just(Refresh),
+            Just(GoodReceipts),
+            Just(Receipt),
+            Just(OldFiles),
+            Just(Inventory),
+            Just(Status),
+        ],
     ];
-    (deed, 0..64usize, 0..64usize).prop_map(|(deed, pick, other)| Op { deed, pick, other })
+    (action, 0..64usize, 0..64usize).prop_map(|(action, pick, other)| Op { action, pick, other })
 }
 
 impl Op {
@@ -85,33 +92,34 @@ impl Op {
     }
 
     pub(crate) fn command(&self, state: &State, index: u64) -> Command {
-        match self.deed {
-            Deed::CreateSecret | Deed::Rotate | Deed::Revoke | Deed::RevokeVersion | Deed::RemoveSecret => {
+        match self.action {
+            Action::CreateSecret | Action::Rotate | Action::Revoke | Action::RevokeVersion | Action::RemoveSecret => {
                 self.on_secret(state, index)
             }
-            Deed::CreateService | Deed::UpdateService | Deed::RemoveService => self.on_service(state, index),
-            Deed::UpdateServices | Deed::RollBack | Deed::AdvanceUpdate => self.on_update(state),
-            Deed::CreateTask | Deed::CreateUnplaced => self.new_task(state, index),
-            Deed::Place | Deed::Desire | Deed::Refresh | Deed::OldFiles | Deed::Orphan | Deed::Reap => {
+            Action::CreateService | Action::UpdateService | Action::RemoveService => self.on_service(state, index),
+            Action::UpdateServices | Action::RollBack | Action::AdvanceUpdate => self.on_update(state),
+            Action::CreateTask | Action::CreateUnplaced => self.new_task(state, index),
+            Action::Place | Action::Desire | Action::Refresh | Action::OldFiles | Action::Orphan | Action::Reap => {
                 Command::ChangeTasks { changes: vec![self.on_task(state)] }
             }
-            Deed::Receipt | Deed::GoodReceipts | Deed::Inventory | Deed::Status => self.report(state),
-            Deed::Advance => self.on_rotation(state),
-            Deed::Node => self.on_node(state),
-            Deed::Member(deed) => self.picks(state, index).command(deed),
-            Deed::Key(deed) => keys::command(self.picks(state, index), deed),
+            Action::Receipt | Action::GoodReceipts | Action::Inventory | Action::Status => self.report(state),
+            Action::Advance => self.on_rotation(state),
+            Action::Node => self.on_node(state),
+            Action::Member(action) => self.picks(state, index).command(action),
+            Action::Key(action) => keys::command(self.picks(state, index), action),
         }
     }
 
     fn picks<'a>(&self, state: &'a State, index: u64) -> members::Picks<'a> {
-        let (pick, other) = (self.pick, self.other);
+        let pick = self.pick;
+        let other = self.other;
         members::Picks { state, index, pick, other }
     }
 
     fn on_secret(&self, state: &State, index: u64) -> Command {
         let secret = nth(state.secrets().keys(), self.pick).unwrap_or_else(|| SecretId::new("none"));
-        match self.deed {
-            Deed::CreateSecret => Command::CreateSecret(CreateSecret {
+        match self.action {
+            Action::CreateSecret => Command::CreateSecret(CreateSecret {
                 id: SecretId::new(format!("s{index}")),
                 name: ["db", "api", "DB", "tls.key", "db_v2", "_wrong"][self.pick % 6].to_owned(),
                 labels: BTreeMap::new(),
@@ -120,31 +128,31 @@ impl Op {
                 schedule: None,
                 version: version(index),
             }),
-            Deed::Rotate => Command::RotateSecret(RotateSecret {
+            Action::Rotate => Command::RotateSecret(RotateSecret {
                 expected: (self.other == 0).then_some(0),
                 secret,
                 version: version(index),
                 rotation: RotationId::new(format!("r{index}")),
                 cause: RotationCause::Operator,
             }),
-            Deed::RevokeVersion => {
+            Action::RevokeVersion => {
                 let version = state.secrets().get(&secret).and_then(|secret| nth(secret.versions.keys(), self.other));
                 Command::RevokeSecret { secret, version: version.or(Some(99)), expected: None }
             }
-            Deed::Revoke => Command::RevokeSecret { secret, version: None, expected: None },
+            Action::Revoke => Command::RevokeSecret { secret, version: None, expected: None },
             _ => Command::RemoveSecret { secret },
         }
     }
 
     fn on_service(&self, state: &State, index: u64) -> Command {
         let id = nth(state.services().keys(), self.pick).unwrap_or_else(|| ServiceId::new("none"));
-        match self.deed {
-            Deed::CreateService => {
+        match self.action {
+            Action::CreateService => {
                 let name = ["web", "api", "WEB"][self.pick % 3];
                 let mode = if self.pick.is_multiple_of(4) { Mode::Global } else { Mode::Replicated(2) };
                 Command::CreateService { id: ServiceId::new(format!("svc{index}")), spec: self.spec(state, name, mode) }
             }
-            Deed::UpdateService => {
+            Action::UpdateService => {
                 let ServiceUpdate { id, spec, expected } = self.update(state, id);
                 Command::UpdateService { id, spec, expected }
             }
@@ -162,14 +170,14 @@ impl Op {
     fn on_update(&self, state: &State) -> Command {
         use UpdateState::{Completed, Paused, RollbackCompleted, RollbackPaused, RollbackStarted, Updating};
         let id = nth(state.services().keys(), self.pick).unwrap_or_else(|| ServiceId::new("none"));
-        match self.deed {
-            Deed::UpdateServices => {
+        match self.action {
+            Action::UpdateServices => {
                 let ids = state.services().keys().cloned();
                 Command::UpdateServices {
                     updates: ids.chain((self.other == 0).then_some(id)).map(|id| self.update(state, id)).collect(),
                 }
             }
-            Deed::RollBack => Command::RollbackService { id, expected: None },
+            Action::RollBack => Command::RollbackService { id, expected: None },
             _ => {
                 let status = state.services().get(&id).and_then(|service| service.update_status.as_ref());
                 let next: &[UpdateState] = match status.map(|status| status.state) {
@@ -185,7 +193,7 @@ impl Op {
     /// Each bit of `other` grants one of the first secrets. Some grants are pinned, and some have the same target.
     fn spec(&self, state: &State, name: &str, mode: Mode) -> ServiceSpec {
         let granted = state.secrets().values().enumerate().filter(|(place, _)| self.other >> place & 1 == 1);
-        let grant = |(place, secret): (usize, &wardroom_state::secret::Secret)| Grant {
+        let grant = |(place, secret): (usize, &wardroom_state::model::secret::Secret)| Grant {
             target: if self.pick == 5 { "same".to_owned() } else { format!(".//{}", secret.name) },
             secret: secret.id.clone(),
             pinned: (place == 1 && self.pick.is_multiple_of(2)).then_some(1),
@@ -217,7 +225,7 @@ impl Op {
             return note();
         };
         let global = service.spec.mode == Mode::Global;
-        let node = (global || matches!(self.deed, Deed::CreateTask)).then(|| self.node(state));
+        let node = (global || matches!(self.action, Action::CreateTask)).then(|| self.node(state));
         let new = NewTask {
             id: TaskId::new(format!("t{index}")),
             slot: u32::from(!global),
@@ -234,21 +242,22 @@ impl Op {
             return TaskChange::Reap { task: TaskId::new("none") };
         };
         let id = task.id.clone();
-        match self.deed {
-            Deed::Place => TaskChange::Place { task: id, node: self.node(state) },
-            Deed::Desire => {
+        match self.action {
+            Action::Place => TaskChange::Place { task: id, node: self.node(state) },
+            Action::Desire => {
                 let desired = [TaskState::Running, TaskState::Shutdown, TaskState::Remove][self.other % 3];
                 TaskChange::Desire { task: id, desired }
             }
-            Deed::Orphan => TaskChange::Orphan { task: id, message: "its node is gone".into() },
-            Deed::Reap => TaskChange::Reap { task: id },
-            Deed::OldFiles => {
+            Action::Orphan => TaskChange::Orphan { task: id, message: "its node is gone".into() },
+            Action::Reap => TaskChange::Reap { task: id },
+            Action::OldFiles => {
                 // The current files, some of them with another version of the secret.
                 let mut files = task.files;
                 for file in &mut files {
                     let secret = &state.secrets()[&file.secret];
                     if let Some(version) = nth(secret.versions.values(), self.other) {
-                        (file.version, file.version_id) = (version.number, version.id);
+                        file.version = version.number;
+                        file.version_id = version.id;
                     }
                 }
                 TaskChange::Files { task: id, files }

@@ -1,19 +1,19 @@
 //! Generates workers' reports: valid and invalid receipts, inventories, and states of tasks.
 
 use wardroom_state::command::{Command, ReadReceipt};
-use wardroom_state::holding::{HoldingState, Reading};
-use wardroom_state::task::TaskState;
+use wardroom_state::model::holding::{HoldingState, Reading};
+use wardroom_state::model::task::TaskState;
 use wardroom_state::{FORMAT, State};
 
 use super::world::{receipt, task_report};
-use super::{Deed, Op, nth};
+use super::{Action, Op, nth};
 
 impl Op {
     pub(super) fn report(&self, state: &State) -> Command {
         let mut report = (Vec::new(), Vec::new());
         let mut node = self.node(state);
-        match self.deed {
-            Deed::Receipt => {
+        match self.action {
+            Action::Receipt => {
                 let holding = nth(state.holdings().keys(), self.pick);
                 report.1.extend(holding.map(|key| {
                     node = key.node.clone();
@@ -23,15 +23,15 @@ impl Op {
                 }));
             }
             // A correct report: assigned files are present, and files to erase are erased.
-            Deed::GoodReceipts => {
+            Action::GoodReceipts => {
                 report.1.extend(state.holdings_on(&node).filter(|(_, holding)| holding.is_live()).map(
                     |(key, holding)| {
-                        let said = if holding.owed { HoldingState::Erased } else { HoldingState::Present };
-                        receipt(state, key, said, true)
+                        let reported = if holding.owed { HoldingState::Erased } else { HoldingState::Present };
+                        receipt(state, key, reported, true)
                     },
                 ));
             }
-            Deed::Inventory => {
+            Action::Inventory => {
                 let kept = state.holdings_on(&node).enumerate().filter(|(place, _)| self.other >> (place % 6) & 1 == 1);
                 report.1.extend(kept.map(|(_, (key, _))| receipt(state, key, HoldingState::Present, true)));
             }
@@ -41,7 +41,7 @@ impl Op {
                 task_report(task.id, states[self.other % 4])
             })),
         }
-        let inventory = matches!(self.deed, Deed::Inventory);
+        let inventory = matches!(self.action, Action::Inventory);
         let (tasks, receipts) = report;
         if state.format() < FORMAT {
             return Command::Report { node, tasks, receipts, inventory };

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use wardroom_state::State;
-use wardroom_state::cluster::{Cluster, JoinToken};
 use wardroom_state::command::{Actor, Command, NewVersion, Receipt, TaskReport};
-use wardroom_state::holding::{HoldingKey, HoldingState};
-use wardroom_state::ids::{ClusterId, NodeId, TaskId, VersionId};
-use wardroom_state::node::{Availability, Certificate, Node, NodeState, Role};
-use wardroom_state::secret::SealedValue;
-use wardroom_state::task::TaskState;
+use wardroom_state::model::cluster::{Cluster, JoinToken};
+use wardroom_state::model::holding::{HoldingKey, HoldingState};
+use wardroom_state::model::ids::{ClusterId, NodeId, TaskId, VersionId};
+use wardroom_state::model::node::{Availability, Certificate, Node, NodeState, Role};
+use wardroom_state::model::secret::SealedValue;
+use wardroom_state::model::task::TaskState;
 
 pub(super) fn version(index: u64) -> NewVersion {
     let byte = u8::try_from(index % 256).unwrap();
@@ -22,7 +22,7 @@ pub(super) fn version(index: u64) -> NewVersion {
     }
 }
 
-pub(super) fn receipt(state: &State, key: &HoldingKey, said: HoldingState, honest: bool) -> Receipt {
+pub(super) fn receipt(state: &State, key: &HoldingKey, reported: HoldingState, honest: bool) -> Receipt {
     let version = state.secrets().get(&key.secret).and_then(|secret| secret.versions.get(&key.version));
     let digest = if honest { version.map(|version| version.receipt_digest) } else { Some([0; 32]) };
     Receipt {
@@ -30,7 +30,7 @@ pub(super) fn receipt(state: &State, key: &HoldingKey, said: HoldingState, hones
         secret: key.secret.clone(),
         version: key.version,
         target: key.target.clone(),
-        state: said,
+        state: reported,
         digest,
         message: String::new(),
     }

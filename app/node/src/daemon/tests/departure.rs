@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use wardroom_ca::{KeyRequest, NodeFiles};
 
-use super::super::manifest::{Manifest, NodeRole, Phase};
-use super::super::messages;
 use super::*;
+use crate::files::manifest::{Manifest, NodeRole, Phase};
+use crate::messages;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
@@ -59,7 +59,7 @@ async fn the_next_start_finishes_leaving_and_erases_secrets_in_memory() {
     let scratch = tempfile::tempdir().unwrap();
     let left = Left::behind(scratch.path().join("w1"), Phase::Leaving);
     let machine = Machine::start(&left.dir, &clock()).await;
-    assert_eq!(machine.local.borrow().standing, MembershipState::Inactive);
+    assert_eq!(machine.local.borrow().membership, MembershipState::Inactive);
     assert!(left.keeps_nothing());
     machine.stop().await;
 }
@@ -71,13 +71,13 @@ async fn the_next_start_finishes_a_removal_and_retries_failed_erasures() {
     let held = left.hold();
     let machine = Machine::start(&left.dir, &clock()).await;
     let resists =
-        |local: &NodeStatus| matches!(&local.standing, MembershipState::Error(why) if why.contains("not erased yet"));
+        |local: &NodeStatus| matches!(&local.membership, MembershipState::Error(why) if why.contains("not erased yet"));
     machine.is("reporting that something is not erased", resists).await;
     assert!(!left.keeps_nothing());
     assert_eq!(fs::read_dir(left.dir.join("identity")).unwrap().count(), 0, "its keys are deleted");
     drop(held);
     let reason = MembershipState::Error("it was removed.".to_owned());
-    machine.is("reporting only the reason", |local| local.standing == reason).await;
+    machine.is("reporting only the reason", |local| local.membership == reason).await;
     assert!(left.keeps_nothing());
     assert_eq!(machine.join(b"", "127.0.0.1:1").await.unwrap_err().text, messages::ALREADY);
     machine.leave(false).await.unwrap();
@@ -93,12 +93,12 @@ async fn leaving_fails_until_everything_is_erased() {
     let refusal = machine.leave(false).await.unwrap_err();
     assert!(refusal.text.contains("in use by another agent"), "{}", refusal.text);
     let again =
-        |local: &NodeStatus| matches!(&local.standing, MembershipState::Error(why) if why.contains("swarm leave"));
+        |local: &NodeStatus| matches!(&local.membership, MembershipState::Error(why) if why.contains("swarm leave"));
     machine.is("asking for another `swarm leave`", again).await;
     assert!(Manifest::read(&left.dir).unwrap().is_some(), "the next start can finish it");
     drop(held);
     machine.leave(false).await.unwrap();
-    assert_eq!(machine.local.borrow().standing, MembershipState::Inactive);
+    assert_eq!(machine.local.borrow().membership, MembershipState::Inactive);
     assert!(left.keeps_nothing());
     assert_eq!(Manifest::read(&left.dir).unwrap(), None);
     machine.stop().await;
@@ -106,8 +106,10 @@ async fn leaving_fails_until_everything_is_erased() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_cannot_save_its_new_certificate_keeps_its_identity() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
-    let (at, with) = (scratch.path().join("m1"), scratch.path().join("w1"));
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
+    let at = scratch.path().join("m1");
+    let with = scratch.path().join("w1");
     let manager = Machine::start(&at, &clock).await;
     let worker = Machine::start(&with, &clock).await;
     let (remote, token) = manager.init().await;
@@ -122,7 +124,10 @@ async fn a_node_that_cannot_save_its_new_certificate_keeps_its_identity() {
     let obstacle = with.join("node.json.new");
     fs::create_dir(&obstacle).unwrap();
     worker.join(&token, &remote).await.unwrap_err();
-    let broken = |local: &NodeStatus| matches!(&local.standing, MembershipState::Error(why) if why.contains("start the daemon again"));
+    let broken = |local: &NodeStatus| match &local.membership {
+        MembershipState::Error(why) => why.contains("start the daemon again"),
+        _ => false,
+    };
     assert_eq!(worker.is("reporting what to do", broken).await.facts.node_id, joined.node_id);
     worker.stop().await;
 

@@ -1,15 +1,17 @@
-//! Tests certificates that have expired or are not valid yet: a manager issues its own, and a worker rejoins with a token
-//! and keeps its id.
+//! Tests certificates that have expired or are not valid yet: a manager issues its own, and a worker rejoins with a
+//! token and keeps its id.
 
-use super::super::messages;
 use super::*;
+use crate::messages;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_starts_after_its_certificates_have_expired() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
-    let (at, with) = (scratch.path().join("m1"), scratch.path().join("w1"));
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
+    let at = scratch.path().join("m1");
+    let with = scratch.path().join("w1");
     let manager = Machine::start(&at, &clock).await;
     let worker = Machine::start(&with, &clock).await;
     let (remote, token) = manager.init().await;
@@ -27,7 +29,10 @@ async fn a_cluster_starts_after_its_certificates_have_expired() {
     manager.sees("its new certificate is recorded", recorded).await;
 
     let worker = Machine::start(&with, &clock).await;
-    let expired = |local: &NodeStatus| matches!(&local.standing, MembershipState::Error(why) if why.starts_with(messages::EXPIRED));
+    let expired = |local: &NodeStatus| match &local.membership {
+        MembershipState::Error(why) => why.starts_with(messages::EXPIRED),
+        _ => false,
+    };
     worker.is("reporting that its certificate has expired", expired).await;
     let back = worker.join(&token, &remote).await.unwrap();
     assert_eq!(back.node_id, joined.node_id, "the node keeps its id");
@@ -40,8 +45,10 @@ async fn a_cluster_starts_after_its_certificates_have_expired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_from_a_clock_that_was_ahead_are_replaced() {
     for is_restarted in [false, true] {
-        let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
-        let (at, with) = (scratch.path().join("m1"), scratch.path().join("w1"));
+        let scratch = tempfile::tempdir().unwrap();
+        let clock = clock();
+        let at = scratch.path().join("m1");
+        let with = scratch.path().join("w1");
         let mut manager = Machine::start(&at, &clock).await;
         let worker = Machine::start(&with, &clock).await;
         let (remote, token) = manager.init().await;
@@ -75,8 +82,10 @@ async fn certificates_from_a_clock_that_was_ahead_are_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_rejoins_only_its_own_cluster() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
-    let (at, with) = (scratch.path().join("m1"), scratch.path().join("w1"));
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
+    let at = scratch.path().join("m1");
+    let with = scratch.path().join("w1");
     let manager = Machine::start(&at, &clock).await;
     let other = Machine::start(&scratch.path().join("m2"), &clock).await;
     let worker = Machine::start(&with, &clock).await;
@@ -96,8 +105,10 @@ async fn a_node_rejoins_only_its_own_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_is_renewed_before_it_expires() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
-    let (at, with) = (scratch.path().join("m1"), scratch.path().join("w1"));
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
+    let at = scratch.path().join("m1");
+    let with = scratch.path().join("w1");
     let manager = Machine::start(&at, &clock).await;
     let worker = Machine::start(&with, &clock).await;
     let (remote, token) = manager.init().await;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use super::super::manifest::{Manifest, NodeRole, Phase};
 use super::*;
+use crate::files::manifest::{Manifest, NodeRole, Phase};
 
 /// Sets the phase in a manifest to the one that a crash would have left.
 fn halfway(dir: &Path, phase: Phase) {
@@ -13,21 +13,23 @@ fn halfway(dir: &Path, phase: Phase) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unfinished_cluster_is_deleted() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     machine.init().await;
     machine.stop().await;
     halfway(&dir, Phase::Founding);
     let machine = Machine::start(&dir, &clock).await;
-    assert_eq!(machine.local.borrow().standing, MembershipState::Inactive);
+    assert_eq!(machine.local.borrow().membership, MembershipState::Inactive);
     machine.init().await;
     machine.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_join_is_finished_if_the_certificate_was_saved() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let manager = Machine::start(&scratch.path().join("m1"), &clock).await;
     let (remote, token) = manager.init().await;
     let dir = scratch.path().join("w1");
@@ -44,7 +46,8 @@ async fn an_interrupted_join_is_finished_if_the_certificate_was_saved() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_join_is_for_the_same_node() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("w1");
     let key = || home(&dir).joining_key(&OsRandom).unwrap().key_fingerprint;
     let first = key();
@@ -52,14 +55,15 @@ async fn a_repeated_join_is_for_the_same_node() {
     let manifest = Manifest::new(Phase::Joining, "c1".into(), "n1".into(), NodeRole::Worker);
     manifest.write(&dir).unwrap();
     let worker = Machine::start(&dir, &clock).await;
-    assert_eq!(worker.local.borrow().standing, MembershipState::Inactive);
+    assert_eq!(worker.local.borrow().membership, MembershipState::Inactive);
     worker.stop().await;
     assert_eq!(key(), first, "the manager recognizes the node by its key");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_force_new_cluster_is_finished() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let survivor = Machine::start(&dir, &clock).await;
     let lost = Machine::start(&scratch.path().join("m2"), &clock).await;
@@ -77,7 +81,8 @@ async fn an_interrupted_force_new_cluster_is_finished() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_does_not_overwrite_the_data_of_another_node() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     machine.init().await;

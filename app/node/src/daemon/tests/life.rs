@@ -2,12 +2,13 @@
 
 use tonic::Code;
 
-use super::super::messages;
 use super::*;
+use crate::messages;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_requests_get_dockers_messages() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let manager = Machine::start(&scratch.path().join("m1"), &clock).await;
     assert_eq!(manager.leave(false).await.unwrap_err().text, messages::NOT_PART);
     assert_eq!(manager.nodes().await.unwrap_err().to_string(), messages::NOT_INITIALISED);
@@ -26,7 +27,7 @@ async fn refused_requests_get_dockers_messages() {
     let last = manager.leave(false).await.unwrap_err();
     assert!(last.text.contains("Removing the last manager erases all current state"), "{}", last.text);
     manager.leave(true).await.unwrap();
-    assert_eq!(manager.local.borrow().standing, MembershipState::Inactive);
+    assert_eq!(manager.local.borrow().membership, MembershipState::Inactive);
     let refusal = manager.join(&token, "127.0.0.1:1").await.unwrap_err();
     assert_eq!(refusal.code, Code::Unavailable, "{}", refusal.text);
     manager.init().await;

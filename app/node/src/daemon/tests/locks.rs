@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use tokio_stream::StreamExt as _;
 use tonic::Code;
 
-use super::super::manifest::NodeRole;
-use super::super::messages;
-use super::super::requests::Restore;
 use super::*;
+use crate::files::manifest;
+use crate::files::manifest::NodeRole;
+use crate::messages;
+use crate::requests::Restore;
 
 impl Machine {
     /// Creates a cluster with autolock. Returns its address and its unlock key.
@@ -30,7 +31,7 @@ impl Machine {
     }
 
     async fn is_locked(&self) {
-        self.is("locked", |local| local.standing == MembershipState::Locked).await;
+        self.is("locked", |local| local.membership == MembershipState::Locked).await;
     }
 
     /// Confirms the unlock key. From now on the managers' disks need it.
@@ -110,7 +111,8 @@ async fn renewed(machine: &Machine, before: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_created_with_autolock_needs_its_unlock_key() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     let (_, key) = machine.init_locked().await;
@@ -148,7 +150,8 @@ async fn a_cluster_created_with_autolock_needs_its_unlock_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn turning_autolock_on_leaves_no_key_in_clear_and_replaces_the_node_key() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     machine.init().await;
@@ -187,7 +190,8 @@ async fn turning_autolock_on_leaves_no_key_in_clear_and_replaces_the_node_key() 
 /// A keyring file is replaced and the old one overwritten. A concurrent read can return the overwritten file.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_can_be_locked_while_its_keyring_is_being_replaced() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     let (_, key) = machine.init_locked().await;
@@ -214,7 +218,8 @@ async fn a_manager_can_be_locked_while_its_keyring_is_being_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promoted_node_never_has_its_key_in_clear() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("w1");
     let manager = Machine::start(&scratch.path().join("m1"), &clock).await;
     let node = Machine::start(&dir, &clock).await;
@@ -226,7 +231,7 @@ async fn a_promoted_node_never_has_its_key_in_clear() {
 
     manager.set_role(&id, v1::Role::Manager).await;
     let is_manager =
-        |local: &NodeStatus| local.role == Some(NodeRole::Manager) && local.standing == MembershipState::Active;
+        |local: &NodeStatus| local.role == Some(NodeRole::Manager) && local.membership == MembershipState::Active;
     node.is("a manager that votes", is_manager).await;
     assert_no_key_in_clear(&dir);
     node.stop().await;
@@ -241,7 +246,7 @@ async fn a_promoted_node_never_has_its_key_in_clear() {
     manager.sees("both managers answer", both).await;
     manager.set_role(&id, v1::Role::Worker).await;
     let is_worker =
-        |local: &NodeStatus| local.role == Some(NodeRole::Worker) && local.standing == MembershipState::Active;
+        |local: &NodeStatus| local.role == Some(NodeRole::Worker) && local.membership == MembershipState::Active;
     node.is("a worker", is_worker).await;
     assert!(has_key_in_clear(&dir) && !dir.join("identity/key.sealed").exists());
     assert_eq!(fs::read_dir(dir.join("manager")).unwrap().count(), 0, "its keyring was deleted");
@@ -254,7 +259,8 @@ async fn a_promoted_node_never_has_its_key_in_clear() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_joins_as_a_manager_encrypts_and_replaces_its_key() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m2");
     let first = Machine::start(&scratch.path().join("m1"), &clock).await;
     let second = Machine::start(&dir, &clock).await;
@@ -287,7 +293,8 @@ async fn a_node_that_joins_as_a_manager_encrypts_and_replaces_its_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_is_unlocked_with_its_systemd_credential() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     let (_, key) = machine.init_locked().await;
@@ -304,16 +311,17 @@ async fn a_manager_is_unlocked_with_its_systemd_credential() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_force_new_cluster_is_finished_after_the_unlock() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     let (_, key) = machine.init_locked().await;
     machine.create_secret("kept").await;
     machine.stop().await;
     // Simulates a crash during `--force-new-cluster`.
-    let manifest = super::super::manifest::Manifest::read(&dir).unwrap().unwrap();
-    let phase = super::super::manifest::Phase::Refounding;
-    super::super::manifest::Manifest { phase, ..manifest }.write(&dir).unwrap();
+    let stored = manifest::Manifest::read(&dir).unwrap().unwrap();
+    let phase = manifest::Phase::Refounding;
+    manifest::Manifest { phase, ..stored }.write(&dir).unwrap();
     let machine = Machine::start(&dir, &clock).await;
     machine.is_locked().await;
     machine.unlock(&key).await.unwrap();
@@ -327,7 +335,8 @@ async fn an_interrupted_force_new_cluster_is_finished_after_the_unlock() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_restored_from_a_backup_keeps_autolock() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let old = Machine::start(&scratch.path().join("m1"), &clock).await;
     let (_, key) = old.init_locked().await;
     old.create_secret("kept").await;
@@ -345,7 +354,7 @@ async fn a_cluster_restored_from_a_backup_keeps_autolock() {
         new.order(|reply| DaemonRequest::Restore(restore, system(), reply))
     };
     assert!(restore(Some(v1::Confidential::new(b"another passphrase".to_vec()))).await.is_err());
-    assert_eq!(new.local.borrow().standing, MembershipState::Inactive);
+    assert_eq!(new.local.borrow().membership, MembershipState::Inactive);
     assert_eq!(restore(passphrase()).await.unwrap().secrets, 1);
     assert_eq!(new.is_active().await.facts.cluster_id, cluster, "it is the same cluster");
     assert_no_key_in_clear(&dir);
@@ -360,14 +369,15 @@ async fn a_cluster_restored_from_a_backup_keeps_autolock() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_locked_manager_can_leave_with_force_and_no_files_remain() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let dir = scratch.path().join("m1");
     let machine = Machine::start(&dir, &clock).await;
     machine.init_locked().await;
     machine.close().await.unwrap();
     machine.is_locked().await;
     machine.leave(true).await.unwrap();
-    assert_eq!(machine.local.borrow().standing, MembershipState::Inactive);
+    assert_eq!(machine.local.borrow().membership, MembershipState::Inactive);
     assert_eq!(fs::read_dir(dir.join("manager")).unwrap().count(), 0);
     machine.init().await;
     machine.stop().await;

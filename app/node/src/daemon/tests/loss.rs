@@ -4,7 +4,8 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_surviving_manager_continues_alone_at_a_new_address() {
-    let (scratch, clock) = (tempfile::tempdir().unwrap(), clock());
+    let scratch = tempfile::tempdir().unwrap();
+    let clock = clock();
     let survivor = Machine::start(&scratch.path().join("m1"), &clock).await;
     let lost = Machine::start(&scratch.path().join("m2"), &clock).await;
     let (remote, _) = survivor.init().await;

@@ -18,16 +18,16 @@ use wardroom_ca::{Clock, ManualClock, SystemClock};
 use wardroom_keys::{OsRandom, SecretBytes};
 use wardroom_manager::Timing;
 
-use super::node_status::{MembershipState, NodeStatus};
-use super::requests::DaemonRequest;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::{RunningNode, Supervisor};
-use crate::embedded::faults::Faults;
-use crate::embedded::{create_cluster, in_process_client};
+use crate::embedded::in_process_client;
+use crate::faults::Faults;
 use crate::initial_state::system;
-use crate::local_server::LocalServer;
+use crate::node_status::{MembershipState, NodeStatus};
 use crate::refusal::{Refusal, Reply};
+use crate::requests::DaemonRequest;
+use crate::server::local_server::LocalServer;
 use crate::unlocking::Locks;
 
 /// Far longer than any successful step takes.
@@ -47,7 +47,7 @@ fn clock() -> Arc<ManualClock> {
 }
 
 fn address() -> String {
-    create_cluster::free_address(&OsRandom, &[]).unwrap()
+    harness::ports::reserved_address()
 }
 
 fn home(dir: &Path) -> StateDir {
@@ -75,6 +75,7 @@ impl Machine {
             timing: Timing::fast(),
             faults: Faults::default(),
             locks: locks.clone(),
+            is_embedded: false,
         };
         let supervisor = Supervisor::new(environment, home(dir));
         let (client, connections) = in_process_client::open("machine".to_owned());
@@ -121,7 +122,7 @@ impl Machine {
     }
 
     async fn is_active(&self) -> NodeStatus {
-        self.is("active", |local| local.standing == MembershipState::Active).await
+        self.is("active", |local| local.membership == MembershipState::Active).await
     }
 
     /// Returns this manager's join token for a role.

@@ -41,7 +41,8 @@ impl Machine {
     }
 
     pub(crate) fn open_on(&self, disk: Arc<dyn Disk>) -> Result<(Log, Option<Cut>), RecoverError> {
-        let (identity, keyring) = (self.identity.clone(), Arc::clone(&self.keyring));
+        let identity = self.identity.clone();
+        let keyring = Arc::clone(&self.keyring);
         Log::open(disk, identity, keyring, Arc::clone(&self.random) as _, self.options)
     }
 
@@ -120,7 +121,8 @@ pub(crate) fn save(snapshots: &Snapshots, meta: &[u8], data: &[u8]) -> Result<u6
 
 pub(crate) fn newest(snapshots: &Snapshots) -> Result<Option<Snapshot>, SnapshotError> {
     let read = |found: SnapshotReader| {
-        let (meta, bytes) = (found.meta.clone(), found.bytes);
+        let meta = found.meta.clone();
+        let bytes = found.bytes;
         let checked = found.check();
         let data = found.read_all();
         assert_eq!(checked.is_ok(), data.is_ok());

@@ -3,9 +3,9 @@
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
-use wardroom_state::cluster::Cluster;
-use wardroom_state::keys::{FIRST_UNLOCK_KEY, ManagerKeys};
-use wardroom_state::node::{Node, NodeState};
+use wardroom_state::model::cluster::Cluster;
+use wardroom_state::model::keys::{FIRST_UNLOCK_KEY, ManagerKeys};
+use wardroom_state::model::node::{Node, NodeState};
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::{Health, Plan, check, counted, parts_of_keys, step};
@@ -24,13 +24,13 @@ pub(crate) fn cluster_update(
         if on { turn_on(&mut plan, &managers) } else { turn_off(&mut plan, state, &managers) }
     }
     if let Some(refuse) = request.refuse_env.filter(|refuse| *refuse != cluster.refuse_env) {
-        let word = if refuse { "refused" } else { "allowed" };
-        let detail = format!("{word} from now on; running tasks keep theirs");
+        let policy = if refuse { "refused" } else { "allowed" };
+        let detail = format!("{policy} from now on; running tasks keep theirs");
         plan.step(PlanAction::Swap, "secrets in environments", detail);
     }
     if let Some(allowed) = request.operators_on_managers.filter(|allowed| *allowed != state.operators_on_managers()) {
-        let word = if allowed { "allowed" } else { "refused" };
-        let detail = format!("{word} from now on; existing services stay where they are");
+        let policy = if allowed { "allowed" } else { "refused" };
+        let detail = format!("{policy} from now on; existing services stay where they are");
         plan.step(PlanAction::Swap, "operators' programs on managers", detail);
     }
     if let Some(refuse) = request.refuse_runners.filter(|refuse| *refuse != state.refuses_runners()) {
@@ -38,6 +38,11 @@ pub(crate) fn cluster_update(
         let detail =
             if refuse { format!("refused from now on; {running} end") } else { "allowed from now on".to_owned() };
         plan.step(PlanAction::Swap, "runners", detail);
+    }
+    if let Some(allowed) = request.group_admins.filter(|allowed| *allowed == state.teams().refuses_group_admins) {
+        let role = if allowed { "are admins" } else { "are refused" };
+        let detail = format!("{role} from now on, unless an operator names them; root stays an admin");
+        plan.step(PlanAction::Swap, "users of the socket's group", detail);
     }
     if request.old_cluster_gone && state.outside_held_since_ms().is_some() {
         let detail = "change logins again; programs of the old cluster would lose theirs";
@@ -69,8 +74,8 @@ fn numbers(cluster: &Cluster, request: &v1::UpdateClusterRequest) -> Vec<v1::Pla
         ("task history", count(history, u64::from(cluster.task_history))),
         ("snapshot every", count(request.snapshot_every, cluster.snapshot_every)),
     ];
-    let changed = settings.into_iter().filter_map(|(name, words)| {
-        let (before, after) = words.filter(|(before, after)| before != after)?;
+    let changed = settings.into_iter().filter_map(|(name, texts)| {
+        let (before, after) = texts.filter(|(before, after)| before != after)?;
         Some(step(PlanAction::Swap, name, format!("{before} -> {after}")))
     });
     changed.collect()
@@ -86,7 +91,7 @@ fn turn_on(plan: &mut Plan, managers: &Managers<'_>) {
 
 fn turn_off(plan: &mut Plan, state: &State, managers: &Managers<'_>) {
     let kept = state.keys().kept_unlock_key().0;
-    let detail = format!("epoch {kept} stays, and every manager stores it on its disk unencrypted");
+    let detail = format!("number {kept} stays, and every manager stores it on its disk unencrypted");
     plan.step(PlanAction::Keep, "unlock key", detail);
     plan.0.steps.extend(managers.still_locked());
     plan.0.checks.push(managers.check());
@@ -167,10 +172,11 @@ pub(crate) fn unlock_key_rotation(state: &State, health: &Health) -> Result<Plan
 
 pub(crate) fn dek_rotation(state: &State, health: &Health) -> Result<Plan, Failure> {
     state.cluster().ok_or(Refusal::NotBootstrapped)?;
-    let (mut plan, managers) = (Plan::new(state, health), Managers::of(state, health));
+    let mut plan = Plan::new(state, health);
+    let managers = Managers::of(state, health);
     managers.fresh_deks(&mut plan);
     let detail = "each is destroyed with the last log segment and snapshot that it encrypts";
-    plan.step(PlanAction::Destroy, "old DEKs", detail);
+    plan.step(PlanAction::Destroy, "old disk keys", detail);
     Ok(managers.complete(plan, "rotate DEK"))
 }
 
@@ -200,7 +206,7 @@ impl<'a> Managers<'a> {
     /// Steps for a new unlock key, when autolock is turned on or the key is rotated.
     pub(super) fn new_unlock_key(&self, plan: &mut Plan) {
         let epoch = self.state.keys().unlock_epoch().saturating_add(1);
-        let detail = format!("epoch {epoch}; no disk changes until an operator has read and confirmed it");
+        let detail = format!("number {epoch}; no disk changes until an operator has read and confirmed it");
         plan.step(PlanAction::Create, "unlock key", detail);
         if !self.answering.is_empty() {
             let detail = format!("then encrypt their keys with it: {}", hostnames(&self.answering).join(", "));
@@ -212,7 +218,7 @@ impl<'a> Managers<'a> {
     pub(super) fn fresh_deks(&self, plan: &mut Plan) {
         if !self.answering.is_empty() {
             let names = hostnames(&self.answering).join(", ");
-            let detail = format!("each continue with a new DEK and destroy the old one: {names}");
+            let detail = format!("each continue with a new disk key and destroy the old one: {names}");
             plan.step(PlanAction::Swap, counted(self.answering.len(), "manager"), detail);
         }
         for node in &self.down {
@@ -226,18 +232,18 @@ impl<'a> Managers<'a> {
         if self.down.is_empty() {
             return check(CheckLevel::Ok, "every manager answers");
         }
-        let words: Vec<String> = self.down.iter().map(|node| self.down_words(node)).collect();
-        check(CheckLevel::Warn, words.join("; "))
+        let texts: Vec<String> = self.down.iter().map(|node| self.describe_down(node)).collect();
+        check(CheckLevel::Warn, texts.join("; "))
     }
 
-    fn down_words(&self, node: &Node) -> String {
+    fn describe_down(&self, node: &Node) -> String {
         let hostname = &node.hostname;
-        match self.told(node) {
+        match self.reported_keys(node) {
             Some(keys) if !keys.locks => {
                 format!("{hostname} is down: it starts without an unlock key, and gets the new keys then")
             }
             Some(keys) => {
-                format!("{hostname} is down: it needs the unlock key of epoch {} to start", keys.kek_epoch)
+                format!("{hostname} is down: it needs unlock key number {} to start", keys.kek_epoch)
             }
             None => format!("{hostname} is down: if it was locked, it needs its last unlock key to start"),
         }
@@ -246,19 +252,19 @@ impl<'a> Managers<'a> {
     /// Steps for the managers that are down and stay locked after this change.
     pub(super) fn still_locked(&self) -> Vec<v1::PlanStep> {
         let (kept, _) = self.state.keys().kept_unlock_key();
-        let needs = |node: &Node| match self.told(node) {
+        let needs = |node: &Node| match self.reported_keys(node) {
             Some(keys) => keys.locks.then_some(keys.kek_epoch),
             None => (kept > FIRST_UNLOCK_KEY).then_some(kept),
         };
         let stays = self.down.iter().filter_map(|node| {
             let epoch = needs(node)?;
-            let detail = format!("is down and stays locked: unlock it with the key of epoch {epoch} when it starts");
+            let detail = format!("is down and stays locked: unlock it with key number {epoch} when it starts");
             Some(step(PlanAction::Keep, format!("manager {}", node.hostname), detail))
         });
         stays.collect()
     }
 
-    fn told(&self, node: &Node) -> Option<&ManagerKeys> {
+    fn reported_keys(&self, node: &Node) -> Option<&ManagerKeys> {
         self.state.keys().managers.get(&node.id)
     }
 }

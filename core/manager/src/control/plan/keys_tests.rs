@@ -5,8 +5,8 @@
 
 use wardroom_api::v1::{self, CheckLevel, Plan as Wire, PlanAction};
 use wardroom_state::command::{Command, NewUnlockKey};
-use wardroom_state::ids::SecretId;
-use wardroom_state::keys::ManagerKeys;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::keys::ManagerKeys;
 
 use super::*;
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
@@ -19,17 +19,17 @@ fn health(silent: &[&str]) -> Health {
     }
 }
 
-fn lock(scene: &mut TestCluster, epoch: u32) {
-    scene.apply(Command::SetLock {
+fn lock(cluster: &mut TestCluster, epoch: u32) {
+    cluster.apply(Command::SetLock {
         autolock: true,
         unlock_key: Some(NewUnlockKey { epoch, check: [1; 4], sealed: vec![1; 40].into() }),
         expected: None,
     });
-    scene.apply(Command::KeepUnlockKey { epoch });
+    cluster.apply(Command::KeepUnlockKey { epoch });
 }
 
-fn told(scene: &mut TestCluster, name: &str, kek_epoch: u32, locks: bool) {
-    scene.apply(Command::RecordKeys {
+fn report_keys(cluster: &mut TestCluster, name: &str, kek_epoch: u32, locks: bool) {
+    cluster.apply(Command::RecordKeys {
         node: node_id(name),
         keys: ManagerKeys {
             kek_epoch,
@@ -43,9 +43,9 @@ fn told(scene: &mut TestCluster, name: &str, kek_epoch: u32, locks: bool) {
     });
 }
 
-fn update(scene: &TestCluster, on: bool, silent: &[&str]) -> Wire {
+fn update(cluster: &TestCluster, on: bool, silent: &[&str]) -> Wire {
     let request = v1::UpdateClusterRequest { autolock: Some(on), ..Default::default() };
-    cluster_update(&scene.state, &request, &health(silent)).unwrap().0
+    cluster_update(&cluster.state, &request, &health(silent)).unwrap().0
 }
 
 fn steps(plan: &Wire) -> Vec<(PlanAction, &str)> {
@@ -60,24 +60,24 @@ fn texts(plan: &Wire, level: CheckLevel) -> String {
 
 #[test]
 fn turning_autolock_on_encrypts_all_keys_again() {
-    let scene = TestCluster::with_managers(3);
-    let plan = update(&scene, true, &[]);
+    let cluster = TestCluster::with_managers(3);
+    let plan = update(&cluster, true, &[]);
     let wanted =
         [(PlanAction::Create, "unlock key"), (PlanAction::Swap, "3 managers"), (PlanAction::Swap, "3 managers")];
     assert_eq!(steps(&plan), wanted);
     assert!(plan.runnable);
-    assert!(plan.steps[0].detail.starts_with("epoch 2; "), "{:?}", plan.steps[0]);
+    assert!(plan.steps[0].detail.starts_with("number 2; "), "{:?}", plan.steps[0]);
     assert!(texts(&plan, CheckLevel::Warn).contains("stays locked until an operator unlocks it"));
 }
 
 #[test]
 fn a_rotation_lists_managers_that_are_down_and_the_keys_they_need() {
-    let mut scene = TestCluster::with_managers(3);
-    let blocked = unlock_key_rotation(&scene.state, &health(&[])).unwrap();
+    let mut cluster = TestCluster::with_managers(3);
+    let blocked = unlock_key_rotation(&cluster.state, &health(&[])).unwrap();
     assert_eq!(blocked.check_runnable().unwrap_err().to_string(), "cannot rotate because autolock is not turned on");
-    lock(&mut scene, 2);
-    told(&mut scene, "m3", 2, true);
-    let plan = unlock_key_rotation(&scene.state, &health(&["m3"])).unwrap().0;
+    lock(&mut cluster, 2);
+    report_keys(&mut cluster, "m3", 2, true);
+    let plan = unlock_key_rotation(&cluster.state, &health(&["m3"])).unwrap().0;
     let wanted = [
         (PlanAction::Create, "unlock key"),
         (PlanAction::Swap, "2 managers"),
@@ -88,36 +88,36 @@ fn a_rotation_lists_managers_that_are_down_and_the_keys_they_need() {
     assert!(plan.runnable, "a rotation does not wait for a manager that is down");
     assert_eq!((plan.stays.as_slice(), plan.arrives.len()), (&["host-m3".to_owned()][..], 2));
     let warned = texts(&plan, CheckLevel::Warn);
-    assert!(warned.contains("host-m3 is down: it needs the unlock key of epoch 2 to start"), "{warned}");
+    assert!(warned.contains("host-m3 is down: it needs unlock key number 2 to start"), "{warned}");
     assert!(warned.contains("earlier backups can still be opened"), "{warned}");
 }
 
 #[test]
 fn turning_autolock_off_does_not_unlock_managers_that_are_down() {
-    let mut scene = TestCluster::with_managers(3);
-    let nothing = update(&scene, false, &[]);
+    let mut cluster = TestCluster::with_managers(3);
+    let nothing = update(&cluster, false, &[]);
     assert_eq!(steps(&nothing), [(PlanAction::Keep, "the cluster")]);
-    lock(&mut scene, 2);
-    told(&mut scene, "m3", 2, true);
-    let plan = update(&scene, false, &["m3"]);
+    lock(&mut cluster, 2);
+    report_keys(&mut cluster, "m3", 2, true);
+    let plan = update(&cluster, false, &["m3"]);
     let wanted = [(PlanAction::Keep, "unlock key"), (PlanAction::Keep, "manager host-m3")];
     assert_eq!(steps(&plan), wanted);
-    assert!(plan.steps[1].detail.contains("with the key of epoch 2"), "{:?}", plan.steps[1]);
+    assert!(plan.steps[1].detail.contains("with key number 2"), "{:?}", plan.steps[1]);
     assert!(texts(&plan, CheckLevel::Warn).contains("can read everything on it"));
-    told(&mut scene, "m3", 1, false);
-    assert_eq!(steps(&update(&scene, false, &["m3"])), wanted[..1]);
-    assert!(texts(&update(&scene, false, &["m3"]), CheckLevel::Warn).contains("starts without an unlock key"));
+    report_keys(&mut cluster, "m3", 1, false);
+    assert_eq!(steps(&update(&cluster, false, &["m3"])), wanted[..1]);
+    assert!(texts(&update(&cluster, false, &["m3"]), CheckLevel::Warn).contains("starts without an unlock key"));
 }
 
 #[test]
 fn a_shred_also_destroys_old_records_but_no_backups() {
-    let mut scene = TestCluster::with_managers(2);
-    scene.secret("db");
-    let shred = |scene: &TestCluster, silent: &[&str]| {
-        let secret = &scene.state.secrets()[&SecretId::new("db")];
-        revocation(&scene.state, secret, None, true, &health(silent)).unwrap().0
+    let mut cluster = TestCluster::with_managers(2);
+    cluster.secret("db");
+    let shred = |cluster: &TestCluster, silent: &[&str]| {
+        let secret = &cluster.state.secrets()[&SecretId::new("db")];
+        revocation(&cluster.state, secret, None, true, &health(silent)).unwrap().0
     };
-    let plan = shred(&scene, &["m2"]);
+    let plan = shred(&cluster, &["m2"]);
     let wanted = [
         (PlanAction::Destroy, "version 1"),
         (PlanAction::Swap, "1 manager"),
@@ -126,32 +126,32 @@ fn a_shred_also_destroys_old_records_but_no_backups() {
     ];
     assert_eq!(steps(&plan), wanted);
     assert!(texts(&plan, CheckLevel::Warn).contains("earlier backups still contain the value"));
-    scene.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: None, expected: None });
+    cluster.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: None, expected: None });
     // The secret was revoked before, but its old records still exist.
-    assert!(shred(&scene, &[]).runnable);
+    assert!(shred(&cluster, &[]).runnable);
 }
 
 #[test]
 fn a_plan_is_bound_to_the_keys_and_the_managers() {
-    let mut scene = TestCluster::with_managers(2);
-    let basis = |scene: &TestCluster| dek_rotation(&scene.state, &health(&[])).unwrap().0.basis;
-    let first = basis(&scene);
-    assert_eq!(basis(&scene), first);
-    scene.secret("unrelated");
-    assert_eq!(basis(&scene), first);
-    scene.apply(Command::OrderDek);
-    let ordered = basis(&scene);
+    let mut cluster = TestCluster::with_managers(2);
+    let basis = |cluster: &TestCluster| dek_rotation(&cluster.state, &health(&[])).unwrap().0.basis;
+    let first = basis(&cluster);
+    assert_eq!(basis(&cluster), first);
+    cluster.secret("unrelated");
+    assert_eq!(basis(&cluster), first);
+    cluster.apply(Command::OrderDek);
+    let ordered = basis(&cluster);
     assert_ne!(ordered, first);
-    lock(&mut scene, 2);
-    assert_ne!(basis(&scene), ordered);
-    assert_ne!(update(&scene, false, &[]).basis, update(&scene, true, &[]).basis);
+    lock(&mut cluster, 2);
+    assert_ne!(basis(&cluster), ordered);
+    assert_ne!(update(&cluster, false, &[]).basis, update(&cluster, true, &[]).basis);
 }
 
 #[test]
 fn only_changed_settings_are_listed() {
-    let scene = TestCluster::with_managers(1);
+    let cluster = TestCluster::with_managers(1);
     let request = v1::UpdateClusterRequest { heartbeat_ms: Some(2_000), task_history: Some(5), ..Default::default() };
-    let plan = cluster_update(&scene.state, &request, &health(&[])).unwrap().0;
+    let plan = cluster_update(&cluster.state, &request, &health(&[])).unwrap().0;
     assert_eq!(steps(&plan), [(PlanAction::Swap, "heartbeat")]);
     assert_eq!(plan.steps[0].detail, "5000 ms -> 2000 ms");
 }

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use wardroom_api::v1::{CheckLevel, Plan as Wire, PlanAction};
 use wardroom_state::command::Command;
-use wardroom_state::constraint::Constraint;
-use wardroom_state::node::{Availability, Node, NodeState, Role};
-use wardroom_state::service::{Mode, OnChange};
+use wardroom_state::model::constraint::Constraint;
+use wardroom_state::model::node::{Availability, Node, NodeState, Role};
+use wardroom_state::model::service::{Mode, OnChange};
 
 use super::*;
 use crate::control::nodes::NodeChange;
@@ -22,26 +22,26 @@ fn health() -> Health {
 }
 
 /// `web` has two tasks and a secret, `everywhere` is global. Both run on `w1` and `w2`.
-fn scene() -> TestCluster {
-    let mut scene = TestCluster::with_workers(2);
-    scene.secret("db");
-    scene.service("web", Mode::Replicated(2), vec![TestCluster::grant("db", OnChange::Swap)]);
-    scene.service("everywhere", Mode::Global, Vec::new());
-    scene.schedule();
-    scene.workers_obey();
-    scene
+fn cluster() -> TestCluster {
+    let mut cluster = TestCluster::with_workers(2);
+    cluster.secret("db");
+    cluster.service("web", Mode::Replicated(2), vec![TestCluster::grant("db", OnChange::Swap)]);
+    cluster.service("everywhere", Mode::Global, Vec::new());
+    cluster.schedule();
+    cluster.run_workers();
+    cluster
 }
 
-fn node<'a>(scene: &'a TestCluster, name: &str) -> &'a Node {
-    &scene.state.nodes()[&node_id(name)]
+fn node<'a>(cluster: &'a TestCluster, name: &str) -> &'a Node {
+    &cluster.state.nodes()[&node_id(name)]
 }
 
-fn update(scene: &TestCluster, name: &str, change: &NodeChange) -> Wire {
-    node_update(&scene.state, node(scene, name), change, None, &health()).0
+fn update(cluster: &TestCluster, name: &str, change: &NodeChange) -> Wire {
+    node_update(&cluster.state, node(cluster, name), change, None, &health()).0
 }
 
-fn removal(scene: &TestCluster, name: &str, force: bool) -> Wire {
-    node_removal(&scene.state, node(scene, name), force, &health()).0
+fn removal(cluster: &TestCluster, name: &str, force: bool) -> Wire {
+    node_removal(&cluster.state, node(cluster, name), force, &health()).0
 }
 
 fn steps(plan: &Wire) -> Vec<(PlanAction, &str)> {
@@ -60,52 +60,52 @@ fn role(role: Role) -> NodeChange {
 
 #[test]
 fn a_drain_moves_tasks_where_possible_and_ends_the_others() {
-    let scene = scene();
+    let cluster = cluster();
     let drain = NodeChange { availability: Some(Availability::Drain), ..NOTHING };
-    let plan = update(&scene, "w1", &drain);
+    let plan = update(&cluster, "w1", &drain);
     let wanted =
         [(PlanAction::Cut, "node host-w1"), (PlanAction::Cut, "service everywhere"), (PlanAction::Move, "service web")];
     assert_eq!(steps(&plan), wanted);
     assert_eq!(plan.leaves, ["host-w1"]);
     assert!(plan.runnable);
     let pause = NodeChange { availability: Some(Availability::Pause), ..NOTHING };
-    assert_eq!(steps(&update(&scene, "w1", &pause)), [(PlanAction::Keep, "node host-w1")]);
-    assert_eq!(steps(&update(&scene, "w1", &NOTHING)), [(PlanAction::Keep, "node host-w1")]);
+    assert_eq!(steps(&update(&cluster, "w1", &pause)), [(PlanAction::Keep, "node host-w1")]);
+    assert_eq!(steps(&update(&cluster, "w1", &NOTHING)), [(PlanAction::Keep, "node host-w1")]);
 }
 
 #[test]
 fn draining_the_last_suitable_node_of_a_service_gives_a_warning() {
-    let mut scene = scene();
-    scene.availability("w2", Availability::Pause);
+    let mut cluster = cluster();
+    cluster.availability("w2", Availability::Pause);
     let drain = NodeChange { availability: Some(Availability::Drain), ..NOTHING };
-    let plan = update(&scene, "w1", &drain);
+    let plan = update(&cluster, "w1", &drain);
     assert!(texts(&plan, CheckLevel::Warn).contains("no other node is suitable for web now"));
     assert!(steps(&plan).contains(&(PlanAction::Cut, "service web")));
 }
 
 #[test]
 fn a_label_change_moves_tasks_whose_constraints_fail() {
-    let mut scene = scene();
+    let mut cluster = cluster();
     let zone = |zone: &str| BTreeMap::from([("zone".to_owned(), zone.to_owned())]);
-    scene.apply(Command::SetLabels { node: node_id("w1"), labels: zone("eu") });
-    scene.update("web", |spec| {
+    cluster.apply(Command::SetLabels { node: node_id("w1"), labels: zone("eu") });
+    cluster.update("web", |spec| {
         spec.constraints = vec![Constraint::parse("node.labels.zone!=us").unwrap()];
     });
     let relabel = |zone_name: &str| NodeChange { labels: Some(zone(zone_name)), ..NOTHING };
-    let moved = update(&scene, "w1", &relabel("us"));
+    let moved = update(&cluster, "w1", &relabel("us"));
     assert_eq!(steps(&moved), [(PlanAction::Swap, "node host-w1"), (PlanAction::Move, "service web")]);
     assert_eq!(moved.steps[0].detail, "labels zone=us");
-    assert_eq!(steps(&update(&scene, "w1", &relabel("fr"))), [(PlanAction::Swap, "node host-w1")]);
+    assert_eq!(steps(&update(&cluster, "w1", &relabel("fr"))), [(PlanAction::Swap, "node host-w1")]);
 }
 
 #[test]
 fn a_promotion_needs_an_address_and_shows_the_tolerated_losses() {
-    let mut scene = scene();
-    let refused = update(&scene, "w1", &role(Role::Manager));
+    let mut cluster = cluster();
+    let refused = update(&cluster, "w1", &role(Role::Manager));
     assert!(!refused.runnable);
     assert!(texts(&refused, CheckLevel::Blocked).contains("has no advertise address"));
-    scene.apply(Command::SetNodeAddress { node: node_id("w1"), address: "w1:2377".into() });
-    let plan = update(&scene, "w1", &role(Role::Manager));
+    cluster.apply(Command::SetNodeAddress { node: node_id("w1"), address: "w1:2377".into() });
+    let plan = update(&cluster, "w1", &role(Role::Manager));
     assert!(plan.runnable, "{:?}", plan.checks);
     assert_eq!(steps(&plan), [(PlanAction::Create, "manager host-w1")]);
     assert!(texts(&plan, CheckLevel::Ok).contains("1 manager -> 2: tolerates 0 lost"));
@@ -114,38 +114,39 @@ fn a_promotion_needs_an_address_and_shows_the_tolerated_losses() {
 
 #[test]
 fn a_demotion_is_refused_with_docker_s_text() {
-    let mut scene = scene();
-    let last = update(&scene, "m1", &role(Role::Worker));
+    let mut cluster = cluster();
+    let last = update(&cluster, "m1", &role(Role::Worker));
     assert_eq!(texts(&last, CheckLevel::Blocked), "attempting to demote the last manager of the swarm");
-    scene.apply(Command::SetDesiredRole { node: node_id("w1"), role: Role::Manager, raft_id: 9 });
-    let called_off = update(&scene, "w1", &role(Role::Worker));
+    cluster.apply(Command::SetDesiredRole { node: node_id("w1"), role: Role::Manager, raft_id: 9 });
+    let called_off = update(&cluster, "w1", &role(Role::Worker));
     assert!(called_off.runnable && called_off.steps[0].detail.contains("cancelled"));
-    scene.apply(Command::SetRole { node: node_id("w1"), role: Role::Manager, certificate: None });
+    cluster.apply(Command::SetRole { node: node_id("w1"), role: Role::Manager, certificate: None });
     let risk = QuorumRisk { left: 1, of: 2 };
-    let demoted = node_update(&scene.state, node(&scene, "m1"), &role(Role::Worker), Some(&risk), &health()).0;
+    let demoted = node_update(&cluster.state, node(&cluster, "m1"), &role(Role::Worker), Some(&risk), &health()).0;
     assert_eq!(
         texts(&demoted, CheckLevel::Blocked),
         "can't remove member from the raft: this would result in a loss of quorum"
     );
     assert!(texts(&demoted, CheckLevel::Warn).contains("1 of 2 other managers would answer"));
-    let fine = update(&scene, "m1", &role(Role::Worker));
+    let fine = update(&cluster, "m1", &role(Role::Worker));
     assert!(fine.runnable);
     assert!(texts(&fine, CheckLevel::Warn).contains("2 managers -> 1: tolerates 0 lost"));
 }
 
 #[test]
 fn a_removal_is_refused_with_docker_s_text() {
-    let mut scene = scene();
+    let mut cluster = cluster();
     let blocked = |plan: &Wire| texts(plan, CheckLevel::Blocked);
     assert_eq!(
-        blocked(&removal(&scene, "m1", true)),
-        "node host-m1 is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
+        blocked(&removal(&cluster, "m1", true)),
+        "node host-m1 is a cluster manager and is a member of the raft cluster. It must be demoted to worker before \
+         removal"
     );
-    assert_eq!(blocked(&removal(&scene, "w1", false)), "node host-w1 is not down and can't be removed");
-    let forced = removal(&scene, "w1", true);
+    assert_eq!(blocked(&removal(&cluster, "w1", false)), "node host-w1 is not down and can't be removed");
+    let forced = removal(&cluster, "w1", true);
     assert!(forced.runnable && texts(&forced, CheckLevel::Warn).contains("removed while it runs"));
-    scene.node_state("w1", NodeState::Down);
-    let plan = removal(&scene, "w1", false);
+    cluster.node_state("w1", NodeState::Down);
+    let plan = removal(&cluster, "w1", false);
     assert!(plan.runnable);
     assert_eq!(plan.stays, ["host-w1"], "the erasure of its file is never confirmed");
     assert!(texts(&plan, CheckLevel::Warn).contains("1 file on host-w1"));
@@ -156,29 +157,29 @@ fn a_removal_is_refused_with_docker_s_text() {
 
 #[test]
 fn a_plan_for_a_node_is_bound_to_the_node_and_the_request() {
-    let mut scene = scene();
-    let before = removal(&scene, "w1", false).basis;
-    assert_eq!(removal(&scene, "w1", false).basis, before);
-    assert_ne!(removal(&scene, "w1", true).basis, before);
-    assert_ne!(removal(&scene, "w2", false).basis, before);
-    scene.secret("unrelated");
-    assert_eq!(removal(&scene, "w1", false).basis, before);
-    scene.node_state("w1", NodeState::Down);
-    assert_ne!(removal(&scene, "w1", false).basis, before);
+    let mut cluster = cluster();
+    let before = removal(&cluster, "w1", false).basis;
+    assert_eq!(removal(&cluster, "w1", false).basis, before);
+    assert_ne!(removal(&cluster, "w1", true).basis, before);
+    assert_ne!(removal(&cluster, "w2", false).basis, before);
+    cluster.secret("unrelated");
+    assert_eq!(removal(&cluster, "w1", false).basis, before);
+    cluster.node_state("w1", NodeState::Down);
+    assert_ne!(removal(&cluster, "w1", false).basis, before);
 }
 
 #[test]
 fn a_root_rotation_lists_nodes_that_renew_and_nodes_that_keep_the_old_root() {
-    let mut scene = scene();
-    scene.node_state("w2", NodeState::Down);
-    let plan = root_rotation(&scene.state, 0, &health()).unwrap().0;
+    let mut cluster = cluster();
+    cluster.node_state("w2", NodeState::Down);
+    let plan = root_rotation(&cluster.state, 0, &health()).unwrap().0;
     assert!(plan.runnable);
     assert_eq!(plan.arrives, ["host-m1", "host-w1"]);
     assert_eq!(plan.stays, ["host-w2"]);
     assert!(steps(&plan).contains(&(PlanAction::Keep, "node host-w2")));
     assert!(texts(&plan, CheckLevel::Warn).contains("1 node is silent"));
-    scene.node_state("w2", NodeState::Ready);
-    let all = root_rotation(&scene.state, 0, &health()).unwrap().0;
+    cluster.node_state("w2", NodeState::Ready);
+    let all = root_rotation(&cluster.state, 0, &health()).unwrap().0;
     assert!(all.stays.is_empty() && texts(&all, CheckLevel::Ok).contains("every node answers"));
     assert!(root_rotation(&wardroom_state::State::default(), 0, &health()).is_err());
 }

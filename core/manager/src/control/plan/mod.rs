@@ -5,6 +5,7 @@
 
 mod cluster;
 mod nodes;
+mod open_copies;
 mod secrets;
 mod services;
 
@@ -12,18 +13,19 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::ids::{NodeId, SecretId};
-use wardroom_state::node::{Node, NodeState, Role};
-use wardroom_state::secret::Secret;
-use wardroom_state::service::Service;
-use wardroom_state::task::Task;
+use wardroom_state::model::ids::{NodeId, SecretId};
+use wardroom_state::model::node::{Node, NodeState, Role};
+use wardroom_state::model::secret::Secret;
+use wardroom_state::model::service::Service;
+use wardroom_state::model::task::Task;
 
 use crate::context::Context;
-use crate::peer::StatusEntry;
+use crate::status_table::StatusEntry;
 use crate::wire::error::Failure;
 
 pub(crate) use cluster::{cluster_update, dek_rotation, root_rotation, unlock_key_rotation};
 pub(crate) use nodes::{node_removal, node_update};
+pub(crate) use open_copies::write_off;
 pub(crate) use secrets::{RetentionRule, pruning, revocation, rotation};
 pub(crate) use services::{grants, update};
 
@@ -44,8 +46,8 @@ impl Plan {
         self.0.checks.push(check(level, text));
     }
 
-    /// Completes the plan with a hash of everything that it was made from. FNV-1a is equal on every manager and in every
-    /// build. It detects changes, but does not protect against forgery.
+    /// Completes the plan with a hash of everything that it was made from. FNV-1a is equal on every manager and in
+    /// every build. It detects changes, but does not protect against forgery.
     fn on_basis(mut self, subject: &str, parts: impl IntoIterator<Item = String>) -> Self {
         self.0.runnable = self.check_runnable().is_ok();
         let texts = std::iter::once(subject.to_owned()).chain(parts);
@@ -98,7 +100,7 @@ impl Health {
             named.unwrap_or(peer.node_id)
         });
         let table = context.managers.subscribe();
-        let lost = |(node, word): (&str, &StatusEntry)| matches!(word, StatusEntry::Lost(_)).then(|| node.to_owned());
+        let lost = |(node, entry): (&str, &StatusEntry)| matches!(entry, StatusEntry::Lost(_)).then(|| node.to_owned());
         let silent = table.borrow().since(0).filter_map(lost).collect();
         Self { leader, silent, confirmed }
     }
@@ -155,7 +157,8 @@ fn parts_of_node(state: &State, node: &Node) -> Vec<String> {
 /// What a change to the managers' keys depends on: the cluster, its managers, and the key changes ordered so far.
 fn parts_of_keys(state: &State) -> Vec<String> {
     let cluster = state.cluster().map_or(0, |cluster| cluster.version_index);
-    let (epoch, order) = (state.keys().unlock_epoch(), state.keys().last_order);
+    let epoch = state.keys().unlock_epoch();
+    let order = state.keys().last_order;
     [cluster.to_string(), epoch.to_string(), order.to_string()].into_iter().chain(manager_ids(state)).collect()
 }
 

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
-use wardroom_state::node::{Availability, Node, NodeState, Role, newest_format};
+use wardroom_state::model::node::{Availability, Node, NodeState, Role, newest_format};
+use wardroom_state::model::service::{Mode, Service};
+use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
-use wardroom_state::service::{Mode, Service};
-use wardroom_state::task::Task;
 
 use crate::control::nodes::NodeChange;
 use crate::control::plan::{Health, Plan, check, counted, parts_of_node, step};
 use crate::membership::QuorumRisk;
-use crate::reconcile::placement::satisfies;
+use crate::placement::satisfies;
 
 /// The same text as in Docker.
 const QUORUM_LOSS: &str = "can't remove member from the raft: this would result in a loss of quorum";
@@ -106,10 +106,14 @@ fn takes(state: &State, service: &Service, node: &Node) -> bool {
 }
 
 /// Tasks that have to leave the node, by service.
-fn leaving<'a>(state: &'a State, node: &Node, goes: impl Fn(&Service) -> bool) -> Vec<(&'a Service, Vec<&'a Task>)> {
+fn leaving<'a>(
+    state: &'a State,
+    node: &Node,
+    is_removed: impl Fn(&Service) -> bool,
+) -> Vec<(&'a Service, Vec<&'a Task>)> {
     let mut leaving: BTreeMap<&str, (&Service, Vec<&Task>)> = BTreeMap::new();
     for task in state.tasks_on(&node.id).filter(|task| task.is_placed_and_live()) {
-        if let Some(service) = state.services().get(&task.service).filter(|service| goes(service)) {
+        if let Some(service) = state.services().get(&task.service).filter(|service| is_removed(service)) {
             let entry = leaving.entry(service.spec.name.as_str());
             entry.or_insert_with(|| (service, Vec::new())).1.push(task);
         }
@@ -160,7 +164,7 @@ fn promotion(state: &State, node: &Node, plan: &mut Plan) {
     let detail = "gets a manager's certificate and the cluster's keys, copies the log, then votes";
     plan.step(PlanAction::Create, format!("manager {}", node.hostname), detail);
     let before = managers(state);
-    plan.0.checks.push(outlook(before, before + 1));
+    plan.0.checks.push(tolerance_check(before, before + 1));
     if (before + 1).is_multiple_of(2) {
         plan.check(CheckLevel::Warn, "an even number of managers tolerates no more losses than one manager fewer");
     }
@@ -195,7 +199,7 @@ fn demotion(state: &State, node: &Node, risk: Option<&QuorumRisk>, plan: &mut Pl
     plan.step(PlanAction::Cut, subject, detail);
     let before = managers(state);
     let others = before.saturating_sub(usize::from(node.desired_role == Role::Manager));
-    plan.0.checks.push(outlook(before, others));
+    plan.0.checks.push(tolerance_check(before, others));
     if others == 0 {
         plan.check(CheckLevel::Blocked, Refusal::LastManager.to_string());
     } else if let Some(risk) = risk {
@@ -211,7 +215,7 @@ fn tolerates(managers: usize) -> usize {
 }
 
 /// Describes the change as `3 managers -> 2: tolerates 0 lost`. Warns if fewer losses are tolerated than before.
-fn outlook(before: usize, after: usize) -> v1::PlanCheck {
+fn tolerance_check(before: usize, after: usize) -> v1::PlanCheck {
     let text = format!("{} -> {after}: tolerates {} lost", counted(before, "manager"), tolerates(after));
     let level = if tolerates(after) < tolerates(before) || after < before && tolerates(after) == 0 {
         CheckLevel::Warn
@@ -233,16 +237,17 @@ mod tests {
 
     #[test]
     fn fewer_managers_tolerate_fewer_losses() {
-        let words = |before, after| {
-            let check = outlook(before, after);
+        let check_for = |before, after| {
+            let check = tolerance_check(before, after);
             (check.level(), check.text)
         };
-        let (warn, ok) = (v1::CheckLevel::Warn, v1::CheckLevel::Ok);
-        assert_eq!(words(3, 2), (warn, "3 managers -> 2: tolerates 0 lost".into()));
-        assert_eq!(words(5, 4), (warn, "5 managers -> 4: tolerates 1 lost".into()));
-        assert_eq!(words(4, 3), (ok, "4 managers -> 3: tolerates 1 lost".into()));
-        assert_eq!(words(2, 1), (warn, "2 managers -> 1: tolerates 0 lost".into()));
-        assert_eq!(words(1, 2), (ok, "1 manager -> 2: tolerates 0 lost".into()));
-        assert_eq!(words(2, 3), (ok, "2 managers -> 3: tolerates 1 lost".into()));
+        let warn = v1::CheckLevel::Warn;
+        let ok = v1::CheckLevel::Ok;
+        assert_eq!(check_for(3, 2), (warn, "3 managers -> 2: tolerates 0 lost".into()));
+        assert_eq!(check_for(5, 4), (warn, "5 managers -> 4: tolerates 1 lost".into()));
+        assert_eq!(check_for(4, 3), (ok, "4 managers -> 3: tolerates 1 lost".into()));
+        assert_eq!(check_for(2, 1), (warn, "2 managers -> 1: tolerates 0 lost".into()));
+        assert_eq!(check_for(1, 2), (ok, "1 manager -> 2: tolerates 0 lost".into()));
+        assert_eq!(check_for(2, 3), (ok, "2 managers -> 3: tolerates 1 lost".into()));
     }
 }

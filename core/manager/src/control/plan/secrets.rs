@@ -2,20 +2,21 @@
 
 use std::collections::BTreeSet;
 
+use wardroom_api::USED_BEFORE;
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_state::ids::SecretId;
+use wardroom_state::State;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::{Secret, Version, VersionState};
+use wardroom_state::model::service::{Grant, OnChange, Service};
+use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
-use wardroom_state::secret::{Secret, Version, VersionState};
-use wardroom_state::service::{Grant, OnChange, Service};
-use wardroom_state::task::Task;
-use wardroom_state::{State, validate};
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::{
     Health, Holders, Plan, check, counted, hostnames, nodes_of, parts_of_secret, services, step, tasks,
 };
-use crate::control::sources::logins;
+use crate::sources::logins;
 use crate::wire::error::Failure;
 
 /// `fingerprint` is that of the new value, if the value is already known. With `erase_old`, the current version is
@@ -27,8 +28,7 @@ pub(crate) fn rotation(
     erase_old: bool,
     health: &Health,
 ) -> Result<Plan, Failure> {
-    let next = secret.versions.last_key_value().map_or(1, |(number, _)| number + 1);
-    let name = validate::version_name(&secret.name, next)?;
+    let (next, name) = state.next_version(secret)?;
     let mut plan = Plan::new(state, health);
     let detail = format!("{name} becomes the current version of {}", secret.name);
     plan.step(PlanAction::Create, format!("version {next}"), detail);
@@ -51,6 +51,8 @@ pub(crate) fn rotation(
 
     let holders = Holders::of(state, &secret.id, |version| Some(version) == secret.current);
     plan.0.checks.push(holders.check());
+    let is_erased = |version| erase_old && Some(version) == secret.current;
+    plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_erased));
     match followers {
         0 => plan.check(CheckLevel::Warn, "no service follows it, so no task gets the new version"),
         1 => plan.check(CheckLevel::Ok, "1 grant follows it"),
@@ -79,22 +81,22 @@ fn grant_step(state: &State, service: &Service, grant: &Grant) -> v1::PlanStep {
     let count = counted(running.len(), "task");
     match &grant.on_change {
         OnChange::Swap | OnChange::Auto => {
-            let pace = if services::is_checked(service) {
+            let speed = if services::is_checked(service) {
                 format!(", {}", services::in_place(&service.spec.update))
             } else {
                 String::new()
             };
-            let detail = format!("{} changes in place in {count}{on}{pace}", grant.target);
+            let detail = format!("{} changes in place in {count}{on}{speed}", grant.target);
             step(PlanAction::Swap, subject, detail)
         }
         OnChange::Signal(signal) => {
-            let pace = services::in_place(&service.spec.update);
-            let detail = format!("{} changes in place in {count}{on}, then {signal}, {pace}", grant.target);
+            let speed = services::in_place(&service.spec.update);
+            let detail = format!("{} changes in place in {count}{on}, then {signal}, {speed}", grant.target);
             step(PlanAction::Signal, subject, detail)
         }
         OnChange::Restart => {
-            let pace = services::replacing(&service.spec.update);
-            step(PlanAction::Restart, subject, format!("{count}{on} replaced, {pace}"))
+            let speed = services::replacing(&service.spec.update);
+            step(PlanAction::Restart, subject, format!("{count}{on} replaced, {speed}"))
         }
     }
 }
@@ -139,7 +141,7 @@ fn same_value(secret: &Secret, fingerprint: [u8; 32]) -> Option<v1::PlanCheck> {
         let text = format!("the value is the same as in the current version {}; give a new one", version.number);
         check(CheckLevel::Blocked, text)
     } else {
-        check(CheckLevel::Warn, format!("the value was used before, in version {}", version.number))
+        check(CheckLevel::Warn, format!("{USED_BEFORE}{}", version.number))
     })
 }
 
@@ -153,11 +155,11 @@ pub(crate) fn revocation(
     health: &Health,
 ) -> Result<Plan, Failure> {
     let going = going(secret, version)?;
-    let goes = |number: u32| going.iter().any(|version| version.number == number);
+    let is_removed = |number: u32| going.iter().any(|version| version.number == number);
     let mut plan = Plan::new(state, health);
     for service in state.services_with(&secret.id) {
         let holding = tasks(state, service);
-        let has = |task: &&&Task| task.files.iter().any(|file| file.secret == secret.id && goes(file.version));
+        let has = |task: &&&Task| task.files.iter().any(|file| file.secret == secret.id && is_removed(file.version));
         let affected = holding.iter().filter(has).count();
         let subject = format!("service {}", service.spec.name);
         let lose = lose(affected);
@@ -167,7 +169,7 @@ pub(crate) fn revocation(
             plan.step(PlanAction::Cut, subject, format!("{lose}; the grant stays"));
         }
     }
-    let holders = Holders::of(state, &secret.id, goes);
+    let holders = Holders::of(state, &secret.id, is_removed);
     for hostname in &holders.connected {
         plan.step(PlanAction::Erase, hostname, "overwrites and removes the files, then confirms it");
     }
@@ -186,6 +188,9 @@ pub(crate) fn revocation(
     }
 
     plan.0.checks.push(holders.check());
+    let is_revoked = |number| version.is_none_or(|version| version == number);
+    plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_revoked));
+    plan.0.checks.extend(version.and_then(|number| stays_elsewhere(secret, number)));
     if version.is_some() && version == secret.current {
         plan.check(CheckLevel::Warn, "it is the current version, so new tasks wait until the secret is rotated");
     }
@@ -207,6 +212,16 @@ pub(crate) fn revocation(
     plan.0.leaves = holders.connected;
     plan.0.stays = holders.silent;
     Ok(plan.on_basis(&subject, parts_of_secret(state, secret)))
+}
+
+/// Warns if other versions keep the value of a revoked one, as after a rollback.
+fn stays_elsewhere(secret: &Secret, number: u32) -> Option<v1::PlanCheck> {
+    let fingerprint = secret.versions.get(&number)?.fingerprint;
+    let keeps = |other: &&Version| other.number != number && other.fingerprint == fingerprint && other.sealed.is_some();
+    let others: Vec<String> =
+        secret.versions.values().filter(keeps).map(|other| format!("v{}", other.number)).collect();
+    let text = format!("the same value stays in {}; revoke that too, if the value has leaked", others.join(" and "));
+    (!others.is_empty()).then(|| check(CheckLevel::Warn, text))
 }
 
 fn lose(tasks: usize) -> String {
@@ -256,28 +271,30 @@ pub(crate) struct RetentionRule {
 pub(crate) fn pruning(
     state: &State,
     secrets: &[SecretId],
-    keeping: RetentionRule,
+    rule: RetentionRule,
     health: &Health,
 ) -> Result<(Plan, Vec<Pruned>), Failure> {
-    let (mut plan, mut pruned, mut parts) = (Plan::new(state, health), Vec::new(), Vec::new());
+    let mut plan = Plan::new(state, health);
+    let mut pruned = Vec::new();
+    let mut parts = Vec::new();
     for id in secrets {
         let secret = state.find_secret(id.as_str())?;
-        let mut goes = Vec::new();
-        for (version, stays) in judged(state, secret, keeping) {
+        let mut is_removed = Vec::new();
+        for (version, stays) in judged(state, secret, rule) {
             let subject = format!("{} (version {} of {})", version.name, version.number, secret.name);
             if let Some(why) = stays {
                 plan.step(PlanAction::Keep, subject, why);
             } else {
                 let detail = "its encrypted value is deleted and cannot be restored";
                 plan.step(PlanAction::Destroy, subject, detail);
-                goes.push((version.number, version.name.to_string()));
+                is_removed.push((version.number, version.name.to_string()));
             }
         }
-        let numbers: Vec<u32> = goes.iter().map(|(number, _)| *number).collect();
+        let numbers: Vec<u32> = is_removed.iter().map(|(number, _)| *number).collect();
         parts.push(format!("{numbers:?}"));
         parts.extend(parts_of_secret(state, secret));
-        if !goes.is_empty() {
-            pruned.push(Pruned { secret: id.clone(), versions: goes });
+        if !is_removed.is_empty() {
+            pruned.push(Pruned { secret: id.clone(), versions: is_removed });
         }
     }
     if plan.0.steps.is_empty() {
@@ -288,12 +305,12 @@ pub(crate) fn pruning(
 }
 
 /// The old versions that still have a value, oldest first, each with the reason to keep it, if any.
-fn judged<'a>(state: &State, secret: &'a Secret, keeping: RetentionRule) -> Vec<(&'a Version, Option<String>)> {
-    let newest = usize::try_from(keeping.newest).unwrap_or(usize::MAX);
+fn judged<'a>(state: &State, secret: &'a Secret, rule: RetentionRule) -> Vec<(&'a Version, Option<String>)> {
+    let newest = usize::try_from(rule.newest).unwrap_or(usize::MAX);
     let judge = |(place, version): (usize, &'a Version)| {
         let stays = if place < newest {
             Some(format!("one of the newest {newest}"))
-        } else if version.state_since_ms >= keeping.since_ms {
+        } else if version.state_since_ms >= rule.since_ms {
             Some("not old enough".to_owned())
         } else {
             state.reason_to_keep(&secret.id, version.number)
@@ -323,35 +340,35 @@ mod pruning_tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
     use wardroom_state::command::Command;
-    use wardroom_state::rotation::RotationPhase;
-    use wardroom_state::service::{Grant, Mode, OnChange};
+    use wardroom_state::model::rotation::RotationPhase;
+    use wardroom_state::model::service::{Grant, Mode, OnChange};
 
     use super::*;
     use crate::reconcile::cluster_fixture::TestCluster;
 
-    fn prune(scene: &TestCluster, newest: u32, since_ms: i64) -> (v1::Plan, Vec<Pruned>) {
-        let keeping = RetentionRule { newest, since_ms };
+    fn prune(cluster: &TestCluster, newest: u32, since_ms: i64) -> (v1::Plan, Vec<Pruned>) {
+        let rule = RetentionRule { newest, since_ms };
         let ids = [SecretId::new("db")];
-        let (plan, pruned) = pruning(&scene.state, &ids, keeping, &Health::default()).unwrap();
+        let (plan, pruned) = pruning(&cluster.state, &ids, rule, &Health::default()).unwrap();
         (plan.0, pruned)
     }
 
     /// Version 1 is pinned, versions 2 and 3 are unused, version 4 is current.
-    fn scene() -> TestCluster {
-        let mut scene = TestCluster::with_workers(1);
-        scene.secret("db");
+    fn cluster() -> TestCluster {
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.secret("db");
         let pinned = Grant { pinned: Some(1), ..TestCluster::grant("db", OnChange::Swap) };
-        scene.service("old", Mode::Replicated(1), vec![pinned]);
-        scene.rotate("db");
-        scene.rotate("db");
-        let last = scene.rotate("db");
-        scene.apply(Command::AdvanceRotation {
+        cluster.service("old", Mode::Replicated(1), vec![pinned]);
+        cluster.rotate("db");
+        cluster.rotate("db");
+        let last = cluster.rotate("db");
+        cluster.apply(Command::AdvanceRotation {
             rotation: last,
             phase: RotationPhase::Done,
             progress: Vec::new(),
             message: String::new(),
         });
-        scene
+        cluster
     }
 
     fn numbers(pruned: &[Pruned]) -> Vec<u32> {
@@ -361,8 +378,8 @@ mod pruning_tests {
 
     #[test]
     fn every_old_version_is_destroyed_or_has_a_reason_to_stay() {
-        let scene = scene();
-        let (plan, pruned) = prune(&scene, 0, i64::MAX);
+        let cluster = cluster();
+        let (plan, pruned) = prune(&cluster, 0, i64::MAX);
         assert_eq!(numbers(&pruned), [2, 3]);
         let steps: Vec<_> = plan.steps.iter().map(|step| (step.action(), step.detail.as_str())).collect();
         assert_eq!(steps[0], (PlanAction::Keep, "service old pins it"));
@@ -372,11 +389,11 @@ mod pruning_tests {
 
     #[test]
     fn the_newest_and_the_most_recently_replaced_versions_stay() {
-        let scene = scene();
-        assert_eq!(numbers(&prune(&scene, 1, i64::MAX).1), [2]);
-        assert_eq!(numbers(&prune(&scene, 0, 0).1), [0_u32; 0]);
-        let wider = prune(&scene, 1, i64::MAX).0.basis;
-        assert_ne!(prune(&scene, 0, i64::MAX).0.basis, wider, "the basis differs for another set of versions");
-        assert_eq!(prune(&scene, 1, i64::MAX).0.basis, wider);
+        let cluster = cluster();
+        assert_eq!(numbers(&prune(&cluster, 1, i64::MAX).1), [2]);
+        assert_eq!(numbers(&prune(&cluster, 0, 0).1), [0_u32; 0]);
+        let wider = prune(&cluster, 1, i64::MAX).0.basis;
+        assert_ne!(prune(&cluster, 0, i64::MAX).0.basis, wider, "the basis differs for another set of versions");
+        assert_eq!(prune(&cluster, 1, i64::MAX).0.basis, wider);
     }
 }

@@ -6,15 +6,15 @@ use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
-use wardroom_state::ids::SecretId;
-use wardroom_state::service::{
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::service::{
     Executor, Grant, HealthCheck, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec,
 };
-use wardroom_state::task::Task;
+use wardroom_state::model::task::Task;
 
 use crate::control::plan::{Health, Plan, counted, hostnames, nodes_of, parts_of_service, step, tasks};
-use crate::reconcile::placement::satisfies;
-use crate::reconcile::stale_values::{VersionInUse, will_use};
+use crate::placement::satisfies;
+use crate::stale_values::{VersionInUse, will_use};
 use crate::wire::error::Failure;
 
 #[allow(clippy::unnecessary_wraps)] // all plan functions have the same signature
@@ -24,31 +24,31 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
     let count = counted(running.len(), "task");
     let name =
         |grant: &Grant| state.secrets().get(&grant.secret).map_or_else(String::new, |secret| secret.name.to_string());
-    let goes: Vec<&Grant> = service.spec.grants.iter().filter(|grant| !spec.grants.contains(grant)).collect();
-    let comes: Vec<&Grant> = spec.grants.iter().filter(|grant| !service.spec.grants.contains(grant)).collect();
+    let removed: Vec<&Grant> = service.spec.grants.iter().filter(|grant| !spec.grants.contains(grant)).collect();
+    let added: Vec<&Grant> = spec.grants.iter().filter(|grant| !service.spec.grants.contains(grant)).collect();
 
     let mut plan = Plan::new(state, health);
-    for grant in &goes {
+    for grant in &removed {
         plan.step(
             PlanAction::Erase,
             format!("secret {}", name(grant)),
             format!("{} is removed from {count}", grant.target),
         );
     }
-    for grant in &comes {
+    for grant in &added {
         let detail = format!("is added as {} to {count}", grant.target);
         plan.step(PlanAction::Create, format!("secret {}", name(grant)), detail);
     }
-    let mut changed = goes.iter().chain(&comes);
+    let mut changed = removed.iter().chain(&added);
     if service.spec.run != spec.run || changed.any(|grant| grant.on_change == OnChange::Restart) {
         let detail = format!("{count} replaced, {}", replacing(&spec.update));
         plan.step(PlanAction::Restart, format!("service {}", spec.name), detail);
     } else {
         let has_new_value = |new: &&&Grant| {
-            let mut before = goes.iter().filter(|old| old.target == new.target);
+            let mut before = removed.iter().filter(|old| old.target == new.target);
             before.any(|old| (&old.secret, old.pinned) != (&new.secret, new.pinned))
         };
-        let auto = comes.iter().filter(|grant| grant.on_change == OnChange::Auto);
+        let auto = added.iter().filter(|grant| grant.on_change == OnChange::Auto);
         let targets: Vec<&str> = auto.filter(has_new_value).map(|grant| grant.target.as_str()).collect();
         plan.0.steps.extend(reader_steps(state, service, spec, &targets));
     }
@@ -61,13 +61,21 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
     }
 
     let valueless = |grant: &&&Grant| state.version_wanted(grant).is_none();
-    for grant in comes.iter().filter(valueless) {
+    for grant in added.iter().filter(valueless) {
         let text = format!("secret {} has no current version, so new tasks wait until it is rotated", name(grant));
         plan.check(CheckLevel::Warn, text);
     }
+    for grant in removed.iter().filter(|old| spec.grants.iter().all(|new| new.target != old.target)) {
+        let has_read = |task: &&&Task| matches!(will_use(state, task, &grant.target), VersionInUse::Earlier(..));
+        let readers: Vec<String> = running.iter().filter(has_read).map(|task| task.name.clone()).collect();
+        if !readers.is_empty() && service.spec.run == spec.run {
+            let text = format!("a program that has read {} may fail without it: {}", name(grant), named(&readers));
+            plan.check(CheckLevel::Warn, text);
+        }
+    }
     let only = |some: &[&Grant]| if some.is_empty() { Vec::new() } else { hosts.clone() };
-    plan.0.leaves = only(&goes);
-    plan.0.arrives = only(&comes);
+    plan.0.leaves = only(&removed);
+    plan.0.arrives = only(&added);
     let secrets = service.spec.grants.iter().map(|grant| state.secrets().get(&grant.secret));
     let secrets = secrets.map(|secret| secret.map_or(0, |secret| secret.version_index).to_string());
     // The requested spec is part of the basis, so that the same request on the same state gives the same one.
@@ -77,12 +85,14 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
 /// Plans a change of grants: joins the plans of all services under one basis.
 pub(crate) fn grants(state: &State, updates: &[ServiceUpdate], health: &Health) -> Result<Plan, Failure> {
     let mut plan = Plan::new(state, health);
-    let (mut leaves, mut arrives, mut bases) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let mut leaves = BTreeSet::new();
+    let mut arrives = BTreeSet::new();
+    let mut bases = Vec::new();
     for change in updates {
         let service = state.find_service(change.id.as_str())?;
         let one = update(state, service, &change.spec, health)?.0;
         // A grant's step names only the secret, which is not enough for several services.
-        let told = one.steps.into_iter().map(|step| v1::PlanStep {
+        let steps = one.steps.into_iter().map(|step| v1::PlanStep {
             detail: if step.subject.starts_with("service ") {
                 step.detail
             } else {
@@ -90,7 +100,7 @@ pub(crate) fn grants(state: &State, updates: &[ServiceUpdate], health: &Health) 
             },
             ..step
         });
-        plan.0.steps.extend(told);
+        plan.0.steps.extend(steps);
         for check in one.checks {
             if !plan.0.checks.contains(&check) {
                 plan.0.checks.push(check);
@@ -148,7 +158,8 @@ pub(super) fn reader_steps(
     if targets.is_empty() || spec.one_off || spec.run.executor == Executor::Files {
         return Vec::new();
     }
-    let (mut replaced, mut kept) = (Vec::new(), Vec::new());
+    let mut replaced = Vec::new();
+    let mut kept = Vec::new();
     for task in tasks(state, service) {
         match reason(state, task, targets) {
             Some(reason) => replaced.push(format!("{} ({reason})", task.name)),
@@ -206,10 +217,10 @@ fn when(at_ms: i64, now_ms: i64) -> String {
 }
 
 fn named(tasks: &[String]) -> String {
-    let words = tasks.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
+    let names = tasks.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
     match tasks.len().saturating_sub(NAMED) {
-        0 => words,
-        more => format!("{words} and {more} more"),
+        0 => names,
+        more => format!("{names} and {more} more"),
     }
 }
 
@@ -219,27 +230,27 @@ pub(super) fn replacing(settings: &RollSettings) -> String {
         RollOrder::StopFirst => "stop-first",
         RollOrder::StartFirst => "start-first",
     };
-    words(settings, Some(order))
+    describe_settings(settings, Some(order))
 }
 
 /// `1 at a time, each monitored for 5s`.
 pub(super) fn in_place(settings: &RollSettings) -> String {
-    words(settings, None)
+    describe_settings(settings, None)
 }
 
-fn words(settings: &RollSettings, order: Option<&str>) -> String {
-    let mut words = vec![match settings.parallelism {
+fn describe_settings(settings: &RollSettings, order: Option<&str>) -> String {
+    let mut parts = vec![match settings.parallelism {
         0 => "all at once".to_owned(),
         some => format!("{some} at a time"),
     }];
-    words.extend(order.map(str::to_owned));
+    parts.extend(order.map(str::to_owned));
     if settings.delay_ms > 0 {
-        words.push(format!("{} between them", seconds(settings.delay_ms)));
+        parts.push(format!("{} between them", seconds(settings.delay_ms)));
     }
     if settings.monitor_ms > 0 {
-        words.push(format!("each monitored for {}", seconds(settings.monitor_ms)));
+        parts.push(format!("each monitored for {}", seconds(settings.monitor_ms)));
     }
-    words.join(", ")
+    parts.join(", ")
 }
 
 pub(super) fn seconds(ms: u64) -> String {

@@ -4,41 +4,41 @@
 
 use wardroom_api::v1::{CheckLevel, Plan as Wire, PlanAction};
 use wardroom_state::State;
-use wardroom_state::ids::SecretId;
-use wardroom_state::node::NodeState;
-use wardroom_state::secret::Secret;
-use wardroom_state::service::{Mode, OnChange};
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::node::NodeState;
+use wardroom_state::model::secret::Secret;
+use wardroom_state::model::service::{Mode, OnChange};
 
 use super::*;
-use crate::reconcile::cluster_fixture::TestCluster;
+use crate::reconcile::cluster_fixture::{Programs, TestCluster};
 
 fn health() -> Health {
     Health { leader: Some("host-m1".into()), ..Health::default() }
 }
 
 /// `web` swaps, `api` restarts, `old` is pinned to version 1. All tasks are running.
-fn scene() -> TestCluster {
-    let mut scene = TestCluster::with_workers(2);
-    scene.secret("db");
-    scene.service("web", Mode::Replicated(2), vec![TestCluster::grant("db", OnChange::Swap)]);
-    scene.service("api", Mode::Replicated(1), vec![TestCluster::grant("db", OnChange::Restart)]);
-    let pinned = wardroom_state::service::Grant { pinned: Some(1), ..TestCluster::grant("db", OnChange::Swap) };
-    scene.service("old", Mode::Replicated(1), vec![pinned]);
-    scene.schedule();
-    scene.workers_obey();
-    scene
+fn cluster() -> TestCluster {
+    let mut cluster = TestCluster::with_workers(2);
+    cluster.secret("db");
+    cluster.service("web", Mode::Replicated(2), vec![TestCluster::grant("db", OnChange::Swap)]);
+    cluster.service("api", Mode::Replicated(1), vec![TestCluster::grant("db", OnChange::Restart)]);
+    let pinned = wardroom_state::model::service::Grant { pinned: Some(1), ..TestCluster::grant("db", OnChange::Swap) };
+    cluster.service("old", Mode::Replicated(1), vec![pinned]);
+    cluster.schedule();
+    cluster.run_workers();
+    cluster
 }
 
 fn db(state: &State) -> &Secret {
     &state.secrets()[&SecretId::new("db")]
 }
 
-fn rotate(scene: &TestCluster, fingerprint: Option<[u8; 32]>) -> Wire {
-    rotation(&scene.state, db(&scene.state), fingerprint, false, &health()).unwrap().0
+fn rotate(cluster: &TestCluster, fingerprint: Option<[u8; 32]>) -> Wire {
+    rotation(&cluster.state, db(&cluster.state), fingerprint, false, &health()).unwrap().0
 }
 
-fn revoke(scene: &TestCluster, version: Option<u32>) -> Wire {
-    revocation(&scene.state, db(&scene.state), version, false, &health()).unwrap().0
+fn revoke(cluster: &TestCluster, version: Option<u32>) -> Wire {
+    revocation(&cluster.state, db(&cluster.state), version, false, &health()).unwrap().0
 }
 
 fn steps(plan: &Wire) -> Vec<(PlanAction, &str)> {
@@ -52,7 +52,7 @@ fn texts(plan: &Wire, level: CheckLevel) -> String {
 
 #[test]
 fn a_rotation_has_a_step_for_every_service_by_its_grant() {
-    let plan = rotate(&scene(), None);
+    let plan = rotate(&cluster(), None);
     let mut found = steps(&plan);
     found.sort_by_key(|(action, _)| *action as i32);
     let wanted = [
@@ -71,23 +71,23 @@ fn a_rotation_has_a_step_for_every_service_by_its_grant() {
 
 #[test]
 fn rotating_to_the_current_value_is_blocked_and_to_an_older_one_warned_about() {
-    let mut scene = scene();
-    let first = db(&scene.state).versions[&1].fingerprint;
-    let blocked = rotate(&scene, Some(first));
+    let mut cluster = cluster();
+    let first = db(&cluster.state).versions[&1].fingerprint;
+    let blocked = rotate(&cluster, Some(first));
     assert!(!blocked.runnable);
     assert!(texts(&blocked, CheckLevel::Blocked).contains("current version 1"));
     assert!(Plan(blocked).check_runnable().is_err());
-    scene.rotate("db");
-    let warned = rotate(&scene, Some(first));
+    cluster.rotate("db");
+    let warned = rotate(&cluster, Some(first));
     assert!(warned.runnable);
     assert!(texts(&warned, CheckLevel::Warn).contains("used before, in version 1"));
 }
 
 #[test]
 fn workers_that_do_not_answer_keep_their_files() {
-    let mut scene = scene();
-    scene.node_state("w2", NodeState::Down);
-    let plan = revoke(&scene, None);
+    let mut cluster = cluster();
+    cluster.node_state("w2", NodeState::Down);
+    let plan = revoke(&cluster, None);
     assert_eq!(
         (plan.leaves.as_slice(), plan.stays.as_slice()),
         (&["host-w1".to_owned()][..], &["host-w2".to_owned()][..])
@@ -98,42 +98,42 @@ fn workers_that_do_not_answer_keep_their_files() {
 
 #[test]
 fn a_revocation_removes_grants_files_and_values() {
-    let plan = revoke(&scene(), None);
+    let plan = revoke(&cluster(), None);
     let count = |action: PlanAction| plan.steps.iter().filter(|step| step.action() == action).count();
     assert_eq!((count(PlanAction::Cut), count(PlanAction::Erase), count(PlanAction::Destroy)), (3, 2, 1));
 }
 
 #[test]
 fn a_second_revocation_is_blocked_with_the_state_s_error() {
-    let mut scene = scene();
+    let mut cluster = cluster();
     let secret = SecretId::new("db");
-    scene.apply(wardroom_state::command::Command::RevokeSecret { secret, version: None, expected: None });
-    assert!(texts(&revoke(&scene, None), CheckLevel::Blocked).contains("is revoked already"));
-    assert!(texts(&revoke(&scene, Some(1)), CheckLevel::Blocked).contains("is revoked already"));
-    assert!(revocation(&scene.state, db(&scene.state), Some(9), true, &health()).is_err());
+    cluster.apply(wardroom_state::command::Command::RevokeSecret { secret, version: None, expected: None });
+    assert!(texts(&revoke(&cluster, None), CheckLevel::Blocked).contains("is revoked already"));
+    assert!(texts(&revoke(&cluster, Some(1)), CheckLevel::Blocked).contains("is revoked already"));
+    assert!(revocation(&cluster.state, db(&cluster.state), Some(9), true, &health()).is_err());
 }
 
 #[test]
 fn a_plan_is_bound_to_secret_services_and_placement() {
-    let mut scene = scene();
-    let before = rotate(&scene, None).basis;
-    assert_eq!(rotate(&scene, None).basis, before, "the same state gives the same basis");
-    assert_ne!(revoke(&scene, None).basis, before, "another change has another basis");
-    assert_ne!(revoke(&scene, None).basis, revoke(&scene, Some(1)).basis);
-    scene.secret("unrelated");
-    assert_eq!(rotate(&scene, None).basis, before);
-    scene.update("web", |spec| spec.mode = Mode::Replicated(3));
-    let updated = rotate(&scene, None).basis;
+    let mut cluster = cluster();
+    let before = rotate(&cluster, None).basis;
+    assert_eq!(rotate(&cluster, None).basis, before, "the same state gives the same basis");
+    assert_ne!(revoke(&cluster, None).basis, before, "another change has another basis");
+    assert_ne!(revoke(&cluster, None).basis, revoke(&cluster, Some(1)).basis);
+    cluster.secret("unrelated");
+    assert_eq!(rotate(&cluster, None).basis, before);
+    cluster.update("web", |spec| spec.mode = Mode::Replicated(3));
+    let updated = rotate(&cluster, None).basis;
     assert_ne!(updated, before);
-    scene.schedule();
-    assert_ne!(rotate(&scene, None).basis, updated, "a task was added");
+    cluster.schedule();
+    assert_ne!(rotate(&cluster, None).basis, updated, "a task was added");
 }
 
 #[test]
 fn without_a_quorum_or_a_leader_a_plan_is_blocked() {
-    let scene = scene();
+    let cluster = cluster();
     let health = Health { leader: None, silent: vec!["m1".into()], confirmed: false };
-    let plan = rotation(&scene.state, db(&scene.state), None, false, &health).unwrap().0;
+    let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
     assert!(!plan.runnable);
     let blocked = texts(&plan, CheckLevel::Blocked);
     assert!(blocked.contains("0 of 1 manager answer") && blocked.contains("there is no leader"), "{blocked}");
@@ -141,9 +141,9 @@ fn without_a_quorum_or_a_leader_a_plan_is_blocked() {
 
 #[test]
 fn a_leader_with_a_quorum_needs_no_status_of_the_others() {
-    let scene = scene();
+    let cluster = cluster();
     let health = Health { silent: vec!["m1".into()], confirmed: true, ..health() };
-    let plan = rotation(&scene.state, db(&scene.state), None, false, &health).unwrap().0;
+    let plan = rotation(&cluster.state, db(&cluster.state), None, false, &health).unwrap().0;
     assert!(plan.runnable);
     let warned = texts(&plan, CheckLevel::Warn);
     assert!(warned.contains("quorum: confirmed; no status yet from host-m1"), "{warned}");
@@ -151,17 +151,33 @@ fn a_leader_with_a_quorum_needs_no_status_of_the_others() {
 
 #[test]
 fn an_update_lists_added_and_removed_files() {
-    let mut scene = scene();
-    scene.secret("key");
-    let service = scene.state.find_service("web").unwrap();
+    let mut cluster = cluster();
+    cluster.secret("key");
+    let service = cluster.state.find_service("web").unwrap();
     let mut spec = service.spec.clone();
     spec.grants = vec![TestCluster::grant("key", OnChange::Swap)];
     spec.mode = Mode::Replicated(1);
-    let plan = update(&scene.state, service, &spec, &health()).unwrap().0;
+    let plan = update(&cluster.state, service, &spec, &health()).unwrap().0;
     let found = steps(&plan);
     let wanted =
         [(PlanAction::Erase, "secret db"), (PlanAction::Create, "secret key"), (PlanAction::Cut, "service web")];
     assert_eq!(found, wanted);
-    let idle = update(&scene.state, service, &service.spec, &health()).unwrap().0;
+    let idle = update(&cluster.state, service, &service.spec, &health()).unwrap().0;
     assert_eq!(steps(&idle), [(PlanAction::Keep, "service web")]);
+}
+
+#[test]
+fn the_removal_of_a_grant_names_the_programs_that_have_read_its_file() {
+    for (programs, warning) in [
+        (Programs::ReadAgain, "a program that has read db may fail without it: web.1, web.2"),
+        (Programs::NeverRead, ""),
+    ] {
+        let mut cluster = cluster();
+        cluster.programs = programs;
+        cluster.run_workers();
+        let web = cluster.state.find_service("web").unwrap();
+        let spec = wardroom_state::model::service::ServiceSpec { grants: Vec::new(), ..web.spec.clone() };
+        let plan = services::update(&cluster.state, web, &spec, &health()).unwrap().0;
+        assert_eq!(texts(&plan, CheckLevel::Warn), warning);
+    }
 }

@@ -1,9 +1,9 @@
 //! Tests which nodes a join token admits, which are recognized as known, and what the others are told.
 
-use crate::cluster::JoinToken;
 use crate::command::Command;
-use crate::ids::NodeId;
-use crate::node::{Node, NodeState, Role};
+use crate::model::cluster::JoinToken;
+use crate::model::ids::NodeId;
+use crate::model::node::{Node, NodeState, Role};
 use crate::testing::{Script, admit, desire_role, expect, joiner, node_state, remove_node, token};
 
 fn rotate(role: Role, token: JoinToken) -> Command {
@@ -57,7 +57,8 @@ fn a_token_is_refused_when_it_is_expired_or_used_up() {
     // The second proposal from here is at 1,004.
     script.play(rotate(Role::Worker, JoinToken { expires_at_ms: 1_004, ..token(3) }));
     script.play(admit(&joiner("n3", "opal", 0), 3));
-    let expired = "Precondition: this worker join token has expired; ask a manager for a new one with `wardroom swarm join-token --rotate worker`";
+    let expired = "Precondition: this worker join token has expired; ask a manager for a new one with `wardroom swarm \
+        join-token --rotate worker`";
     expect(&script.play(admit(&joiner("n4", "jade", 0), 3)), expired);
     // A known node also needs a valid token to join again.
     expect(&script.play(admit(&joiner("n3", "opal", 0), 3)), expired);
@@ -69,7 +70,8 @@ fn a_token_is_refused_when_it_is_expired_or_used_up() {
     );
     expect(
         &script.play(admit(&joiner("m3", "agate", 8), 4)),
-        "Precondition: this manager join token allowed 1 join and is used up; ask a manager for a new one with `wardroom swarm join-token --rotate manager`",
+        "Precondition: this manager join token allowed 1 join and is used up; ask a manager for a new one with \
+         `wardroom swarm join-token --rotate manager`",
     );
     // This node has already used the token.
     expect(&script.play(admit(&onyx, 4)), "node m2\nnode.join onyx [ok] again, with the key it had");
@@ -137,7 +139,8 @@ fn a_new_node_needs_unused_ids() {
 #[test]
 fn hostname_and_address_of_a_joining_node_are_checked() {
     let mut script = Script::new();
-    let hostname = "Invalid: a node cannot join: its hostname must have 1 to 255 characters, without blanks and control characters";
+    let hostname = "Invalid: a node cannot join: its hostname must have 1 to 255 characters, without blanks and \
+        control characters";
     for name in ["", "a b", "a\u{1b}[2J", &"x".repeat(256)] {
         expect(&script.play(admit(&joiner("n3", name, 0), 1)), hostname);
     }

@@ -1,7 +1,7 @@
 //! Tests that autolock can be turned on and off, and that unlock keys are kept while a manager needs them.
 
 use crate::command::{Command, NewUnlockKey};
-use crate::node::Role;
+use crate::model::node::Role;
 use crate::testing::{Script, admit, desire_role, expect, joiner, keep, lock, no_lock, record, set_role, unlock_key};
 
 #[test]
@@ -117,7 +117,7 @@ fn a_key_that_replaces_an_unconfirmed_one_takes_over_its_reason() {
     script.play(lock(2));
     script.play(lock(3));
     script.play(keep(3));
-    assert_eq!(script.state.keys().orders[0].reason, crate::keys::OrderReason::Autolock);
+    assert_eq!(script.state.keys().orders[0].reason, crate::model::keys::OrderReason::Autolock);
 }
 
 /// Harbour and two more managers.
@@ -144,7 +144,7 @@ fn an_earlier_key_is_kept_while_a_manager_may_need_it() {
     script.play(record("m1", 4, 0));
     script.play(record("m2", 4, 0));
     assert_eq!(kept(&script), [2, 3]);
-    assert_eq!(script.state.on_earlier_unlock_key(), [crate::ids::NodeId::new("m3")]);
+    assert_eq!(script.state.on_earlier_unlock_key(), [crate::model::ids::NodeId::new("m3")]);
     script.play(record("m3", 3, 0));
     assert_eq!(kept(&script), [3]);
     script.play(record("m3", 4, 0));

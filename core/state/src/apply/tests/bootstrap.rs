@@ -1,10 +1,10 @@
 //! Tests how a cluster is created.
 
-use crate::cluster::Cluster;
 use crate::command::{Actor, Command, Proposal};
-use crate::node::{Node, Role};
+use crate::model::cluster::Cluster;
+use crate::model::node::{Node, Role};
 use crate::refusal::Refusal;
-use crate::state::State;
+use crate::store::State;
 use crate::testing::{Script, cluster, create, expect, joiner, node};
 
 fn apply(state: &mut State, command: Command) -> Result<usize, Refusal> {

@@ -1,8 +1,8 @@
 //! Tests changes of the cluster's settings and join tokens.
 
-use crate::cluster::JoinToken;
 use crate::command::{Command, UpdateCluster};
-use crate::node::Role;
+use crate::model::cluster::JoinToken;
+use crate::model::node::Role;
 use crate::testing::{Script, expect, token};
 
 fn update(certificate_life_ms: Option<u64>, heartbeat_ms: Option<u64>, snapshot_every: Option<u64>) -> Command {

@@ -1,9 +1,9 @@
 //! Tests that the cost of a change depends on the change, not on the number of secrets.
 
 use crate::command::{Actor, Command, Proposal, UpdateRetention};
-use crate::indexes::INDEXED;
-use crate::secret::Schedule;
-use crate::state::State;
+use crate::model::secret::Schedule;
+use crate::store::State;
+use crate::store::indexes::INDEXED;
 use crate::testing::{Script, create, rotate, secret};
 
 /// A state with that many secrets, of which only `db` has a retention time and a schedule.
@@ -27,9 +27,11 @@ fn state_with(secrets: usize) -> State {
 
 /// Returns how many objects were indexed again.
 fn apply(state: &mut State, command: Command) -> usize {
-    let (before, index) = (INDEXED.get(), state.index() + 1);
+    let before = INDEXED.get();
+    let index = state.index() + 1;
     let actor = Actor { name: "admin:root".into(), from: "local".into() };
-    let _ = state.apply(index, &Proposal { at_ms: state.at_ms() + 1, actor, command }); // a refusal costs something, too
+    // A refusal costs something, too.
+    let _ = state.apply(index, &Proposal { at_ms: state.at_ms() + 1, actor, command });
     INDEXED.get() - before
 }
 

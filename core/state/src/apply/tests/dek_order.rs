@@ -1,7 +1,7 @@
 //! Tests that DEK orders are numbered, and refused when too many are unfinished.
 
 use crate::command::Command;
-use crate::keys::{OrderReason, UNFINISHED_ORDERS_MAX};
+use crate::model::keys::{OrderReason, UNFINISHED_ORDERS_MAX};
 use crate::testing::{Script, expect, lock, record};
 
 #[test]

@@ -1,9 +1,9 @@
 //! Tests the changes that only format 4 has: reads, the format itself, and groups of commands.
 
 use crate::command::{Command, ReadReceipt};
-use crate::holding::{HoldingState, Reading};
-use crate::ids::{NodeId, TaskId};
-use crate::node::Availability;
+use crate::model::holding::{HoldingState, Reading};
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::node::Availability;
 use crate::testing::{Script, expect, receipt, receipts, rotate, secret};
 
 fn reads(node: &str, version: u32, reading: Option<Reading>) -> Command {
@@ -91,8 +91,8 @@ fn a_read_of_a_restored_version_is_recorded_again() {
     script.refresh("t1");
     script.play(reads("n1", 2, Some(Reading::Read(8))));
     let key = script.state.holdings().keys().next().unwrap().clone();
-    for (said, known) in [(8, 8), (9, 8)] {
-        script.play(reads("n1", 1, Some(Reading::Read(said))));
+    for (reported, known) in [(8, 8), (9, 8)] {
+        script.play(reads("n1", 1, Some(Reading::Read(reported))));
         assert_eq!(script.state.reading(&key), Some(Reading::Read(known)));
     }
 }

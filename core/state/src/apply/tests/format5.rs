@@ -1,15 +1,15 @@
 //! Tests networks of users, the settings that format 5 added, and the hold after a restore.
 
-use crate::audit::AUDIT_KEPT;
 use crate::command::{Actor, Command, CreateSecret, Proposal, TaskChange};
-use crate::holding::Holding;
-use crate::holding::HoldingState::{Erased, Failed, Present};
-use crate::ids::{OperatorId, TaskId};
-use crate::node::{Certificate, Node, Role};
-use crate::operator::{Operator, OperatorRole};
-use crate::secret::Schedule;
-use crate::service::{Executor, RunSpec};
-use crate::task::TaskState::Shutdown;
+use crate::model::audit::AUDIT_KEPT;
+use crate::model::holding::Holding;
+use crate::model::holding::HoldingState::{Erased, Failed, Present};
+use crate::model::ids::{OperatorId, TaskId};
+use crate::model::node::{Certificate, Node, Role};
+use crate::model::operator::{Operator, OperatorRole};
+use crate::model::secret::Schedule;
+use crate::model::service::{Executor, RunSpec};
+use crate::model::task::TaskState::Shutdown;
 use crate::testing::{
     Script, admit, change, create, desire_role, expect, joiner, receipt, receipts, service_id, spec, status, update,
 };
@@ -159,7 +159,7 @@ fn a_forced_cluster_waits_only_if_the_other_managers_can_have_a_quorum() {
     let mut script = script();
     script.play(admit(&joiner("m2", "onyx", 7), 2));
     script.play(desire_role("n1", Role::Manager, 8));
-    let survivor = script.state.nodes()[&crate::ids::NodeId::new("m1")].clone();
+    let survivor = script.state.nodes()[&crate::model::ids::NodeId::new("m1")].clone();
     script.play(Command::ForceNewCluster { node: survivor });
     assert!(script.state.outside_held_since_ms().is_some());
 }
@@ -186,7 +186,7 @@ fn changes_by_operators_outlive_the_other_records() {
     let last = earlier.iter().next_back().unwrap();
     assert_eq!((earlier.get(0), &*last.action, &*last.object), (Some(first), "secret.create", "key"));
     assert!(earlier.iter().all(|record| record.actor != "worker:n1" && record.outcome == "ok"));
-    assert_eq!(crate::state::State::decode(&state.encode()).as_ref(), Ok(&state));
+    assert_eq!(crate::store::State::decode(&state.encode()).as_ref(), Ok(&state));
 }
 
 #[test]

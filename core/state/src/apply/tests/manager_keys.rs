@@ -1,9 +1,9 @@
 //! Tests that the managers' progress is recorded, and that removed managers are no longer waited for.
 
 use crate::command::Command;
-use crate::ids::NodeId;
-use crate::keys::FINISHED_ORDERS_KEPT;
-use crate::node::Role;
+use crate::model::ids::NodeId;
+use crate::model::keys::FINISHED_ORDERS_KEPT;
+use crate::model::node::Role;
 use crate::testing::{Script, admit, desire_role, expect, joiner, keep, lock, record, set_role};
 
 /// A cluster with the managers harbour and onyx.
@@ -52,16 +52,19 @@ fn reports_about_unknown_orders_and_keys_are_refused() {
     let mut script = two_managers();
     expect(
         &script.play(record("m1", 1, 1)),
-        "Conflict: node harbour reports that it has fulfilled DEK order 1, which does not exist in this cluster; check that node",
+        "Conflict: node harbour reports that it has fulfilled DEK order 1, which does not exist in this cluster; check \
+         that node",
     );
     expect(
         &script.play(record("m1", 2, 0)),
-        "Conflict: node harbour reports that it has an unlock key of epoch 2, which does not exist in this cluster; check that node",
+        "Conflict: node harbour reports that it has an unlock key of epoch 2, which does not exist in this cluster; \
+         check that node",
     );
     script.play(lock(2));
     expect(
         &script.play(record("m1", 2, 0)),
-        "Conflict: node harbour reports that it has an unlock key of epoch 2, which does not exist in this cluster; check that node",
+        "Conflict: node harbour reports that it has an unlock key of epoch 2, which does not exist in this cluster; \
+         check that node",
     );
     expect(&script.play(record("n1", 1, 0)), "Conflict: node ember is not a manager and has no keys; plan again");
     expect(&script.play(record("n9", 1, 0)), "NotFound: node n9 not found");

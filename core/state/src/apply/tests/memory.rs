@@ -2,13 +2,13 @@
 
 use sha2::{Digest, Sha256};
 
-use crate::audit::AuditRecords;
 use crate::command::{Actor, Command, CreateSecret, NewVersion, Proposal};
-use crate::encoding::{decode_proposal, encode_proposal};
-use crate::ids::{SecretId, VersionId, id_from_entropy};
-use crate::secret::{SealedValue, Template};
-use crate::state::State;
+use crate::model::audit::AuditRecords;
+use crate::model::ids::{SecretId, VersionId, id_from_entropy};
+use crate::model::secret::{SealedValue, Template};
+use crate::store::State;
 use crate::testing::Script;
+use crate::{decode_proposal, encode_proposal};
 
 /// The most bytes for a secret with a value of 500 bytes. 676 of them are the encrypted value, its key and its digests.
 const LIMIT: i64 = 1_200;

@@ -8,6 +8,7 @@ mod cost;
 mod dek_order;
 mod format4;
 mod format5;
+mod format6;
 mod manager_keys;
 mod memory;
 mod node_removal;

@@ -1,10 +1,10 @@
 //! Tests the removal of nodes, and of all other managers when a new cluster is forced.
 
 use crate::command::{Command, TaskChange};
-use crate::holding::HoldingState::{self, Present};
-use crate::ids::{NodeId, TaskId};
-use crate::node::{Node, NodeState, Role};
-use crate::secret::VersionState;
+use crate::model::holding::HoldingState::{self, Present};
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::node::{Node, NodeState, Role};
+use crate::model::secret::VersionState;
 use crate::testing::{
     self, Script, admit, change, desire_role, expect, inventory, joiner, node_state, receipt, receipts, remove_node,
     revoke,
@@ -16,7 +16,8 @@ fn only_a_worker_that_is_down_can_be_removed_without_force() {
     expect(&script.play(remove_node("n1", false)), "Precondition: node ember is not down and can't be removed");
     expect(
         &script.play(remove_node("m1", true)),
-        "Precondition: node harbour is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal",
+        "Precondition: node harbour is a cluster manager and is a member of the raft cluster. It must be demoted to \
+         worker before removal",
     );
     script.play(node_state("n1", NodeState::Down));
     expect(
@@ -24,8 +25,8 @@ fn only_a_worker_that_is_down_can_be_removed_without_force() {
         "-node n1\nnode.rm ember [ok] 0 tasks left, 0 erasure receipts never came",
     );
     expect(&script.play(remove_node("n1", false)), "NotFound: node n1 not found");
-    let grave = &script.state.removed()["n1"];
-    assert_eq!((grave.name.as_str(), grave.raft_id, grave.removed_at_ms), ("ember", 0, 1_005));
+    let tombstone = &script.state.removed()["n1"];
+    assert_eq!((tombstone.name.as_str(), tombstone.raft_id, tombstone.removed_at_ms), ("ember", 0, 1_005));
     assert!(script.state.subject_removed("n1"));
     expect(
         &script.play(remove_node("n2", true)),
@@ -64,7 +65,7 @@ fn files_of_a_removed_secret_are_deleted_with_the_node() {
     let mut script = Script::with_web(&["db"]);
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Present)]));
     script.play(Command::RemoveService { id: testing::service_id("web") });
-    script.play(testing::status("n1", "t1", crate::task::TaskState::Shutdown));
+    script.play(testing::status("n1", "t1", crate::model::task::TaskState::Shutdown));
     script.play(Command::RemoveSecret { secret: testing::secret("db") });
     expect(
         &script.play(remove_node("n1", true)),

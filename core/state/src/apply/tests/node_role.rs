@@ -1,8 +1,8 @@
 //! Tests that roles change step by step, and that the last manager cannot be demoted.
 
 use crate::command::Command;
-use crate::ids::NodeId;
-use crate::node::{Certificate, Role};
+use crate::model::ids::NodeId;
+use crate::model::node::{Certificate, Role};
 use crate::testing::{Script, admit, desire_role, expect, joiner, remove_node, set_role};
 
 #[test]
@@ -97,6 +97,7 @@ fn a_change_of_role_needs_a_certificate_with_an_unused_key() {
     expect(&script.play(stolen), "AlreadyExists: node opal has this key already; propose again with its id, n3");
     expect(
         &script.play(remove_node("n1", true)),
-        "Precondition: node ember is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal",
+        "Precondition: node ember is a cluster manager and is a member of the raft cluster. It must be demoted to \
+         worker before removal",
     );
 }

@@ -1,10 +1,10 @@
 //! Tests which parts of a worker's report are accepted.
 
 use crate::command::{Command, Receipt, TaskChange};
-use crate::holding::HoldingState::{Erased, Failed, Pending, Present};
-use crate::ids::TaskId;
-use crate::secret::VersionState;
-use crate::task::TaskState::{self, Complete, Orphaned, Rejected, Running, Shutdown, Starting};
+use crate::model::holding::HoldingState::{Erased, Failed, Pending, Present};
+use crate::model::ids::TaskId;
+use crate::model::secret::VersionState;
+use crate::model::task::TaskState::{self, Complete, Orphaned, Rejected, Running, Shutdown, Starting};
 use crate::testing::{Script, change, expect, inventory, receipt, receipts, revoke, rotate, status};
 
 #[test]

@@ -1,10 +1,10 @@
 //! Tests that versions in use are not destroyed, and that every change is recorded.
 
 use crate::command::{Command, UpdateRetention, UpdateSecret};
-use crate::holding::HoldingState::{Erased, Present};
-use crate::rotation::RotationPhase;
-use crate::secret::{Schedule, VersionState};
-use crate::service::{Grant, ServiceSpec};
+use crate::model::holding::HoldingState::{Erased, Present};
+use crate::model::rotation::RotationPhase;
+use crate::model::secret::{Schedule, VersionState};
+use crate::model::service::{Grant, ServiceSpec};
 use crate::testing::{
     Script, advance, create, expect, grant, receipt, receipts, rotate, secret, service, spec, update,
 };

@@ -1,9 +1,9 @@
 //! Tests that a new root replaces the old one, which retires once no certificate needs it.
 
-use crate::cluster::{JoinToken, RetiringRoot};
 use crate::command::{Command, RotateRoot};
-use crate::ids::NodeId;
-use crate::node::Certificate;
+use crate::model::cluster::{JoinToken, RetiringRoot};
+use crate::model::ids::NodeId;
+use crate::model::node::Certificate;
 use crate::testing::{Script, admit, expect, joiner, token};
 
 /// Rotates to the root called `kN`, with new tokens.
@@ -101,6 +101,7 @@ fn a_root_rotation_needs_a_new_key_and_new_tokens() {
     }
     expect(
         &script.play(rotate(9, None)),
-        "Precondition: 6 older roots are still in use; wait until they have retired, or remove the nodes that still use them",
+        "Precondition: 6 older roots are still in use; wait until they have retired, or remove the nodes that still \
+         use them",
     );
 }

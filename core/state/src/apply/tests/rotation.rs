@@ -1,10 +1,10 @@
 //! Tests how rotations start, advance, are replaced and roll back.
 
 use crate::command::{Command, RotateSecret};
-use crate::holding::HoldingState::{Erased, Present};
+use crate::model::holding::HoldingState::{Erased, Present};
+use crate::model::rotation::RotationPhase::{self, Done, Failed, RolledBack, Rolling, RollingBack, Verifying};
+use crate::model::secret::VersionState;
 use crate::refusal::RefusalKind;
-use crate::rotation::RotationPhase::{self, Done, Failed, RolledBack, Rolling, RollingBack, Verifying};
-use crate::secret::VersionState;
 use crate::testing::{Script, advance, create, expect, receipt, receipts, revoke, rotate};
 
 #[test]
@@ -35,7 +35,8 @@ fn invalid_rotations_are_refused() {
     expect(&script.play(stale), "Conflict: update out of sequence");
     expect(
         &script.play(rotate("db", 2)),
-        "AlreadyExists: secret db_v2 already exists, and version 2 of 'db' needs that name; remove it, or create 'db' again under another name",
+        "AlreadyExists: secret db_v2 already exists, and version 2 of 'db' needs that name; remove it, or create 'db' \
+         again under another name",
     );
     assert!(script.play(rotate(&long, 2)).contains("longer than 64 characters"));
     expect(&script.play(rotate("nope", 2)), "NotFound: secret s-nope not found");

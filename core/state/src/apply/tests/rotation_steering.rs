@@ -1,10 +1,10 @@
 //! Tests how running rotations are paused, resumed and cancelled.
 
 use crate::command::Command;
-use crate::ids::RotationId;
-use crate::rotation::RotationPhase::{Done, RollingBack};
-use crate::rotation::RotationSteer::{self, Cancel, Pause, Resume};
-use crate::secret::VersionState;
+use crate::model::ids::RotationId;
+use crate::model::rotation::RotationPhase::{Done, RollingBack};
+use crate::model::rotation::RotationSteer::{self, Cancel, Pause, Resume};
+use crate::model::secret::VersionState;
 use crate::testing::{Script, advance, expect, revoke, rotate, secret};
 
 fn steer(name: &str, number: u8, steer: RotationSteer) -> Command {

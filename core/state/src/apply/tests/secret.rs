@@ -1,8 +1,8 @@
 //! Tests how secrets are created and removed.
 
 use crate::command::{Command, CreateSecret, NewVersion, TaskChange};
-use crate::holding::HoldingState;
-use crate::task::TaskState;
+use crate::model::holding::HoldingState;
+use crate::model::task::TaskState;
 use crate::testing::{self, Script, create, expect, new_version, receipt, receipts, rotate, service_id, spec, update};
 
 #[test]
@@ -12,13 +12,14 @@ fn names_of_secrets_and_versions_are_unique_regardless_of_case() {
     let taken = |script: &mut Script, name: &str| {
         let Command::CreateSecret(CreateSecret { version, .. }) = create(name) else { unreachable!("a creation") };
         let id = testing::secret("other");
-        let (name, labels) = (name.to_owned(), std::collections::BTreeMap::new());
+        let name = name.to_owned();
+        let labels = std::collections::BTreeMap::new();
         script.play(Command::CreateSecret(CreateSecret {
             id,
             name,
             labels,
             max_age_ms: 0,
-            template: crate::secret::Template::None,
+            template: crate::model::secret::Template::None,
             schedule: None,
             version,
         }))
@@ -34,13 +35,14 @@ fn the_state_checks_size_and_name_too() {
     let mut script = Script::new();
     let creation = |name: &str, size: u32| {
         let version = NewVersion { size, ..new_version(name, 1) };
-        let (id, labels) = (testing::secret("x"), std::collections::BTreeMap::new());
+        let id = testing::secret("x");
+        let labels = std::collections::BTreeMap::new();
         Command::CreateSecret(CreateSecret {
             id,
             name: name.to_owned(),
             labels,
             max_age_ms: 0,
-            template: crate::secret::Template::None,
+            template: crate::model::secret::Template::None,
             schedule: None,
             version,
         })
@@ -66,7 +68,7 @@ fn a_secret_cannot_be_removed_while_an_update_may_return_to_it() {
     expect(&script.play(remove()), &format!("{in_use} {returns}"));
     script.play(Command::AdvanceUpdate {
         service: service_id("web"),
-        state: crate::service::UpdateState::Completed,
+        state: crate::model::service::UpdateState::Completed,
         message: "update completed".into(),
     });
     expect(
@@ -96,7 +98,7 @@ fn a_removed_service_no_longer_uses_it() {
         &script.play(Command::RemoveSecret { secret: testing::secret("db") }),
         "-secret s-db\ntask t1\n-holding s-db v1 t1\nsecret.remove db [ok] 1 version",
     );
-    let reap = TaskChange::Reap { task: crate::ids::TaskId::new("t1") };
+    let reap = TaskChange::Reap { task: crate::model::ids::TaskId::new("t1") };
     expect(&script.play(testing::change(reap)), "-task t1");
     expect(&script.play(Command::RemoveSecret { secret: testing::secret("db") }), "NotFound: secret s-db not found");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::command::{Command, UpdateSecret};
-use crate::secret::VersionState;
+use crate::model::secret::VersionState;
 use crate::testing::{Script, advance, create, expect, rotate, secret};
 
 /// An update that changes nothing.
@@ -67,7 +67,7 @@ fn keeping_fewer_versions_destroys_the_oldest_at_once() {
     script.play(create("db"));
     for number in 2..=4 {
         script.play(rotate("db", number));
-        script.play(advance("db", number, crate::rotation::RotationPhase::Done));
+        script.play(advance("db", number, crate::model::rotation::RotationPhase::Done));
     }
     let mut fewer = update();
     if let Command::UpdateSecret(UpdateSecret { keep_versions, .. }) = &mut fewer {

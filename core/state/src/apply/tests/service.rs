@@ -1,9 +1,9 @@
 //! Tests that services can be created, changed and removed, and the texts of refusals.
 
 use crate::command::Command;
-use crate::constraint::Constraint;
-use crate::ids::SecretId;
-use crate::service::{Grant, Mode, OnChange, RunSpec, ServiceSpec};
+use crate::model::constraint::Constraint;
+use crate::model::ids::SecretId;
+use crate::model::service::{Grant, Mode, OnChange, RunSpec, ServiceSpec};
 use crate::testing::{Script, create, expect, files_wanted, grant, revoke, service, service_id, spec, update};
 
 fn with_grants(grants: Vec<Grant>) -> ServiceSpec {
@@ -42,7 +42,8 @@ fn invalid_specs_are_refused() {
     check(spec("", &[]), "Invalid: meta: name must be provided");
     check(
         with_grants(vec![at("db", "/etc/db")]),
-        "Invalid: secret target '/etc/db' is an absolute path, which only a container can have; give a path below the secrets directory, like db_password",
+        "Invalid: secret target '/etc/db' is an absolute path, which only a container can have; give a path below the \
+         secrets directory, like db_password",
     );
     let mode = Grant { mode: 0o4755, ..grant("db") };
     check(
@@ -52,7 +53,8 @@ fn invalid_specs_are_refused() {
     let signal = Grant { on_change: OnChange::Signal("SIGKILL".into()), ..grant("db") };
     check(
         with_grants(vec![signal]),
-        "Invalid: signal 'SIGKILL' is not known; use one of SIGHUP, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGTERM, SIGCONT, SIGWINCH, SIGALRM",
+        "Invalid: signal 'SIGKILL' is not known; use one of SIGHUP, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGTERM, \
+         SIGCONT, SIGWINCH, SIGALRM",
     );
     let pinned = Grant { pinned: Some(7), ..grant("db") };
     check(with_grants(vec![pinned]), "NotFound: secret db has no version 7; see its versions and name one of them");
@@ -132,7 +134,8 @@ fn constraints_are_checked_and_recorded() {
     wrong.constraints[0].key = "node.ip".into();
     expect(
         &script.play(create(wrong)),
-        "Invalid: invalid placement constraint 'node.ip==worker': its key is not known; write KEY==VALUE or KEY!=VALUE with node.id, node.hostname, node.role or node.labels.NAME",
+        "Invalid: invalid placement constraint 'node.ip==worker': its key is not known; write KEY==VALUE or KEY!=VALUE \
+         with node.id, node.hostname, node.role or node.labels.NAME",
     );
     expect(
         &script.play(create(with(&["node.role==worker", "node.labels.zone!=eu"]))),

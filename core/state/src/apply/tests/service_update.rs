@@ -1,9 +1,9 @@
 //! Tests that updates have Docker's states, and that run specs are kept while tasks use them.
 
 use crate::command::{Command, TaskChange};
-use crate::ids::TaskId;
-use crate::service::{Grant, Mode, Service, UpdateState};
-use crate::task::TaskState;
+use crate::model::ids::TaskId;
+use crate::model::service::{Grant, Mode, Service, UpdateState};
+use crate::model::task::TaskState;
 use crate::testing::{
     Script, advance_update, change, create, expect, grant, revoke, roll_back, rotate, running, service, service_id,
     spec, status, update, update_all,
@@ -59,8 +59,8 @@ fn a_rollback_makes_tasks_that_were_not_replaced_current_again() {
     expect(&script.play(roll_back("web")), "service svc-web\ntask t1\nservice.rollback web [ok] replaced by force");
     assert_eq!((generation(&script, "t1"), generation(&script, "t2")), (3, 2));
     assert_eq!(web(&script).generation, 3);
-    let told = web(&script).update_status.clone().unwrap();
-    assert_eq!((told.state, told.message.as_str()), (UpdateState::RollbackStarted, "manually requested rollback"));
+    let status = web(&script).update_status.clone().unwrap();
+    assert_eq!((status.state, status.message.as_str()), (UpdateState::RollbackStarted, "manually requested rollback"));
     // As in Docker, a second rollback restores the original spec.
     script.play(roll_back("web"));
     assert_eq!((generation(&script, "t1"), generation(&script, "t2")), (3, 4));
@@ -70,7 +70,7 @@ fn a_rollback_makes_tasks_that_were_not_replaced_current_again() {
 #[test]
 fn only_changes_to_tasks_have_an_update_state() {
     let mut script = Script::with_web(&["db"]);
-    let scaled = crate::service::ServiceSpec { mode: Mode::Replicated(3), ..spec("web", &["db"]) };
+    let scaled = crate::model::service::ServiceSpec { mode: Mode::Replicated(3), ..spec("web", &["db"]) };
     script.play(update("web", scaled));
     assert_eq!(state(&script), None);
     script.play(update("web", spec("web", &[])));
@@ -146,7 +146,8 @@ fn a_rollback_to_a_pinned_version_without_a_value_is_refused() {
     script.play(update("web", running("web", &[], 1)));
     script.play(rotate("db", 2));
     script.play(revoke("db", Some(1)));
-    let gone = "Precondition: service web cannot be rolled back: its previous spec uses version 1 of secret 'db', which has no value any more; update the service instead";
+    let gone = "Precondition: service web cannot be rolled back: its previous spec uses version 1 of secret 'db', \
+        which has no value any more; update the service instead";
     expect(&script.play(roll_back("web")), gone);
     expect(&script.play(advance_update("web", UpdateState::RollbackStarted, "")), gone);
     let stale = Command::RollbackService { id: service_id("web"), expected: Some(1) };

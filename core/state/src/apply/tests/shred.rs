@@ -1,8 +1,8 @@
 //! Tests that shredding revokes a value and orders new DEKs, even if the value was revoked before.
 
 use crate::command::Command;
-use crate::holding::HoldingState::Present;
-use crate::keys::OrderReason;
+use crate::model::holding::HoldingState::Present;
+use crate::model::keys::OrderReason;
 use crate::testing::{Script, create, expect, receipt, receipts, record, revoke, rotate, secret, shred};
 
 #[test]

@@ -1,9 +1,9 @@
 //! Tests how tasks are created, placed, changed and removed.
 
 use crate::command::{Command, NewTask, TaskChange};
-use crate::holding::HoldingState::{Erased, Present};
-use crate::ids::{NodeId, TaskId};
-use crate::task::TaskState;
+use crate::model::holding::HoldingState::{Erased, Present};
+use crate::model::ids::{NodeId, TaskId};
+use crate::model::task::TaskState;
 use crate::testing::{Script, change, expect, files_wanted, receipt, receipts, rotate, service_id, status};
 
 fn new_task(id: &str, slot: u32, node: Option<&str>) -> Command {
@@ -16,7 +16,8 @@ fn new_task(id: &str, slot: u32, node: Option<&str>) -> Command {
 fn a_task_gets_its_holdings_when_it_is_placed() {
     let mut script = Script::with_web(&["db"]);
     let files = files_wanted(&script.state, script.state.find_service("web").unwrap());
-    let (id, node) = (TaskId::new("t2"), NodeId::new("n2"));
+    let id = TaskId::new("t2");
+    let node = NodeId::new("n2");
     let new = NewTask { id: id.clone(), service: service_id("web"), slot: 2, generation: 1, node: None, files };
     expect(&script.play(Command::CreateTasks { tasks: vec![new] }), "task t2");
     assert_eq!(script.state.tasks()[&id].name, "web.2");
@@ -100,7 +101,8 @@ fn an_ended_task_is_removed_only_after_its_files_are_erased() {
 #[test]
 fn an_unplaced_task_ends_without_a_report() {
     let mut script = Script::with_web(&[]);
-    let (id, service) = (TaskId::new("t2"), service_id("web"));
+    let id = TaskId::new("t2");
+    let service = service_id("web");
     let new = NewTask { generation: 1, id, service, slot: 2, node: None, files: Vec::new() };
     script.play(Command::CreateTasks { tasks: vec![new] });
     let desire = TaskChange::Desire { task: TaskId::new("t2"), desired: TaskState::Shutdown };

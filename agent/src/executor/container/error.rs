@@ -1,0 +1,99 @@
+//! Why a container, or its image, is not as its task needs it.
+
+use std::io;
+
+use wardroom_engine::EngineError;
+
+use super::engine::{Engine, LocalEngineError};
+use crate::sandbox::MOUNT_ON_HOST;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ContainerError {
+    #[error(transparent)]
+    Engine(#[from] LocalEngineError),
+    #[error("this worker does not know mounts of kind {0}; update it")]
+    UnknownMount(i32),
+    #[error(
+        "image {} is not on this node and cannot be pulled: {source}{}",
+        image.escape_default(),
+        login_hint(source, *has_login)
+    )]
+    Pull { image: String, has_login: bool, source: Box<PullError> },
+    #[error("the path of a link is too long for an archive")]
+    LinkTooLong(#[source] io::Error),
+    #[error("cannot start '{}': {source}{}", image.escape_default(), start_hints(*lacks_files, *lacks_network))]
+    Start { image: String, source: Box<Self>, lacks_files: bool, lacks_network: bool },
+    #[error("the engine does not see the secret files; {MOUNT_ON_HOST}")]
+    FilesNotVisible(#[source] LocalEngineError),
+    #[error("cannot signal the process: {0}")]
+    Signal(#[source] LocalEngineError),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PullError {
+    #[error("the registry login is invalid")]
+    InvalidLogin,
+    #[error(transparent)]
+    Engine(LocalEngineError),
+    /// The engine has ended the pull with this message.
+    #[error("{}", message.as_deref().unwrap_or("the engine gave no reason"))]
+    Aborted { message: Option<String> },
+}
+
+/// Why the digest of an image is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum RegistryError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("the registry does not answer")]
+    Timeout,
+}
+
+/// A step of a container's creation has failed. Not for users yet, see [`SetUpError::explain`].
+pub(super) enum SetUpError {
+    Engine(EngineError),
+    LinkTooLong(io::Error),
+}
+
+impl From<EngineError> for SetUpError {
+    fn from(error: EngineError) -> Self {
+        Self::Engine(error)
+    }
+}
+
+impl SetUpError {
+    /// Whether a network that the container needs no longer exists.
+    pub(super) fn lacks_network(&self) -> bool {
+        matches!(self, Self::Engine(error) if error.is_not_found() && error.mentions("network"))
+    }
+
+    pub(super) fn explain(self, engine: &Engine) -> ContainerError {
+        match self {
+            Self::Engine(error) => engine.explain(error).into(),
+            Self::LinkTooLong(error) => ContainerError::LinkTooLong(error),
+        }
+    }
+}
+
+fn login_hint(error: &PullError, has_login: bool) -> &'static str {
+    let message = error.to_string();
+    if !["unauthorized", "denied", "no basic auth"].iter().any(|text| message.contains(text)) {
+        ""
+    } else if has_login {
+        "; the registry refuses the service's login; provide another one with --with-registry-auth"
+    } else {
+        "; if the registry needs a login, run `docker login`, then update the service with --with-registry-auth"
+    }
+}
+
+fn start_hints(lacks_files: bool, lacks_network: bool) -> String {
+    let mut hints = String::new();
+    if lacks_files {
+        hints.push_str("; the engine does not see the secret files; ");
+        hints.push_str(MOUNT_ON_HOST);
+    }
+    if lacks_network {
+        hints.push_str("; create it on this machine's engine, or at the docker.sock of the cluster");
+    }
+    hints
+}

@@ -1,0 +1,218 @@
+//! Converts the dispatcher's messages into this worker's types, and decrypts the values in them. No other file decrypts
+//! them, so values stay encrypted in messages and network buffers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use wardroom_api::v1;
+use wardroom_api::v1::assignment_change::Change as Wire;
+use wardroom_keys::{Random, TransitError, TransitOffer, TransitOpener};
+
+use crate::assignments::ServiceInfo;
+use crate::assignments::{AssignedFile, AssignedTask, Desired, FileKey, Update};
+use crate::ids::{SecretId, TaskId, VersionId};
+use crate::values::{Driver, Value};
+
+/// Reads one stream of assignments, whose values are encrypted for this stream only.
+pub(crate) struct AssignmentsReader {
+    /// Set until the first message has brought the leader's half of the key agreement.
+    offer: Option<TransitOffer>,
+    opener: Option<TransitOpener>,
+}
+
+impl AssignmentsReader {
+    /// Creates a reader, and the public key with which the leader encrypts for it.
+    pub(crate) fn new(random: &dyn Random) -> (Self, Vec<u8>) {
+        let offer = TransitOffer::new(random);
+        let transit_key = offer.public().to_vec();
+        (Self { offer: Some(offer), opener: None }, transit_key)
+    }
+
+    /// Whether the first message was read, which is the complete one.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.opener.is_some()
+    }
+
+    /// Splits a message into its parts. Ignores empty changes, which only a newer manager could send. After an error
+    /// the stream must be closed, because its keys are out of step.
+    pub(crate) fn read(&mut self, message: v1::AssignmentsMessage) -> Result<Update, TransitError> {
+        if let Some(offer) = self.offer.take() {
+            self.opener = Some(offer.opener(&message.transit_key)?);
+        }
+        let transit = self.opener.as_mut().ok_or(TransitError::Key)?;
+        let v1::AssignmentsMessage { complete, applies_to, results_in, started, changes, .. } = message;
+        let started = started.into_iter().map(TaskId::new).collect();
+        let mut update = Update { complete, applies_to, results_in, started, ..Update::default() };
+        // The last change of each value or task counts.
+        for change in changes.into_iter().filter_map(|change| change.change) {
+            match change {
+                Wire::Secret(secret) => {
+                    let opened = transit.open(&secret.version_id, &secret.sealed)?;
+                    let value = Value {
+                        bytes: opened.value,
+                        digest_key: opened.digest_key,
+                        driver: Driver::of(&secret.template_driver),
+                        lease: (secret.lease_ms > 0).then(|| Duration::from_millis(secret.lease_ms)),
+                    };
+                    update.values.insert(VersionId::new(secret.version_id), Some(value));
+                }
+                Wire::Task(mut task) => {
+                    let sealed = std::mem::take(&mut task.registry_login);
+                    if !sealed.is_empty() {
+                        let opened = transit.open(&task.id, &sealed)?;
+                        let login = Value { bytes: opened.value, ..Value::default() };
+                        update.values.insert(login_of(&task.id), Some(login));
+                    }
+                    let wanted = wanted(task, !sealed.is_empty());
+                    update.tasks.insert(wanted.id.clone(), Some(wanted));
+                }
+                Wire::SecretRemoved(version) => _ = update.values.insert(VersionId::new(version), None),
+                Wire::TaskRemoved(task) => _ = update.tasks.insert(TaskId::new(task), None),
+                Wire::TaskForgotten(task) => update.forgotten.push(TaskId::new(task)),
+            }
+        }
+        Ok(update)
+    }
+}
+
+/// The id under which a task's registry login is stored with the values, for as long as the task is assigned.
+fn login_of(task: &str) -> VersionId {
+    VersionId::new(format!("login-{task}"))
+}
+
+fn wanted(task: v1::TaskAssignment, has_login: bool) -> AssignedTask {
+    // Swarm's states are ordered: below RUNNING a task is prepared and waits, above RUNNING it ends.
+    let desired = match task.desired {
+        state if state < v1::TaskState::Running as i32 => Desired::Ready,
+        state if state == v1::TaskState::Running as i32 => Desired::Running,
+        _ => Desired::Stopped,
+    };
+    let replaced = |file: v1::ReplacedFile| FileKey {
+        secret: SecretId::new(file.secret_id),
+        version: file.version,
+        target: file.target,
+    };
+    AssignedTask {
+        login: has_login.then(|| login_of(&task.id)),
+        id: TaskId::new(task.id),
+        name: task.name,
+        service: Arc::new(ServiceInfo {
+            id: task.service_id,
+            name: task.service_name,
+            labels: task.service_labels.into_iter().collect(),
+        }),
+        slot: task.slot,
+        run: Arc::new(task.run.unwrap_or_default()),
+        desired,
+        files: task.files.into_iter().map(wanted_file).collect(),
+        expired: Vec::new(),
+        withdrawn: task.withdrawn.into_iter().map(replaced).collect(),
+    }
+}
+
+/// The prefix of config ids, which distinguishes configs from secrets.
+const CONFIG: &str = "config/";
+
+fn wanted_file(file: v1::SecretFile) -> AssignedFile {
+    let signal = (file.on_change() == v1::OnChange::Signal).then_some(file.signal);
+    AssignedFile {
+        target: file.target,
+        secret: SecretId::new(file.secret_id),
+        version_id: VersionId::new(file.version_id),
+        version: file.version,
+        uid: file.uid,
+        gid: file.gid,
+        mode: file.mode,
+        signal,
+        is_config: file.secret_name.starts_with(CONFIG),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_keys::{Opened, SecretBytes, SeededRandom, TransitOffer, TransitSealer};
+
+    use super::*;
+
+    /// The leader's side of the encryption, and a reader that has read its first message.
+    fn transit() -> (TransitSealer, AssignmentsReader) {
+        let leader = TransitOffer::new(&SeededRandom::new(1));
+        let (mut reader, transit_key) = AssignmentsReader::new(&SeededRandom::new(2));
+        let first = v1::AssignmentsMessage { transit_key: leader.public().to_vec(), ..Default::default() };
+        assert!(!reader.is_complete());
+        reader.read(first).expect("a fresh key");
+        assert!(reader.is_complete());
+        (leader.sealer(&transit_key).expect("a fresh key"), reader)
+    }
+
+    fn sealed(sealer: &mut TransitSealer) -> v1::SecretAssignment {
+        let opened =
+            Opened { value: SecretBytes::new(b"plaintext".to_vec()), digest_key: SecretBytes::new(vec![7; 32]) };
+        v1::SecretAssignment {
+            version_id: "v1".into(),
+            secret_id: "s".into(),
+            number: 1,
+            sealed: sealer.seal("v1", &opened),
+            lease_ms: 3_600_000,
+            template_driver: String::new(),
+        }
+    }
+
+    #[test]
+    fn a_value_of_another_stream_is_an_error() {
+        let (mut sealer, mut reader) = transit();
+        let _missed = sealed(&mut sealer);
+        let change = Some(Wire::Secret(sealed(&mut sealer)));
+        let message = v1::AssignmentsMessage { changes: vec![v1::AssignmentChange { change }], ..Default::default() };
+        assert!(reader.read(message).is_err());
+    }
+
+    #[test]
+    fn no_message_is_read_without_the_leaders_key() {
+        let (mut reader, _) = AssignmentsReader::new(&SeededRandom::new(2));
+        assert!(reader.read(v1::AssignmentsMessage::default()).is_err());
+        assert!(reader.read(v1::AssignmentsMessage::default()).is_err(), "also not later");
+    }
+
+    #[test]
+    fn a_value_is_decrypted_and_an_empty_change_is_ignored() {
+        let (mut sealer, mut reader) = transit();
+        let secret = sealed(&mut sealer);
+        let message = v1::AssignmentsMessage {
+            complete: true,
+            results_in: 4,
+            changes: vec![
+                v1::AssignmentChange { change: Some(Wire::Secret(secret)) },
+                v1::AssignmentChange { change: None },
+            ],
+            ..Default::default()
+        };
+        let taken = reader.read(message).expect("it is of this stream");
+        assert!(taken.complete && taken.tasks.is_empty());
+        let value = taken.values[&VersionId::new("v1")].as_ref().expect("it was sent");
+        assert!(value.bytes.equals(b"plaintext"));
+        assert_eq!(value.lease, Some(Duration::from_secs(3600)));
+    }
+
+    #[test]
+    fn swarm_states_are_converted_to_desired_states() {
+        let desired = |state: v1::TaskState| {
+            let task = v1::TaskAssignment { desired: state as i32, ..Default::default() };
+            wanted(task, false).desired
+        };
+        assert_eq!(desired(v1::TaskState::Ready), Desired::Ready);
+        assert_eq!(desired(v1::TaskState::Running), Desired::Running);
+        assert_eq!(desired(v1::TaskState::Shutdown), Desired::Stopped);
+        assert_eq!(desired(v1::TaskState::Remove), Desired::Stopped);
+    }
+
+    #[test]
+    fn an_empty_signal_means_that_none_is_sent() {
+        let file = |on_change: v1::OnChange| {
+            wanted_file(v1::SecretFile { on_change: on_change as i32, signal: "SIGHUP".into(), ..Default::default() })
+                .signal
+        };
+        assert_eq!(file(v1::OnChange::Signal).as_deref(), Some("SIGHUP"));
+        assert_eq!(file(v1::OnChange::Swap), None);
+    }
+}

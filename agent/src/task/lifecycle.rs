@@ -1,0 +1,454 @@
+//! Runs one task through its states: completes its files, runs its workload, erases the files and reports the end.
+//!
+//! The files are always erased and reported, however the workload ended. After a panic, the workload is removed, and
+//! erasing and reporting are retried until they succeed. If the runner is dropped because the runtime ends, it erases
+//! the files as well.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use wardroom_api::v1::TaskState;
+use wardroom_keys::failpoint::reach;
+
+use super::file_sets::{FileSets, PublishError};
+use super::receipts::Receipts;
+use super::{End, Order, Shared, Withdrawn, report};
+use crate::assignments::{AssignedFile, AssignedTask, Desired};
+use crate::executor::{Executor, Job, Login};
+use crate::output::Log;
+use crate::panics;
+use crate::reads::TaskReads;
+
+/// The failpoint at which tests make a task panic. Every step passes it.
+const FAILPOINT: &str = "agent.task";
+
+pub(super) async fn run(
+    task: AssignedTask,
+    orders: watch::Receiver<Order>,
+    withdrawn: Withdrawn,
+    has_ended: bool,
+    shared: Shared,
+) {
+    let reads = Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor()));
+    let mut runner = TaskRunner {
+        orders,
+        file_sets: FileSets::new(&task, Arc::clone(&reads), &shared),
+        reads,
+        receipts: Receipts::new(task.id.clone(), Arc::clone(&shared.outbox), withdrawn),
+        log: shared.logs.open(&task.id),
+        started: None,
+        is_over: false,
+        task,
+        shared,
+    };
+    let end = match panics::catch(runner.run_workload(has_ended)).await {
+        Ok(Ok(end) | Err(end)) => {
+            runner.started = None;
+            end
+        }
+        Err(panic) => {
+            tracing::error!(
+                task = %runner.task.id,
+                "the supervision of a task panicked; the task is stopped and its files are erased"
+            );
+            let message = runner.log.excerpt(panic_message(&*panic).as_bytes());
+            let error =
+                format!("the worker had an internal error and stopped this task; please report this: {message}");
+            End::failed("failed", error)
+        }
+    };
+    while panics::catch(runner.end(&end)).await.is_err() {
+        tracing::error!(task = %runner.task.id, "ending a task panicked and will be retried");
+        sleep(runner.shared.timings.erase_retry).await;
+    }
+}
+
+/// Empty for a panic without a text.
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or_default()
+}
+
+pub(super) struct TaskRunner {
+    /// The first assignment. Its run spec never changes.
+    pub(super) task: AssignedTask,
+    pub(super) orders: watch::Receiver<Order>,
+    pub(super) shared: Shared,
+    pub(super) file_sets: FileSets,
+    pub(super) receipts: Receipts,
+    reads: Arc<TaskReads>,
+    pub(super) log: Arc<Log>,
+    /// The workload, from before its start until it is known to be gone.
+    started: Option<(Arc<dyn Executor>, Job)>,
+    is_over: bool,
+}
+
+impl Drop for TaskRunner {
+    fn drop(&mut self) {
+        self.reads.end();
+        if !self.is_over {
+            self.log.end("its worker has ended");
+            if let Err(error) = self.file_sets.erase_all() {
+                tracing::warn!(
+                    task = %self.task.id,
+                    %error,
+                    "an erasure failed; this worker erases the files when it starts again"
+                );
+            }
+        }
+    }
+}
+
+impl TaskRunner {
+    /// Runs the task from its acceptance to the end of the workload. Does not erase the files. An error is an end
+    /// before the workload has started. If the task `has_ended` with an earlier run of this worker, only reports that.
+    async fn run_workload(&mut self, has_ended: bool) -> Result<End, End> {
+        reach(FAILPOINT);
+        if self.wanted().is_none() {
+            return Err(End::shutdown(0));
+        }
+        if has_ended {
+            return Err(End { error: "the worker was restarted".to_owned(), ..End::shutdown(0) });
+        }
+        self.report_state(TaskState::Accepted, "accepted");
+        let AssignedTask { id, name, service, run, login, .. } = &self.task;
+        let executor = self.shared.executors.of(run).map_err(End::rejected)?;
+        let run = self.shared.templates.spend(|budget| self.file_sets.context.expand_run(run, budget));
+        let job = Job {
+            task: id.clone(),
+            name: name.clone(),
+            service: Arc::clone(service),
+            run: run.map_err(End::rejected)?,
+            login: Login(login.as_ref().and_then(|login| self.shared.values.find(login))),
+            progress: Arc::default(),
+            secrets_dir: self.shared.files.directory(id),
+            hidden: self.shared.files.hidden(),
+            log: Arc::clone(&self.log),
+            reads: Arc::clone(&self.reads),
+        };
+        self.prepare(&*executor, &job).await?;
+        self.report_state(TaskState::Preparing, "preparing");
+        self.until_startable(&*executor).await?;
+        self.report_state(TaskState::Starting, "starting");
+        let absolute = self.file_sets.absolute();
+        self.started = Some((Arc::clone(&executor), job.clone()));
+        let started = self.complete(executor.start(&job, &absolute)).await;
+        let running = started.map_err(|error| End::failed("starting failed", error.to_string()))?;
+        self.reads.started(running.pid());
+        Ok(self.supervise(&*executor, &job, running).await)
+    }
+
+    /// Prepares the workload, reports the progress, and stops if the task is to end.
+    async fn prepare(&mut self, executor: &dyn Executor, job: &Job) -> Result<(), End> {
+        let mut progress = job.progress.subscribe();
+        let mut preparing = executor.prepare(job);
+        loop {
+            tokio::select! {
+                biased;
+                prepared = &mut preparing => return prepared.map_err(End::rejected),
+                Ok(()) = progress.changed() => {
+                    let message = progress.borrow_and_update().clone();
+                    self.report_state(TaskState::Preparing, &message);
+                }
+                () = self.next_order() => if self.wanted().is_none() {
+                    return Err(End::shutdown(0));
+                },
+            }
+        }
+    }
+
+    /// Completes the files, and waits until the task may start.
+    async fn until_startable(&mut self, executor: &dyn Executor) -> Result<(), End> {
+        loop {
+            let Some(wanted) = self.wanted() else {
+                return Err(End::shutdown(0));
+            };
+            let is_whole = self.receipts.expired.is_empty();
+            if !self.file_sets.shows(&wanted.files) {
+                match self.place(executor, &wanted.files, Attempt::First) {
+                    PublishOutcome::Done { .. } if is_whole => self.report_state(TaskState::Ready, "ready"),
+                    PublishOutcome::Done { .. } => {}
+                    // A newer order has removed the value. Continue with that order.
+                    PublishOutcome::Overtaken => continue,
+                    PublishOutcome::Failed(error) => return Err(End::rejected(error)),
+                }
+            }
+            self.send_withdrawn_receipts();
+            self.receipts.end_file_change();
+            if wanted.desired == Desired::Running && is_whole {
+                return Ok(());
+            }
+            self.next_order().await;
+        }
+    }
+
+    /// Publishes `files` and sends their receipts, or reports the failure. In both cases, unwanted files are erased.
+    pub(super) fn place(
+        &mut self,
+        executor: &dyn Executor,
+        files: &[AssignedFile],
+        attempt: Attempt,
+    ) -> PublishOutcome {
+        let changed = self.file_sets.changed(files);
+        self.receipts.begin_file_change();
+        reach(FAILPOINT);
+        self.file_sets.id_offsets = executor.id_offsets();
+        let placed = match self.file_sets.publish(executor.reach(), files, &self.shared) {
+            Ok(digests) => {
+                reach(FAILPOINT);
+                self.update_mask();
+                for (file, digest) in files.iter().zip(digests) {
+                    self.receipts.present(file, digest);
+                }
+                PublishOutcome::Done { changed }
+            }
+            Err(PublishError::Missing) if self.orders.has_changed().unwrap_or(false) => PublishOutcome::Overtaken,
+            Err(error) => {
+                self.failed(&changed, &error.to_string(), attempt);
+                self.erase_unwanted(files, attempt);
+                if self.file_sets.shows(files) {
+                    // The new set only lacked some files, and those are erased now.
+                    PublishOutcome::Done { changed: Vec::new() }
+                } else {
+                    PublishOutcome::Failed(error)
+                }
+            }
+        };
+        self.erase_due();
+        self.receipts.end_file_change();
+        placed
+    }
+
+    /// Erases unwanted files from the visible set, so that a revocation succeeds even if no new set can be written.
+    pub(super) fn erase_unwanted(&mut self, files: &[AssignedFile], attempt: Attempt) {
+        let (gone, failure) = self.file_sets.erase_unwanted(files);
+        self.erased(&gone);
+        if let Some(error) = failure {
+            let stuck = self.file_sets.stuck();
+            self.failed(&stuck, &error.to_string(), attempt);
+        }
+    }
+
+    /// Sends receipts for erased files. From now on, the task's output masks their values by fingerprint only.
+    fn erased(&mut self, gone: &[AssignedFile]) {
+        reach(FAILPOINT);
+        self.update_mask();
+        for file in gone {
+            self.reads.gone(file);
+        }
+        self.receipts.erased(gone);
+    }
+
+    /// Masks the values of files that are gone by fingerprint from now on.
+    fn update_mask(&self) {
+        let known = self.log.known();
+        let held = self.file_sets.held();
+        let value = |file: &AssignedFile| {
+            if file.is_config {
+                return None;
+            }
+            let value = known.get(&file.version_id).cloned();
+            let value = value.or_else(|| self.shared.values.find(&file.version_id))?;
+            Some((file.version_id.clone(), value))
+        };
+        let values: BTreeMap<_, _> = held.iter().filter_map(value).collect();
+        if !values.keys().eq(known.keys()) {
+            self.log.know(values);
+        }
+    }
+
+    /// Waits for a future that must not be cancelled. Meanwhile no files are published, but files that an order removes
+    /// are erased. The caller has to carry out the rest of the order: [`Self::next_order`] returns it again.
+    pub(super) async fn complete<T>(&mut self, future: impl Future<Output = T>) -> T {
+        let mut future = std::pin::pin!(future);
+        let mut has_order = false;
+        loop {
+            if self.orders.has_changed().is_err() {
+                return future.await;
+            }
+            tokio::select! {
+                biased;
+                done = &mut future => {
+                    if has_order {
+                        self.orders.mark_changed();
+                    }
+                    return done;
+                }
+                () = self.next_order() => has_order = true,
+            }
+            let order = self.orders.borrow().clone();
+            if let Some(wanted) = order {
+                self.receipts.expired = wanted.expired;
+                self.receipts.begin_file_change();
+                self.file_sets.withdraw(&wanted.withdrawn);
+                self.erase_unwanted(&wanted.files, Attempt::First);
+                self.erase_due();
+                self.receipts.end_file_change();
+            }
+        }
+    }
+
+    /// Reports a failure for each file, but only at the first attempt, because retries fail in the same way.
+    pub(super) fn failed(&mut self, files: &[AssignedFile], error: &str, attempt: Attempt) {
+        if attempt == Attempt::First {
+            self.receipts.failed(files, error);
+        }
+    }
+
+    /// Erases files that are no longer needed, and sends their receipts.
+    pub(super) fn erase_due(&mut self) {
+        let (gone, failure) = self.file_sets.erase_due();
+        self.erased(&gone);
+        if let Some(error) = failure {
+            tracing::warn!(task = %self.task.id, %error, "an erasure failed and will be retried");
+        }
+    }
+
+    /// Waits for the manager's next order. Meanwhile, erases old sets when their grace period ends.
+    pub(super) async fn next_order(&mut self) {
+        loop {
+            reach(FAILPOINT);
+            let due = self.file_sets.next_due();
+            tokio::select! {
+                biased;
+                // An error means that the worker was dropped. The next call of `wanted` handles that.
+                _ = self.orders.changed() => return,
+                () = at(due) => {
+                    self.receipts.begin_file_change();
+                    self.erase_due();
+                    self.receipts.end_file_change();
+                }
+            }
+        }
+    }
+
+    /// Does everything that follows the workload. If it is called again after a panic, it continues where it stopped.
+    async fn end(&mut self, end: &End) {
+        if let Some((executor, job)) = self.started.clone() {
+            self.complete(executor.remove(&job)).await;
+            self.started = None;
+        }
+        // End the log before the files are erased, because it can no longer mask their values afterwards.
+        self.shared.logs.end(&self.log, &self.task.service.id, &end.summary());
+        self.finish(end);
+        self.send_receipts_until_forgotten().await;
+        self.shared.outbox.change(|ledger| ledger.forget(&self.task.id));
+        self.is_over = true;
+    }
+
+    /// Erases the files, then reports the task's end, then sends the receipts.
+    fn finish(&mut self, end: &End) {
+        self.receipts.expired = Vec::new();
+        self.receipts.begin_file_change();
+        let erased = self.file_sets.erase_all();
+        reach(FAILPOINT);
+        let mut report = end.report(&self.task.id);
+        if erased.is_err() && !self.file_sets.held().is_empty() {
+            self.shared.outbox.change(|ledger| ledger.files_remain(&self.task.id));
+            if end.state == TaskState::Rejected {
+                // The manager takes a rejected task for one that never had files.
+                report.set_state(TaskState::Failed);
+            }
+        }
+        self.shared.outbox.change(|ledger| ledger.task(report));
+        match erased {
+            Ok(gone) => self.erased(&gone),
+            Err(error) => {
+                let held = self.file_sets.held();
+                self.failed(&held, &error.to_string(), Attempt::First);
+            }
+        }
+        self.send_withdrawn_receipts();
+        self.receipts.end_file_change();
+    }
+
+    /// Sends receipts for withdrawn files, and repeats the receipts of those that are assigned again.
+    pub(super) fn send_withdrawn_receipts(&mut self) {
+        self.receipts.send_withdrawn_receipts(&self.file_sets.held());
+        if let Some(wanted) = &*self.orders.borrow()
+            && self.file_sets.shows(&wanted.files)
+        {
+            self.receipts.prove_again(&wanted.files);
+        }
+    }
+
+    /// Sends receipts for an ended task, until the task is no longer assigned and all its files are erased.
+    async fn send_receipts_until_forgotten(&mut self) {
+        loop {
+            let held = !self.file_sets.held().is_empty();
+            let order = self.orders.borrow_and_update().clone();
+            match order {
+                None if !held => {
+                    self.receipts.send_erased_receipts();
+                    self.send_withdrawn_receipts();
+                    return;
+                }
+                Some(wanted) if !held => {
+                    self.receipts.send_erased_receipts();
+                    self.receipts.send_never_held_receipts(&wanted);
+                }
+                _ => {}
+            }
+            self.send_withdrawn_receipts();
+            tokio::select! {
+                biased;
+                changed = self.orders.changed() => if changed.is_err() {
+                    return;
+                },
+                () = at(held.then(|| Instant::now() + self.shared.timings.erase_retry)) => {
+                    if let Ok(gone) = self.file_sets.erase_all() {
+                        self.erased(&gone);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the current assignment, or `None` if the task must end.
+    pub(super) fn wanted(&mut self) -> Option<AssignedTask> {
+        let is_orphan = self.orders.has_changed().is_err();
+        let order = self.orders.borrow_and_update().clone();
+        let wanted = order.filter(|wanted| wanted.desired != Desired::Stopped && !is_orphan);
+        self.receipts.expired = wanted.iter().flat_map(|wanted| wanted.expired.clone()).collect();
+        if let Some(wanted) = &wanted {
+            if wanted.run != self.task.run {
+                tracing::error!(
+                    task = %self.task.id,
+                    "a manager sent another run spec for a running task; the task keeps its own"
+                );
+            }
+            self.file_sets.withdraw(&wanted.withdrawn);
+        }
+        wanted
+    }
+
+    fn report_state(&self, state: TaskState, message: &str) {
+        self.shared.outbox.change(|ledger| ledger.task(report(&self.task.id, state, message)));
+    }
+}
+
+/// Whether publishing this set has failed before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Attempt {
+    First,
+    Again,
+}
+
+pub(super) enum PublishOutcome {
+    /// The files that were replaced, about which the workload must be notified.
+    Done {
+        changed: Vec<AssignedFile>,
+    },
+    Overtaken,
+    Failed(PublishError),
+}
+
+pub(super) async fn at(due: Option<Instant>) {
+    match due {
+        Some(due) => tokio::time::sleep_until(due).await,
+        None => std::future::pending().await,
+    }
+}

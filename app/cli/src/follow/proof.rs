@@ -1,0 +1,61 @@
+//! Lists the tasks that have proved a version of a secret, and those that are waited for.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::HoldingState;
+use wardroom_spec::enum_names;
+use wardroom_view::{copies, secrets};
+
+/// The tasks that should have a version, such as `web.1 on worker-1`.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Proof {
+    pub proven: Vec<String>,
+    pub waiting: Vec<String>,
+    hosts: BTreeSet<String>,
+    /// Whether the facts come from a Docker Swarm, which sends no receipts.
+    is_unverified: bool,
+}
+
+impl Proof {
+    pub fn of_version(view: &ClusterView, secret_id: &str, version: u32) -> Self {
+        let mut proof = Self::default();
+        for holding in view.holdings_of_secret(secret_id).filter(|holding| holding.version == version) {
+            let place = copies::place(view, holding);
+            match holding.state() {
+                _ if secrets::is_proof(holding) => {
+                    proof.hosts.insert(view.hostname(&holding.node_id).to_owned());
+                    proof.is_unverified |= holding.told;
+                    proof.proven.push(place);
+                }
+                // Files that are being erased are neither a proof nor waited for.
+                HoldingState::Erased => {}
+                _ if holding.owed => {}
+                _ => proof.waiting.push(place),
+            }
+        }
+        proof
+    }
+
+    /// `proven in 4 tasks on worker-1, worker-2`.
+    pub fn proven_text(&self) -> String {
+        if self.proven.is_empty() && self.waiting.is_empty() {
+            return "no task uses it".to_owned();
+        }
+        let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
+        format!(
+            "{} in {} on {}",
+            if self.is_unverified { "there" } else { "proven" },
+            enum_names::count(self.proven.len(), "task"),
+            hosts.join(", ")
+        )
+    }
+
+    /// The tasks that have not confirmed the version yet.
+    pub fn waiting_text(&self) -> String {
+        if self.waiting.is_empty() {
+            return "its tasks are still being placed".to_owned();
+        }
+        format!("waiting for {}", self.waiting.join(", "))
+    }
+}

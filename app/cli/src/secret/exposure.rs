@@ -1,0 +1,101 @@
+//! `wardroom secret exposure`: prints who had a value that has leaked, and how far the leak is closed.
+
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::path::Path;
+
+use serde_json::{Value, json};
+use wardroom_api::v1::AuditFilter;
+use wardroom_commands::arguments::SecretExposure;
+use wardroom_commands::output::{Output, Table};
+use wardroom_commands::requests::secret::{exposed_version, split_version};
+use wardroom_commands::time;
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_view::exposure::{self, Exposure, Holder, Step};
+use wardroom_view::members;
+
+use crate::session::Session;
+
+pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
+    let (name, number) = split_version(&arguments.name)?;
+    let found = session.secret(name).await?;
+    let view = session.view(exposure::KINDS).await?;
+    let (_, records) = session.audit_records(AuditFilter::default()).await?;
+    // All facts are from the view, in which the secret may be newer.
+    let secret = view.secrets.get(&found.id).unwrap_or(&found);
+    let named = secret.versions.iter().find(|version| version.number > 1 && version.name.eq_ignore_ascii_case(name));
+    let version = exposed_version(secret, named.filter(|_| number == 0).map_or(number, |version| version.number))?;
+    let exposure = Exposure::of(&view, secret, version, &records.iter().collect::<Vec<_>>());
+    let markdown = || exposure.markdown(&members::cluster_name(&view), time::now_ms());
+    match &arguments.report {
+        Some(path) if path.as_os_str() == "-" => session.output.text(&markdown()),
+        Some(path) => {
+            write_new(path, &markdown())?;
+            session.output.line_or_json(&format!("the report is in {}", path.display()), &document(&exposure))
+        }
+        None if session.output.is_json() => session.output.json(&document(&exposure)),
+        None => print(&exposure, &mut session.output),
+    }
+}
+
+fn write_new(path: &Path, text: &str) -> Result<(), Report> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => Report::new(Exit::Conflict, format!("{} exists already", path.display()))
+            .hint("a report never replaces a file; choose another name"),
+        _ => Report::failure(format!("cannot write {}: {error}", path.display())).hint("check the folder"),
+    })
+}
+
+fn print(exposure: &Exposure, output: &mut Output) -> Result<(), Report> {
+    output.line(&format!("Who had {} {}, {} (UTC):", exposure.secret, exposure.version_names(), exposure.period()))?;
+    let mut holders = Table::new(&["WHO", "WHERE", "WHEN", "NOW"]);
+    for holder in &exposure.holders {
+        holders.row([holder.who(), holder.machines(), holder.period(), holder.state()]);
+    }
+    if exposure.holders.is_empty() {
+        output.line("No delivery is on record.")?;
+    } else {
+        output.text(&holders.render())?;
+    }
+    exposure.others.iter().try_for_each(|sentence| output.line(&sanitize(sentence)))?;
+    output.text(&format!("\nSteps that close the leak, {} of {}:\n", exposure.steps_done(), exposure.steps.len()))?;
+    let mut steps = Table::without_headings();
+    for step in &exposure.steps {
+        steps.row([if step.is_done { "done" } else { "open" }, &step.goal, &step.proof]);
+    }
+    output.text(&steps.render())?;
+    if let Some(command) = exposure.next_command() {
+        output.line(&format!("Next: {}", wardroom_commands::advice::complete(command)))?;
+    }
+    output.text("\nWhat wardroom cannot know or do:\n")?;
+    exposure.limits.iter().try_for_each(|sentence| output.line(sentence))
+}
+
+fn document(exposure: &Exposure) -> Value {
+    let holder = |holder: &Holder| {
+        json!({
+            "name": holder.name,
+            "runner": holder.is_runner,
+            "tasks": holder.tasks,
+            "hostnames": holder.hostnames,
+            "from": time::rfc3339(holder.from_ms),
+            "until": holder.until_ms().map(time::rfc3339),
+            "erased": holder.is_erased(),
+            "remaining": holder.remaining,
+        })
+    };
+    let step =
+        |step: &Step| json!({ "goal": step.goal, "done": step.is_done, "proof": step.proof, "command": step.command });
+    json!({
+        "secret": exposure.secret,
+        "versions": exposure.versions,
+        "created": time::rfc3339(exposure.created_at_ms),
+        "destroyed": exposure.destroyed_at_ms.map(time::rfc3339),
+        "closed": exposure.is_closed(),
+        "holders": exposure.holders.iter().map(holder).collect::<Value>(),
+        "others": exposure.others,
+        "steps": exposure.steps.iter().map(step).collect::<Value>(),
+        "limits": exposure.limits,
+    })
+}

@@ -1,0 +1,287 @@
+//! `wardroom secret`: creates, lists, shows, updates and removes secrets. [`rotate`] and [`revoke`] have their own
+//! files; `prune` is in [`policy`], and `write-off` in [`open_copies`].
+
+pub mod exposure;
+mod holders;
+pub mod open_copies;
+pub mod policy;
+pub mod revoke;
+pub mod rotate;
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind};
+use wardroom_api::{ClusterObject, SOURCE, Word};
+use wardroom_commands::arguments::{Inspect, List, SecretCreate, SecretUpdate};
+use wardroom_commands::output::{PrintedPages, Table, natural_order};
+use wardroom_commands::requests::secret::{create_request, source_path, update_request};
+use wardroom_commands::{inspect, object, time};
+use wardroom_report::{Exit, Report};
+use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::duration;
+use wardroom_view::secrets::ends_at_ms;
+use wardroom_view::states::States;
+
+use self::open_copies::RemovedSecret;
+use crate::batch;
+use crate::filter::Filters;
+use crate::input::secret_value;
+use crate::session::id_prefix::SelectedObject;
+use crate::session::{Pages, Session};
+
+pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
+    let describe = async |session: &Session, reference: &str| Ok(inspect::secret(&session.look_up(reference).await?));
+    batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
+}
+
+pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
+    let request = create_request(create)?;
+    check_can_expire(create.expires, session).await?;
+    let value = match source_path(create) {
+        None => secret_value::read(&create.source)?,
+        Some(_) if create.source.file.is_some() || create.source.generate.is_some() => {
+            return Err(Report::usage("a file and --from cannot be used together").hint("remove one of them"));
+        }
+        Some(from) => v1::Value::at_source(&from),
+    };
+    let message = v1::CreateSecretRequest { value: Some(value), ..request };
+    let response = session.call(message).await?;
+    let document = json!({
+        "id": response.id,
+        "name": create.name,
+        "version": 1,
+        "version_id": response.version_id,
+        "index": response.index,
+    });
+    session.output.line_or_json(&response.id, &document)
+}
+
+/// Refuses `--expires` for a cluster that would ignore it.
+async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(), Report> {
+    if end.is_some() {
+        session.monitoring("dates for values").await?;
+    }
+    Ok(())
+}
+
+/// The filter keys of Docker, and the state that `wardroom status` and the console show.
+const FILTERS: &[&str] = &["id", "name", "label", "state"];
+
+pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
+    let filters = Filters::parse(&list.filters, FILTERS)?;
+    let states = if filters.has("state") {
+        let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::Holding];
+        States::of(&session.summary(&kinds).await?, time::now_ms())
+    } else {
+        States::default()
+    };
+    let is_selected = |it: &v1::Secret| {
+        !it.name.starts_with(CONFIG)
+            && !it.name.starts_with(SOURCE)
+            && filters.any("state", |wanted| states.state(it, time::now_ms()).word() == wanted)
+            && filters.named(&it.id, &it.name, &it.labels)
+    };
+    let name_parts = filters.values("name").map(str::to_owned).collect();
+    let mut pages = Pages::new(v1::ListRequest { kind: Kind::Secret.into(), name_parts, ..Default::default() });
+    let mut printed = PrintedPages::default();
+    while let Some(page) = pages.next(session).await? {
+        let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::of).collect();
+        secrets.retain(is_selected);
+        printed.is_last = page.next.is_empty();
+        // Several pages are in alphabetical order.
+        if printed.is_whole() {
+            secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
+        }
+        let table = || list_table(&secrets, time::now_ms());
+        session.output.page(&mut printed, &secrets, list.quiet, |secret| &secret.id, list_json, table)?;
+    }
+    Ok(())
+}
+
+fn list_json(secret: &v1::Secret) -> Value {
+    object!(secret =>
+        id, name,
+        version: secret.current,
+        versions: secret.versions.len(),
+        state: state(secret),
+        labels, max_age_ms, template_driver,
+        rotates: policy::rotates(secret),
+        schedule_error,
+        ends: time::rfc3339(ends_at_ms(secret).unwrap_or(0)),
+        created: time::rfc3339(secret.created_at_ms),
+        updated: time::rfc3339(secret.updated_at_ms),
+    )
+}
+
+fn list_table(secrets: &[v1::Secret], now_ms: i64) -> Table {
+    let mut table = Table::new(&["ID", "NAME", "VERSION", "STATE", "DRIVER", "CREATED", "UPDATED", "ROTATES", "ENDS"]);
+    for secret in secrets {
+        let version = if secret.current == 0 { "-".to_owned() } else { format!("v{}", secret.current) };
+        table.row([
+            secret.id.as_str(),
+            &secret.name,
+            &version,
+            state(secret),
+            &secret.template_driver,
+            &time::ago(secret.created_at_ms, now_ms),
+            &time::ago(secret.updated_at_ms, now_ms),
+            &policy::rotates(secret),
+            &ends_at_ms(secret).map(|at_ms| wardroom_view::time::relative(now_ms, at_ms)).unwrap_or_default(),
+        ]);
+    }
+    table
+}
+
+/// The state of the current version, or of the newest one if none is current.
+fn state(secret: &v1::Secret) -> &'static str {
+    let version = secret.current_version().or(secret.versions.last());
+    version.map_or("empty", |version| version.state().word())
+}
+
+pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
+    let mut removed = Vec::new();
+    let outcome = batch::change(references, session, async |session, reference| {
+        let secret = whole_secret(reference, session).await?;
+        let before = services_without_rollback(&session.services().await?, &secret.id);
+        let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
+        let answer = session.call_about(message, Kind::Secret, reference).await?;
+        if !before.is_empty() {
+            session.output.note(&format!(
+                "note: can no longer be rolled back, because the previous spec used {reference}: {before}"
+            ));
+        }
+        if !secret.name.starts_with(CONFIG) && !session.target.is_swarm() {
+            removed.push(RemovedSecret { id: secret.id, name: secret.name, index: answer.index });
+        }
+        Ok(answer.id)
+    })
+    .await;
+    open_copies::warn_of_removed(&removed, session).await;
+    outcome
+}
+
+/// The services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.
+fn services_without_rollback(services: &[v1::Service], secret_id: &str) -> String {
+    let names = services.iter().filter_map(|service| {
+        let before = service.previous_spec.as_ref()?;
+        before.grants_secret(secret_id).then_some(before.name.as_str())
+    });
+    names.collect::<Vec<_>>().join(", ")
+}
+
+pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
+    check_can_expire(update.expires, session).await?;
+    let message = update_request(update)?;
+    whole_secret(&update.reference, session).await?;
+    let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
+    session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))
+}
+
+/// Returns the secret that the reference names. A version's name is refused, so that a typing error does not change or
+/// revoke all versions.
+pub async fn whole_secret(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let secret = session.secret(reference).await?;
+    refuse_version_name(reference, &secret)?;
+    Ok(secret)
+}
+
+/// What an answer calls the secret that the reference has selected.
+pub fn shown<'a>(reference: &'a str, secret: &'a v1::Secret) -> &'a str {
+    SelectedObject { noun: "secret", reference, id: &secret.id, name: &secret.name }.shown()
+}
+
+fn refuse_version_name(reference: &str, secret: &v1::Secret) -> Result<(), Report> {
+    let is_secret = secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference);
+    let version = secret.versions.iter().find(|version| version.name.eq_ignore_ascii_case(reference));
+    match version {
+        Some(version) if !is_secret => {
+            let name = &secret.name;
+            let number = version.number;
+            Err(Report::failure(format!("{reference} is version {number} of secret {name}, not a secret")).hint(
+                format!("use {name} for all versions, or `wardroom secret revoke {name}@{number}` for this version"),
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Report> {
+    let secret: v1::Secret = session.look_up(reference).await?;
+    if session.output.is_json() {
+        return session.output.json(&secret.versions.iter().map(version_json).collect());
+    }
+    let now = time::now_ms();
+    let mut table = Table::new(&["VERSION", "NAME", "STATE", "SINCE", "SIZE", "CREATED", "BY", "ID"]);
+    for version in &secret.versions {
+        table.row([
+            &format!("v{}", version.number),
+            &version.name,
+            version.state().word(),
+            &time::ago(version.state_since_ms, now),
+            &if version.size == 0 { "-".to_owned() } else { format!("{}B", version.size) },
+            &time::ago(version.created_at_ms, now),
+            &version.created_by,
+            &version.id,
+        ]);
+    }
+    session.output.table(&table)?;
+    if secret.keep_ms > 0 {
+        let keep = duration::text(secret.keep_ms);
+        session.output.note(&format!("kept for: old versions are destroyed after {keep}"));
+    }
+    if !secret.schedule_error.is_empty() {
+        let ago = time::ago(secret.schedule_error_at_ms, now).to_lowercase();
+        session.output.note(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
+    }
+    if secret.lease_ms > 0 {
+        let lease = duration::text(secret.lease_ms);
+        session.output.note(&format!("lease: a disconnected worker erases the secret after {lease}"));
+    }
+    Ok(())
+}
+
+fn version_json(version: &v1::Version) -> Value {
+    object!(version =>
+        version: version.number,
+        name, id,
+        state: version.state().word(),
+        since: time::rfc3339(version.state_since_ms),
+        size,
+        created: time::rfc3339(version.created_at_ms),
+        created_by, key_check,
+    )
+}
+
+pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Report> {
+    let (secret, holdings) = match session.look_up::<v1::Secret>(reference).await {
+        Ok(secret) => {
+            let request = v1::ListRequest { secret: secret.id.clone(), ..Default::default() };
+            (secret, session.list(request).await?.1)
+        }
+        Err(missing) if missing.exit == Exit::NotFound => {
+            held_after_removal(reference, session).await?.ok_or(missing)?
+        }
+        Err(report) => return Err(report),
+    };
+    let nodes = session.view(&[Kind::Node]).await?;
+    let rows = holders::sorted(holdings, &nodes);
+    let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
+    let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
+    if session.target.is_swarm() && !stored.is_empty() {
+        session.output.note(&format!("note: Docker's store on every manager has {}", stored.join(", ")));
+    }
+    if session.output.is_json() {
+        return session.output.json(&holders::json(&secret, &rows, &nodes));
+    }
+    session.output.table(&holders::table(&rows, &nodes, time::now_ms()))
+}
+
+/// The copies of a removed secret with this name whose erasure is not confirmed. `None` if there are none.
+async fn held_after_removal(name: &str, session: &Session) -> Result<Option<(v1::Secret, Vec<v1::Holding>)>, Report> {
+    let mut holdings: Vec<v1::Holding> = session.list(v1::ListRequest::default()).await?.1;
+    holdings.retain(|holding| holding.secret_name.eq_ignore_ascii_case(name));
+    let secret = holdings.first().map(|first| v1::Secret { name: first.secret_name.clone(), ..Default::default() });
+    Ok(secret.map(|secret| (secret, holdings)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,150 @@
+//! `wardroom secret rotate` and `rollback`: show the plan, ask for confirmation, rotate the secret, and wait for the
+//! tasks. They succeed once every task has confirmed the new version. Otherwise the error names those that have not.
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind};
+use wardroom_commands::arguments::{SecretRollback, SecretRotate};
+use wardroom_commands::requests::secret::{followed, rollback_version, rotate_request};
+use wardroom_commands::{inspect, time};
+use wardroom_report::Report;
+use wardroom_spec::config_name::CONFIG;
+use wardroom_view::plan_text::{self, PlanText, Rotated};
+
+use super::open_copies::OldValue;
+use crate::follow::proof::Proof;
+use crate::follow::rotation::{ExpectedEnd, RotationState};
+use crate::input::{config_data, secret_value};
+use crate::session::Session;
+use crate::{follow, plan, secret};
+
+pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
+    let change = &arguments.change;
+    // First, because the rotation of a missing secret needs no confirmation.
+    let secret = session.secret(&arguments.name).await?;
+    let name = secret::shown(&arguments.name, &secret);
+    plan::check_confirmable(change.confirmation)?;
+    secret::check_can_expire(arguments.expires, session).await?;
+    let mut request = rotate_request(arguments);
+    let about = (Kind::Secret, arguments.name.as_str());
+    if change.confirmation.plan {
+        let (plan, text) = plan_rotation(&request, about, &secret, session).await?;
+        return plan::show(&plan, &text, session);
+    }
+    // The source path to read now, if the secret follows one and the options give no other value.
+    let is_given = arguments.source.file.is_some() || arguments.source.generate.is_some();
+    let followed = followed(&secret).filter(|_| !is_given).map(|follow| follow.from.clone());
+    let value = match (&followed, &arguments.source.file) {
+        (Some(from), _) => v1::Value::at_source(from),
+        (None, Some(file)) if secret.name.starts_with(CONFIG) => config_data::read(file)?,
+        _ => secret_value::read(&arguments.source)?,
+    };
+    if !change.confirmation.yes {
+        let (plan, text) = plan_rotation(&request, about, &secret, session).await?;
+        plan::ask(&mut request, &plan, &text, name, "rotate", session)?;
+    }
+    request.value = Some(value);
+    request.if_changed = followed.is_some();
+    let answer = session.call_about(request, about.0, about.1).await?;
+    if let Some(from) = followed.filter(|_| answer.version == 0) {
+        let text = format!("{name}: the value in {from} has not changed");
+        return session.output.line_or_json(&text, &json!({ "version": 0, "index": answer.index }));
+    }
+    if let Some(warning) = answer.plan.as_ref().and_then(plan_text::returned_value) {
+        session.output.note(&format!("warning: {warning}"));
+    }
+    report(name, &answer, change.detach, session).await
+}
+
+/// Rotates the secret to the value of a version that is kept.
+pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mut Session) -> Result<(), Report> {
+    let change = &arguments.change;
+    let secret = session.secret(reference).await?;
+    let name = secret::shown(reference, &secret);
+    let value = v1::Value::earlier(rollback_version(&secret, arguments.to)?);
+    let mut request =
+        v1::RotateSecretRequest { reference: reference.to_owned(), value: Some(value), ..Default::default() };
+    let about = (Kind::Secret, reference);
+    // Before the question, so that a version that cannot come back is refused without one.
+    let (plan, text) = plan_rotation(&request, about, &secret, session).await?;
+    plan::check_confirmable(change.confirmation)?;
+    if change.confirmation.plan {
+        return plan::show(&plan, &text, session);
+    }
+    if !change.confirmation.yes {
+        plan::ask(&mut request, &plan, &text, name, "roll back", session)?;
+    }
+    let answer = session.call_about(request, about.0, about.1).await?;
+    report(name, &answer, change.detach, session).await
+}
+
+async fn report(
+    name: &str,
+    answer: &v1::RotateSecretResponse,
+    detach: bool,
+    session: &mut Session,
+) -> Result<(), Report> {
+    if detach {
+        return session.output.line_or_json(
+            &answer.version_name,
+            &json!({
+                "version": answer.version,
+                "version_name": answer.version_name,
+                "rotation_id": answer.rotation_id,
+                "index": answer.index,
+            }),
+        );
+    }
+    await_rotation(name, answer, session).await
+}
+
+/// The objects that the text of a rotation's plan needs.
+const AFFECTED: &[Kind] = &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Holding];
+
+/// `request` contains no bytes of a value.
+async fn plan_rotation(
+    request: &v1::RotateSecretRequest,
+    about: (Kind, &str),
+    secret: &v1::Secret,
+    session: &Session,
+) -> Result<(v1::Plan, PlanText), Report> {
+    let plan = plan::request_plan(request, about, session).await?;
+    let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: request.erase_old };
+    let text = PlanText::new(&plan, Some(&rotated), &session.view(AFFECTED).await?, time::now_ms());
+    Ok((plan, text))
+}
+
+async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session: &mut Session) -> Result<(), Report> {
+    let (followed, mut ended) =
+        follow::rotation::wait(&response.rotation_id, response.index, ExpectedEnd::Forward, session).await;
+    let Some(RotationState { rotation, proof }) = followed else {
+        return ended;
+    };
+    let done = format!("{name}: version {} is current ({})", response.version, response.version_name);
+    let mut document = document(response, &rotation, &proof);
+    let mut erased = String::new();
+    // On a Docker Swarm, the rotation itself removes the old version.
+    if ended.is_ok() && rotation.erases_old && rotation.from > 0 && !session.target.is_swarm() {
+        let old = OldValue::await_erasure(&rotation, session).await;
+        ended = old.check(&done);
+        erased = format!("; v{} is erased", rotation.from);
+        document["old_erased"] = json!(ended.is_ok());
+        document["never_confirmed"] = json!(old.never_confirmed);
+    }
+    if session.output.is_json() {
+        session.output.json(&document)?;
+    } else if ended.is_ok() {
+        session.output.line(&format!("{done}, {}{erased}", proof.proven_text()))?;
+    }
+    ended
+}
+
+fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, proof: &Proof) -> Value {
+    let mut document = inspect::rotation::document(rotation);
+    document["version"] = json!(response.version);
+    document["version_name"] = json!(response.version_name);
+    document["rotation_id"] = json!(response.rotation_id);
+    document["index"] = json!(response.index);
+    document["proven"] = json!(proof.proven);
+    document["waiting"] = json!(proof.waiting);
+    document
+}

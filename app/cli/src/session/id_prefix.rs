@@ -1,0 +1,62 @@
+//! Says which object the prefix of an id has selected, and refuses a prefix that is too short for a change.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+use std::sync::{Mutex, PoisonError};
+
+use wardroom_api::reference::{ID_PREFIX_MIN, is_id_prefix, is_short_prefix};
+use wardroom_report::{Exit, Report, sanitize};
+
+/// The length of a whole id.
+const ID_LENGTH: usize = 25;
+
+/// An object that a reference has selected.
+pub struct SelectedObject<'a> {
+    pub noun: &'a str,
+    pub reference: &'a str,
+    pub id: &'a str,
+    pub name: &'a str,
+}
+
+impl<'a> SelectedObject<'a> {
+    pub fn check_for_change(&self) -> Result<(), Report> {
+        let Self { noun, reference, id, name } = self;
+        if !is_short_prefix(reference, id, name) {
+            return Ok(());
+        }
+        Err(Report::new(Exit::NotFound, format!("{noun} {reference} not found")).hint(format!(
+            "a change needs a name, or at least {ID_PREFIX_MIN} characters of an id; `wardroom {noun} ls` lists them"
+        )))
+    }
+
+    /// What the answer calls the object: what the user has typed, unless that is only a part of its id.
+    pub fn shown(&self) -> &'a str {
+        if is_id_prefix(self.reference, self.id, self.name) { self.name } else { self.reference }
+    }
+}
+
+/// Whether the reference could select an object for a change by a part of its id.
+pub fn is_possible(reference: &str) -> bool {
+    let is_of_id = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    (ID_PREFIX_MIN..ID_LENGTH).contains(&reference.len()) && reference.bytes().all(is_of_id)
+}
+
+/// The references that a command has looked up, so that it explains each one only once.
+#[derive(Default)]
+pub struct ExplainedPrefixes(Mutex<BTreeSet<(String, String)>>);
+
+impl ExplainedPrefixes {
+    pub fn has(&self, noun: &str, reference: &str) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&(noun.to_owned(), reference.to_owned()))
+    }
+
+    pub fn note(&self, selected: &SelectedObject<'_>) {
+        let SelectedObject { noun, reference, id, name } = *selected;
+        let key = (noun.to_owned(), reference.to_owned());
+        let is_new = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
+        if is_new && is_id_prefix(reference, id, name) {
+            // A note that cannot be written must not fail the command.
+            let _ = writeln!(io::stderr(), "note: {reference} begins the id of {noun} {}", sanitize(name));
+        }
+    }
+}

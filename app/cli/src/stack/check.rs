@@ -1,0 +1,89 @@
+//! Has the managers check the steps of a deployment before the first one is made. `--plan` and the deployment both
+//! begin with it, so they refuse the same.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::{UNKNOWN_CALL, v1};
+use wardroom_report::Report;
+use wardroom_spec::compose::Stack;
+
+use super::compare::{self, Comparison};
+use super::steps::{Step, is_used};
+use crate::session::Session;
+
+/// Keeps a request far below the size limit of a message.
+const SERVICES_IN_REQUEST: usize = 100;
+
+/// Returns the comparisons of the existing secrets with their files, by the indexes of the stack's secrets.
+pub async fn check(
+    stack: &Stack,
+    steps: &[Step],
+    values: &[Option<v1::Value>],
+    present: &[v1::Secret],
+    session: &mut Session,
+) -> Result<BTreeMap<usize, Comparison>, Report> {
+    let mut comparisons = BTreeMap::new();
+    let mut new_names = Vec::new();
+    let mut secrets = Vec::new();
+    let mut services = Vec::new();
+    for step in steps {
+        match *step {
+            Step::CreateSecret(index) => {
+                new_names.push(stack.secrets[index].name.as_str());
+                secrets.push(planned(stack, index, values));
+            }
+            Step::CompareSecret(index) => {
+                let name = &stack.secrets[index].name;
+                let Some(secret) = present.iter().find(|it| it.name.eq_ignore_ascii_case(name)) else { continue };
+                let comparison =
+                    compare::compare(secret, values[index].as_ref(), is_used(stack, name), session).await?;
+                if matches!(comparison, Comparison::Changed(_)) {
+                    secrets.push(planned(stack, index, values));
+                }
+                comparisons.insert(index, comparison);
+            }
+            Step::CreateService(index) | Step::UpdateService { index, .. } => {
+                services.push(stack.services[index].value.clone());
+            }
+            _ => {}
+        }
+    }
+    check_with_managers(&secrets, &services, session).await?;
+    compare::note_removed(&new_names, session).await?;
+    Ok(comparisons)
+}
+
+fn planned(stack: &Stack, index: usize, values: &[Option<v1::Value>]) -> v1::PlannedSecret {
+    let secret = &stack.secrets[index];
+    let bytes = compare::bytes(values[index].as_ref()).unwrap_or_default();
+    v1::PlannedSecret {
+        name: secret.name.clone(),
+        labels: secret.labels.clone(),
+        template_driver: secret.template_driver.clone(),
+        size: u32::try_from(bytes.len()).unwrap_or(u32::MAX),
+        is_text: std::str::from_utf8(bytes).is_ok(),
+    }
+}
+
+async fn check_with_managers(
+    secrets: &[v1::PlannedSecret],
+    services: &[v1::ServiceSpec],
+    session: &mut Session,
+) -> Result<(), Report> {
+    let only_secrets = (services.is_empty() && !secrets.is_empty()).then_some(services);
+    for services in services.chunks(SERVICES_IN_REQUEST).chain(only_secrets) {
+        let message = v1::CheckDeploymentRequest { secrets: secrets.to_vec(), services: services.to_vec() };
+        match session.call(message).await {
+            Ok(_) => {}
+            Err(error) if error.to_string().starts_with(UNKNOWN_CALL) => {
+                let text = "note: this manager is too old to check a deployment first, so a step may still be refused";
+                session.output.note(text);
+                break;
+            }
+            Err(error) => {
+                return Err(Report::from(error).after("the stack cannot be deployed, and nothing was changed"));
+            }
+        }
+    }
+    Ok(())
+}

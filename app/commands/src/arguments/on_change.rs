@@ -1,0 +1,52 @@
+//! Parses `wardroom run --on-change`.
+
+use std::str::FromStr;
+
+use super::ValueError;
+
+/// HUP, INT, QUIT, USR1, USR2, ALRM, TERM, CONT, WINCH.
+pub const FORWARDED_SIGNALS: [i32; 9] = [1, 2, 3, 10, 12, 14, 15, 18, 28];
+
+/// The number of a forwarded signal, from a name such as `HUP` or `sighup`.
+fn signal_number(name: &str) -> Option<i32> {
+    let name = name.to_ascii_uppercase();
+    let short = name.strip_prefix("SIG").unwrap_or(&name);
+    let signal: nix::sys::signal::Signal = format!("SIG{short}").parse().ok()?;
+    FORWARDED_SIGNALS.contains(&(signal as i32)).then_some(signal as i32)
+}
+
+/// How the program is notified of a new version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnChange {
+    Restart,
+    /// Sends the signal with this number.
+    Signal(i32),
+}
+
+impl FromStr for OnChange {
+    type Err = ValueError;
+
+    fn from_str(text: &str) -> Result<Self, ValueError> {
+        let signal = text.strip_prefix("signal:").or(text.strip_prefix("signal="));
+        if text == "restart" {
+            return Ok(Self::Restart);
+        }
+        let number = signal.and_then(signal_number);
+        number.map(Self::Signal).ok_or(ValueError::OnChange)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn on_change_is_parsed_as_in_a_grant() {
+        assert_eq!("restart".parse(), Ok(OnChange::Restart));
+        assert_eq!("signal:HUP".parse(), Ok(OnChange::Signal(1)));
+        assert_eq!("signal:SIGUSR1".parse(), Ok(OnChange::Signal(10)));
+        assert!("swap".parse::<OnChange>().is_err() && "signal:KILL".parse::<OnChange>().is_err());
+    }
+}

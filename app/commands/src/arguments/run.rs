@@ -1,0 +1,159 @@
+//! Defines the arguments of `wardroom run`, `build`, `render`, `scan` and `env`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::{Confirmation, OnChange};
+
+#[derive(Debug, Default, Args)]
+pub struct Run {
+    /// Provide a secret: NAME or source=,target=,uid=,gid=,mode= (repeatable)
+    #[arg(long = "secret", value_name = "SPEC")]
+    pub secrets: Vec<String>,
+    /// Also set a variable to the secret's value; less safe (repeatable)
+    #[arg(long = "env", value_name = "VAR=NAME")]
+    pub env: Vec<String>,
+    /// Set a variable to the path of the secret's file (repeatable)
+    #[arg(long, value_name = "VAR=NAME")]
+    pub env_path: Vec<String>,
+    /// Set a variable for every secret whose name has this prefix
+    #[arg(long, value_name = "PREFIX")]
+    pub env_prefix: Option<String>,
+    /// Keep variables that are already set
+    #[arg(long)]
+    pub keep_env: bool,
+    /// Restart or signal the program when a secret changes
+    #[arg(long, value_name = "ACTION")]
+    pub on_change: Option<OnChange>,
+    /// Set if the program renders templates: see [`Render`].
+    #[arg(skip)]
+    pub renders: Vec<RenderedFile>,
+    /// Set if the program builds an image: see [`Build`].
+    #[arg(skip)]
+    pub builds: Option<Ssh>,
+    /// See [`Build`].
+    #[arg(skip)]
+    pub allow_unsearched: bool,
+    /// Set the user and group of the program and files: user or user:group
+    #[arg(short, long, value_name = "USER")]
+    pub user: Option<String>,
+    /// Set the working directory
+    #[arg(short, long, value_name = "DIR")]
+    pub workdir: Option<String>,
+    /// Run a container of this image instead of a program
+    #[arg(long, value_name = "IMAGE")]
+    pub image: Option<String>,
+    /// Get the secrets with the runner's token in this file
+    #[arg(long, value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+    /// Arguments of the container
+    #[arg(value_name = "CMD [ARG...]", allow_hyphen_values = true)]
+    pub words: Vec<String>,
+    /// Program and its arguments
+    #[arg(last = true, value_name = "CMD")]
+    pub command: Vec<String>,
+}
+
+/// The target of the secret that is an SSH key, if the build has one.
+pub type Ssh = Option<String>;
+
+#[derive(Debug, Args)]
+pub struct Build {
+    /// Provide a secret to RUN --mount=type=secret,id=NAME (repeatable)
+    #[arg(long = "secret", value_name = "SPEC", required_unless_present = "ssh")]
+    pub secrets: Vec<String>,
+    /// Provide a secret as SSH key to RUN --mount=type=ssh
+    #[arg(long, value_name = "NAME")]
+    pub ssh: Option<String>,
+    /// Succeed even if parts of the image cannot be searched
+    #[arg(long)]
+    pub allow_unsearched: bool,
+    /// Get the secrets with the runner's token in this file
+    #[arg(long, value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+    /// Build command, for example docker build and its arguments
+    #[arg(last = true, value_name = "CMD", required = true)]
+    pub command: Vec<String>,
+}
+
+#[derive(Debug, Default, Args)]
+pub struct Render {
+    /// Template, output file, and command to run after each change
+    #[arg(value_name = "TEMPLATE:FILE[:COMMAND]", required = true)]
+    pub files: Vec<String>,
+    /// Keep running and render again when a secret changes
+    #[arg(long)]
+    pub watch: bool,
+    /// Provide a secret under another name: source=,target= (repeatable)
+    #[arg(long = "secret", value_name = "SPEC")]
+    pub secrets: Vec<String>,
+    /// Set the permissions of the files
+    #[arg(long, value_name = "MODE", default_value = "0400")]
+    pub mode: String,
+    /// Set the owner of the files: user or user:group
+    #[arg(long, value_name = "USER")]
+    pub owner: Option<String>,
+    /// Allow output files on a disk
+    #[arg(long)]
+    pub on_disk: bool,
+    /// Get the secrets with the runner's token in this file
+    #[arg(long, value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+    /// Read secrets from this directory instead of the cluster
+    #[arg(long, value_name = "DIR", env = "WARDROOM_SECRETS_DIR", hide_env = true)]
+    pub secrets_dir: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Env {
+    Check {
+        /// Compare with this file, which lists every variable
+        #[arg(long, value_name = "FILE")]
+        template: PathBuf,
+        /// Files with variables, such as .env
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+    Import(EnvImport),
+    Ls(EnvLs),
+}
+
+#[derive(Debug, Args)]
+pub struct EnvImport {
+    /// Name of the environment; its secrets are named NAME.VARIABLE
+    pub name: String,
+    /// File with variables, such as .env
+    pub file: PathBuf,
+    /// Set how a dollar sign in a value is read
+    #[arg(long, value_enum, value_name = "MEANING")]
+    pub dollar: Option<DollarChoice>,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum DollarChoice {
+    /// As a plain character
+    Literal,
+    /// As the start of a variable, as in Compose
+    Expand,
+}
+
+#[derive(Debug, Args)]
+pub struct EnvLs {
+    /// Names of environments (default: all)
+    #[arg(value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Show only variables that some of the environments lack
+    #[arg(long)]
+    pub differing: bool,
+}
+
+/// An output of `wardroom render`, with its template.
+#[derive(Clone, Debug)]
+pub struct RenderedFile {
+    pub template: PathBuf,
+    /// An absolute path.
+    pub file: PathBuf,
+}

@@ -1,0 +1,201 @@
+//! Defines the options of `service create` and `update` by the table of a service's settings.
+
+use clap::builder::PossibleValuesParser;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use wardroom_api::MODES;
+use wardroom_api::v1::ServiceSpec;
+use wardroom_engine::settings::{Form, Part, SETTINGS, Setting};
+use wardroom_spec::setting_text::{choices, put};
+
+/// What an option does with its values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Edit {
+    Put,
+    /// Adds to a list of an existing service, or replaces an element with the same name.
+    Add,
+    Remove,
+}
+
+impl Edit {
+    /// The name of the option that does this with a setting.
+    pub fn name(self, option: &str) -> String {
+        let name = option.trim_end_matches("-add");
+        match self {
+            Self::Put => option.to_owned(),
+            Self::Add => format!("{name}-add"),
+            Self::Remove => format!("{name}-rm"),
+        }
+    }
+}
+
+/// An option of Docker that has no effect here. It is accepted, with a note.
+struct IgnoredOption {
+    name: &'static str,
+    value_name: &'static str,
+    reason: &'static str,
+}
+
+const IGNORED: &[IgnoredOption] = &[
+    IgnoredOption {
+        name: "endpoint-mode",
+        value_name: "MODE",
+        reason: "names always resolve to the tasks, as with dnsrr",
+    },
+    IgnoredOption {
+        name: "generic-resource",
+        value_name: "RESOURCE",
+        reason: "nodes are chosen by their number of tasks",
+    },
+    IgnoredOption { name: "isolation", value_name: "MODE", reason: "it applies only to Windows" },
+    IgnoredOption {
+        name: "placement-pref",
+        value_name: "PREFERENCE",
+        reason: "nodes are chosen by their number of tasks",
+    },
+    IgnoredOption { name: "reserve-cpu", value_name: "N", reason: "nodes are chosen by their number of tasks" },
+];
+const LISTS_WITHOUT_EFFECT: [&str; 2] = ["generic-resource", "placement-pref"];
+/// The help of an `-rm` option that names an element by only a part of it.
+struct RemovalHelp {
+    option: &'static str,
+    value_name: &'static str,
+    help: &'static str,
+}
+
+const REMOVALS: [RemovalHelp; 5] = [
+    RemovalHelp { option: "config", value_name: "CONFIG", help: "Remove a config, by name" },
+    RemovalHelp { option: "env", value_name: "NAME", help: "Remove an environment variable" },
+    RemovalHelp { option: "network", value_name: "NAME", help: "Remove a network" },
+    RemovalHelp { option: "mount", value_name: "TARGET", help: "Remove a mount, by its target" },
+    RemovalHelp { option: "publish", value_name: "TARGET", help: "Remove a port, by its target port" },
+];
+
+/// One option of a setting, with all its values.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GivenSetting {
+    /// The setting's key in a stack file.
+    pub key: &'static str,
+    pub edit: Edit,
+    pub values: Vec<String>,
+}
+
+/// The options that were given. With `UPDATE`, a list has one option to add values and one to remove them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct GivenSettings<const UPDATE: bool> {
+    /// All removals come before additions, so that a new secret can have the target of a removed config.
+    pub given: Vec<GivenSetting>,
+    /// A note for each option that has no effect.
+    pub notes: Vec<String>,
+}
+
+/// What the options of one setting do.
+fn edits(setting: &Setting, update: bool) -> &'static [Edit] {
+    match &setting.form {
+        _ if setting.option.is_empty() => &[],
+        // The mode of a service cannot be changed.
+        Form::Mode(_) if update => &[],
+        // The secret to remove has an option of its own, because it is looked up first.
+        Form::Part(Part::Secrets) if update => &[Edit::Add],
+        Form::Either(..) | Form::LogOptions(_) => &[Edit::Put],
+        form if update && form.is_list() => &[Edit::Remove, Edit::Add],
+        _ => &[Edit::Put],
+    }
+}
+
+/// As in Docker, a few options can be given by their first letter.
+fn short_name(option: &str) -> Option<char> {
+    let has_one = ["env", "label", "publish", "tty", "user", "workdir"].contains(&option);
+    option.chars().next().filter(|_| has_one)
+}
+
+fn argument(setting: &'static Setting, edit: Edit) -> Arg {
+    let name = edit.name(setting.option);
+    let several = if setting.form.is_list() { " (repeatable)" } else { "" };
+    let removal = REMOVALS.iter().find(|removal| edit == Edit::Remove && removal.option == setting.option);
+    let value = removal.map_or(setting.value, |removal| removal.value_name);
+    let help = match removal {
+        Some(removal) => removal.help.to_owned(),
+        None if edit == Edit::Remove => format!("Remove a value of --{}", Edit::Add.name(setting.option)),
+        None => setting.help.to_owned(),
+    };
+    let short = short_name(&name);
+    let argument = Arg::new(name.clone()).long(name).short(short).value_name(value).help(help + several);
+    let argument = match setting.form {
+        Form::Switch(_) => argument.num_args(0..=1).require_equals(true).default_missing_value("true"),
+        Form::NoHealthCheck(_) => {
+            let others = SETTINGS.iter().map(|setting| setting.option).filter(|name| name.starts_with("health-"));
+            let argument = argument.num_args(0..=1).require_equals(true).default_missing_value("true");
+            argument.conflicts_with_all(others.collect::<Vec<_>>())
+        }
+        Form::Number(..) => argument.allow_negative_numbers(true),
+        _ if setting.form.is_list() => argument.action(ArgAction::Append),
+        _ => argument,
+    };
+    match setting.form {
+        _ if edit == Edit::Remove => argument,
+        Form::Environment(_) | Form::Part(_) => argument,
+        Form::Choice(_, words) => argument.value_parser(PossibleValuesParser::new(choices(words))),
+        Form::Mode(_) => argument.value_parser(PossibleValuesParser::new(MODES.map(|(word, ..)| word))),
+        _ => argument.value_parser(move |text: &str| {
+            put(&setting.form, text, &mut ServiceSpec::default()).map(|()| text.to_owned())
+        }),
+    }
+}
+
+/// The options that have no effect, each with its name in this command.
+fn ignored_options(update: bool) -> impl Iterator<Item = (String, &'static IgnoredOption)> {
+    IGNORED.iter().flat_map(move |option| {
+        let name = option.name;
+        let names = if update && LISTS_WITHOUT_EFFECT.contains(&name) {
+            vec![format!("{name}-add"), format!("{name}-rm")]
+        } else {
+            vec![name.to_owned()]
+        };
+        names.into_iter().map(move |name| (name, option))
+    })
+}
+
+impl<const UPDATE: bool> Args for GivenSettings<UPDATE> {
+    fn augment_args(mut command: Command) -> Command {
+        for setting in SETTINGS {
+            for edit in edits(setting, UPDATE) {
+                command = command.arg(argument(setting, *edit));
+            }
+        }
+        for (name, option) in ignored_options(UPDATE) {
+            let help = format!("No effect here: {}", option.reason);
+            let argument = Arg::new(name.clone()).long(name).value_name(option.value_name).help(help);
+            command = command.arg(argument.action(ArgAction::Append).hide(true));
+        }
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl<const UPDATE: bool> FromArgMatches for GivenSettings<UPDATE> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut settings = Self::default();
+        settings.update_from_arg_matches(matches)?;
+        Ok(settings)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        let values = |name: &str| matches.get_many::<String>(name).map(|values| values.cloned().collect());
+        let given = SETTINGS.iter().flat_map(|setting| {
+            let edits = edits(setting, UPDATE).iter();
+            edits.filter_map(|&edit| {
+                Some(GivenSetting { key: setting.key, edit, values: values(&edit.name(setting.option))? })
+            })
+        });
+        self.given = given.collect();
+        self.given.sort_by_key(|given| given.edit != Edit::Remove);
+        let ignored = ignored_options(UPDATE)
+            .filter(|(name, _)| values(name).is_some_and(|values: Vec<String>| !values.is_empty()));
+        self.notes =
+            ignored.map(|(name, option)| format!("note: --{name} has no effect here: {}", option.reason)).collect();
+        Ok(())
+    }
+}

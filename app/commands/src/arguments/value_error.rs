@@ -1,0 +1,13 @@
+//! Says why the value of an option cannot be parsed. clap puts the option and the value before these texts.
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ValueError {
+    #[error("expected table, json, jsonl or a template such as '{{{{.Name}}}}'")]
+    Format,
+    #[error("write restart, or signal:HUP")]
+    OnChange,
+    #[error("invalid number of lines {0:?}: write a number, or all")]
+    Tail(String),
+    #[error("unknown word")]
+    UnknownChoice,
+}

@@ -1,0 +1,144 @@
+//! Describes single objects, as the `inspect` commands print them and the console shows them. Secrets and nodes are
+//! here. Their JSON has Docker's field names, so that scripts for Docker still work.
+
+pub mod rotation;
+pub mod service;
+pub mod why;
+
+use serde_json::{Value, json};
+use wardroom_api::{Word, v1};
+use wardroom_spec::compose::{self, Problems};
+use wardroom_spec::enum_names;
+
+use crate::time;
+
+/// The document as YAML, or as JSON if it is larger than a compose file may be.
+pub fn readable(document: &Value) -> String {
+    // JSON is also YAML.
+    let tree = compose::read("", document.to_string().as_bytes(), &mut Problems::default());
+    tree.as_ref().map_or_else(|| format!("{document:#}\n"), compose::emit_as_it_is)
+}
+
+pub fn secret(secret: &v1::Secret) -> Value {
+    json!({
+        "ID": secret.id,
+        "Version": { "Index": secret.version_index },
+        "CreatedAt": time::rfc3339(secret.created_at_ms),
+        "UpdatedAt": time::rfc3339(secret.updated_at_ms),
+        "Spec": { "Name": secret.name, "Labels": secret.labels },
+        "Current": secret.current,
+        "KeepVersions": secret.keep_versions,
+        "MaxAgeMs": secret.max_age_ms,
+        "KeepMs": secret.keep_ms,
+        "LeaseMs": secret.lease_ms,
+        "TemplateDriver": secret.template_driver,
+        "Schedule": schedule(secret),
+        "Versions": secret.versions.iter().map(version).collect::<Value>(),
+    })
+}
+
+/// The rotation schedule, and the error of the last scheduled rotation.
+fn schedule(secret: &v1::Secret) -> Value {
+    let made_by = match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+        None => return Value::Null,
+        Some(v1::schedule::Source::Generate(characters)) => json!({ "Generate": characters }),
+        Some(v1::schedule::Source::Hook(name)) => json!({ "Hook": name }),
+        Some(v1::schedule::Source::Follow(follow)) => json!({ "From": follow.from, "EveryMs": follow.every_ms }),
+    };
+    let mut value = made_by;
+    if !secret.schedule_error.is_empty() {
+        value["Error"] = json!(secret.schedule_error);
+        value["ErrorAt"] = json!(time::rfc3339(secret.schedule_error_at_ms));
+    }
+    value
+}
+
+fn version(version: &v1::Version) -> Value {
+    json!({
+        "Number": version.number,
+        "ID": version.id,
+        "Name": version.name,
+        "State": version.state().word(),
+        "StateSince": time::rfc3339(version.state_since_ms),
+        "Size": version.size,
+        "CreatedAt": time::rfc3339(version.created_at_ms),
+        "CreatedBy": version.created_by,
+        "KeyCheck": version.key_check,
+        "EndsAt": time::rfc3339(version.ends_at_ms),
+        "CertificateNames": version.certificate_names,
+    })
+}
+
+/// The role that a node has, or is about to have.
+pub fn desired_role(node: &v1::Node) -> v1::Role {
+    if node.desired_role == 0 { node.role() } else { node.desired_role() }
+}
+
+/// `leader` is the leader's node id, or empty without a leader.
+pub fn node(node: &v1::Node, leader: &str) -> Value {
+    let mut value = json!({
+        "ID": node.id,
+        "Version": { "Index": node.version_index },
+        "CreatedAt": time::rfc3339(node.created_at_ms),
+        "Spec": {
+            "Labels": node.labels,
+            "Role": desired_role(node).word(),
+            "Availability": enum_names::availability(node.availability).to_lowercase(),
+        },
+        "Description": { "Hostname": node.hostname, "Engine": { "EngineVersion": node.version } },
+        "Role": node.role().word(),
+        "RunsTasks": node.runs_tasks,
+        "Status": {
+            "State": enum_names::node_state(node.state).to_lowercase(),
+            "Message": node.message,
+            "Since": time::rfc3339(node.state_since_ms),
+        },
+        "Certificate": {
+            "Fingerprint": node.certificate_fingerprint,
+            "Issuer": node.certificate_issuer,
+            "NotBefore": time::rfc3339(node.certificate_not_before_ms),
+            "NotAfter": time::rfc3339(node.certificate_not_after_ms),
+        },
+    });
+    if node.role == v1::Role::Manager as i32 {
+        value["ManagerStatus"] = json!({ "Leader": node.id == leader, "RaftID": node.raft_id, "Addr": node.address });
+    }
+    value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_has_dockers_fields_and_no_data() {
+        let value = secret(&v1::Secret {
+            id: "abc".into(),
+            name: "db_password".into(),
+            version_index: 11,
+            created_at_ms: 1,
+            versions: vec![v1::Version { number: 1, size: 16, ..v1::Version::default() }],
+            ..v1::Secret::default()
+        });
+        assert_eq!(value["Spec"]["Name"], "db_password");
+        assert_eq!(value["Spec"]["Labels"], json!({}));
+        assert_eq!(value["Version"]["Index"], 11);
+        assert_eq!(value["Versions"][0]["Size"], 16);
+        assert!(!value.to_string().contains("\"Data\""));
+    }
+
+    #[test]
+    fn a_document_that_is_too_large_for_yaml_is_readable_as_json() {
+        assert_eq!(readable(&json!({ "Name": "db" })), "Name: db\n");
+        let large = json!({ "Name": "x".repeat(1 << 20) });
+        assert_eq!(serde_json::from_str(&readable(&large)).ok(), Some(large));
+    }
+
+    #[test]
+    fn only_managers_have_a_manager_status() {
+        let worker = v1::Node { id: "n".into(), role: v1::Role::Worker as i32, ..v1::Node::default() };
+        assert_eq!(node(&worker, "n").get("ManagerStatus"), None);
+        let manager = v1::Node { role: v1::Role::Manager as i32, ..worker };
+        assert_eq!(node(&manager, "n")["ManagerStatus"]["Leader"], true);
+    }
+}

@@ -1,0 +1,218 @@
+//! Builds the JSON of `service inspect`: what wardroom's socket for Docker's clients returns, with all defaults, and
+//! the fields that only wardroom has.
+
+use serde_json::{Value, json};
+use wardroom_api::Word;
+use wardroom_api::v1::{self, Executor};
+use wardroom_engine::settings::{SETTINGS, without_empty};
+use wardroom_spec::enum_names;
+use wardroom_spec::setting_text::texts;
+
+/// Fields of Docker's `ContainerSpec` that the template of every task has, also of a process.
+const OF_EVERY_TASK: &str = "Image Env User Groups Dir Hostname Init ReadOnly Mounts Labels StopSignal \
+                             StopGracePeriod Healthcheck";
+
+pub fn service(service: &v1::Service) -> Value {
+    let mut value = wardroom_docker::api::service(service);
+    value["Version"]["Index"] = service.version_index.into();
+    value["Generation"] = service.generation.into();
+    value["Spec"] = service.spec.as_ref().map(spec).into();
+    if let Some(previous) = &service.previous_spec {
+        value["PreviousSpec"] = spec(previous);
+    }
+    add_missing(value.get_mut("UpdateStatus"), json!({ "CompletedAt": "" }));
+    value
+}
+
+pub fn spec(spec: &v1::ServiceSpec) -> Value {
+    let mut value = wardroom_docker::api::service_spec(spec);
+    add_missing(value.get_mut("EndpointSpec"), json!({ "Ports": [] }));
+    for port in elements(value["EndpointSpec"].get_mut("Ports")) {
+        port["Target"] = port["TargetPort"].clone();
+    }
+    let mut template = value["TaskTemplate"].take();
+    add_missing(template.get_mut("Placement"), json!({ "Constraints": [], "MaxReplicas": 0 }));
+    let own = json!({
+        "Executor": spec.executor().word(),
+        "Command": spec.command(),
+        "Secrets": spec.grants.iter().map(grant).collect::<Value>(),
+        "Placement": template["Placement"],
+        "RestartPolicy": template["RestartPolicy"],
+        "OneOff": spec.one_off,
+        "TaskTemplate": task_template(template, &value["EndpointSpec"]["Ports"], spec),
+    });
+    extend(&mut value, own);
+    value
+}
+
+/// Adds the fields that describe any task to Docker's template, which only a container has.
+fn task_template(mut template: Value, ports: &Value, spec: &v1::ServiceSpec) -> Value {
+    let mut container = template["ContainerSpec"].take();
+    for mount in elements(container.get_mut("Mounts")) {
+        add_missing(Some(mount), json!({ "Source": "", "ReadOnly": false }));
+    }
+    let unset = json!({ "Test": [], "Interval": 0, "Timeout": 0, "StartPeriod": 0, "Retries": 0 });
+    add_missing(container.get_mut("Healthcheck"), unset);
+    for list in ["Secrets", "Configs"] {
+        elements(container.get_mut(list)).for_each(|reference| add_grant(reference, &spec.grants));
+    }
+    let run = spec.run.clone().unwrap_or_default();
+    let mut only_options = v1::ServiceSpec {
+        run: Some(v1::RunSpec { options: run.options.clone(), ..v1::RunSpec::default() }),
+        ..v1::ServiceSpec::default()
+    };
+    let settings = SETTINGS.iter().filter(|setting| !setting.key.contains('.'));
+    let options = settings.map(|setting| (setting.key.to_owned(), texts(&setting.form, &mut only_options).into()));
+    let mut own = json!({
+        "Entrypoint": run.entrypoint,
+        "Networks": run.networks,
+        "Ports": ports,
+        "Reload": run.reload.as_ref().map(reload),
+        "Options": without_empty(Value::Object(options.collect())),
+    });
+    for field in OF_EVERY_TASK.split(' ') {
+        own[field] = container[field].clone();
+    }
+    if spec.executor() == Executor::Container {
+        template["ContainerSpec"] = container;
+    } else {
+        template = json!({ "ForceUpdate": run.force });
+    }
+    extend(&mut template, own);
+    without_empty(template)
+}
+
+fn elements(list: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
+    list.and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+fn extend(object: &mut Value, fields: Value) {
+    if let (Value::Object(object), Value::Object(fields)) = (object, fields) {
+        object.extend(fields);
+    }
+}
+
+/// Adds fields that Docker leaves out if they are empty, because `service inspect` has always had them.
+fn add_missing(object: Option<&mut Value>, fields: Value) {
+    if let (Some(Value::Object(object)), Value::Object(fields)) = (object, fields) {
+        for (name, value) in fields {
+            object.entry(name).or_insert(value);
+        }
+    }
+}
+
+fn reload(reload: &v1::Reload) -> Value {
+    match &reload.how {
+        Some(v1::reload::How::Pidfile(pidfile)) => json!({ "Pidfile": pidfile.path, "Signal": pidfile.signal }),
+        Some(v1::reload::How::Unit(unit)) => json!({ "Unit": unit }),
+        Some(v1::reload::How::Command(command)) => json!({ "Command": command.words }),
+        None => Value::Null,
+    }
+}
+
+/// A grant as Docker's secret reference, also for a config.
+fn grant(grant: &v1::Grant) -> Value {
+    let mut written = wardroom_docker::reference("Secret", &grant.secret_id, &grant.secret_name, grant);
+    extend(&mut written, version_and_change(grant));
+    written
+}
+
+fn version_and_change(grant: &v1::Grant) -> Value {
+    json!({ "Pinned": grant.pinned, "OnChange": enum_names::on_change(grant) })
+}
+
+/// Adds wardroom's settings to one of Docker's references, whose file may be named as the client has sent it.
+fn add_grant(reference: &mut Value, grants: &[v1::Grant]) {
+    let id = reference.get("SecretID").or_else(|| reference.get("ConfigID"));
+    let file = reference["File"]["Name"].as_str().unwrap_or_default();
+    let file = file.strip_prefix("/run/secrets/").unwrap_or(file).trim_start_matches('/');
+    let is_it = |grant: &&v1::Grant| {
+        id.is_some_and(|id| *id == grant.secret_id) && grant.target.trim_start_matches('/') == file
+    };
+    if let Some(grant) = grants.iter().find(is_it) {
+        extend(reference, version_and_change(grant));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn container(options: v1::ContainerOptions) -> v1::ServiceSpec {
+        let run = v1::RunSpec {
+            image: "redis".into(),
+            executor: Executor::Container.into(),
+            options: Some(Box::new(options)),
+            ..v1::RunSpec::default()
+        };
+        v1::ServiceSpec { run: Some(run), replicas: 1, ..v1::ServiceSpec::default() }
+    }
+
+    #[test]
+    fn a_secret_reference_has_dockers_fields_and_wardrooms() {
+        let grant = |name: &str, target: &str| v1::Grant {
+            secret_id: name.into(),
+            secret_name: name.into(),
+            target: target.into(),
+            mode: 0o444,
+            on_change: v1::OnChange::Swap.into(),
+            ..v1::Grant::default()
+        };
+        let grants = vec![grant("db", "db"), grant("config/site", "/site.conf")];
+        let value = spec(&v1::ServiceSpec { grants, ..container(v1::ContainerOptions::default()) });
+        let file = json!({ "Name": "db", "UID": "0", "GID": "0", "Mode": 292 });
+        let own = json!({ "File": file, "SecretID": "db", "SecretName": "db", "Pinned": 0, "OnChange": "swap" });
+        let template = &value["TaskTemplate"]["ContainerSpec"];
+        assert_eq!((&value["Secrets"][0], &template["Secrets"]), (&own, &json!([own])));
+        assert_eq!(template["Configs"][0]["ConfigName"], "site");
+        assert_eq!(template["Configs"][0]["OnChange"], "swap");
+        assert_eq!(value["Secrets"][1]["SecretName"], "config/site");
+    }
+
+    #[test]
+    fn settings_have_dockers_fields_and_empty_ones_are_omitted() {
+        let value = spec(&v1::ServiceSpec {
+            update: Some(v1::RollSettings {
+                monitor_ms: 5_000,
+                max_failure_ppm: 200_000,
+                on_failure: v1::FailureAction::Rollback.into(),
+                ..v1::RollSettings::default()
+            }),
+            ..container(v1::ContainerOptions::default())
+        });
+        assert_eq!(value["UpdateConfig"]["Monitor"], 5_000_000_000_u64);
+        assert_eq!(value["UpdateConfig"]["MaxFailureRatio"], 0.2);
+        assert_eq!(value["UpdateConfig"]["FailureAction"], "rollback");
+        assert_eq!(value["TaskTemplate"]["Image"], "redis");
+        assert_eq!(value["TaskTemplate"]["ContainerSpec"], json!({ "Image": "redis" }));
+        assert_eq!(value["RestartPolicy"]["Condition"], "any");
+        assert_eq!(value["Placement"], json!({ "Constraints": [], "MaxReplicas": 0 }));
+    }
+
+    #[test]
+    fn jobs_ports_and_sizes_are_the_same_as_at_the_socket_for_dockers_clients() {
+        let mut job = container(v1::ContainerOptions { job: true, ..v1::ContainerOptions::default() });
+        if let Some(run) = &mut job.run {
+            run.ports = vec![v1::Port { published: 18_080, target: 80, ..v1::Port::default() }];
+            let kind = v1::MountKind::Tmpfs.into();
+            run.mounts = vec![v1::Mount { kind, target: "/t".into(), tmpfs_bytes: 4_096, ..v1::Mount::default() }];
+        }
+        let value = spec(&job);
+        assert_eq!(value["Mode"]["ReplicatedJob"]["TotalCompletions"], 1);
+        let port = &value["EndpointSpec"]["Ports"][0];
+        assert_eq!(
+            (&port["PublishMode"], &port["TargetPort"], &port["Target"]),
+            (&json!("ingress"), &json!(80), &json!(80))
+        );
+        let mount = &value["TaskTemplate"]["Mounts"][0];
+        assert_eq!((&mount["TmpfsOptions"]["SizeBytes"], &mount["ReadOnly"]), (&json!(4_096), &json!(false)));
+    }
+
+    #[test]
+    fn a_process_has_no_container_spec() {
+        let run = v1::RunSpec { command: vec!["sleep".into()], env: vec!["A=1".into()], ..v1::RunSpec::default() };
+        let value = spec(&v1::ServiceSpec { run: Some(run), ..v1::ServiceSpec::default() });
+        assert_eq!(value["TaskTemplate"], json!({ "Env": ["A=1"] }));
+        assert_eq!((&value["Executor"], &value["Command"]), (&json!("process"), &json!(["sleep"])));
+    }
+}

@@ -1,0 +1,30 @@
+//! Reads a file or standard input up to a limit, into memory that is wiped.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+/// Reads a file, or standard input for `-`: at most one byte more than the limit.
+pub fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+    if path.as_os_str() == "-" { take(io::stdin().lock(), limit) } else { take(File::open(path)?, limit) }
+}
+
+fn take(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+    let mut bytes = Zeroizing::new(Vec::new());
+    reader.take(limit as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn reading_stops_one_byte_after_the_limit() {
+        assert_eq!(take(io::repeat(1), 100).unwrap().len(), 101);
+    }
+}

@@ -1,0 +1,153 @@
+//! Builds the requests that create, change, rotate, revoke and prune secrets.
+
+use wardroom_api::v1::{self, schedule};
+use wardroom_report::{Exit, Report};
+use wardroom_sources::TRIMMED;
+use wardroom_spec::duration;
+use wardroom_spec::labels;
+
+pub use wardroom_view::sources::followed;
+
+use crate::arguments::{RotationSchedule, SecretCreate, SecretPrune, SecretRotate, SecretUpdate, SecretWriteOff};
+use crate::time::End;
+
+/// The request without the value.
+pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, Report> {
+    let labels = labels::parse(&create.labels)?;
+    let schedule = schedule(&RotationSchedule { from: source_path(create), ..create.next.clone() });
+    if schedule.is_some() && create.max_age.is_none() && create.next.from.is_none() {
+        return Err(Report::usage("--rotate-generate and --rotate-hook need a maximum age")
+            .hint("add for example --max-age 90d"));
+    }
+    Ok(v1::CreateSecretRequest {
+        name: create.name.clone(),
+        value: None,
+        labels,
+        max_age_ms: create.max_age.map_or(0, duration::millis),
+        template_driver: create.template_driver.clone().unwrap_or_default(),
+        schedule,
+        ends_at_ms: create.expires.map_or(0, End::at_ms),
+    })
+}
+
+/// The path at the source. With `--trim`, the managers trim each value that they read.
+pub fn source_path(create: &SecretCreate) -> Option<String> {
+    let end = if create.source.trim { TRIMMED } else { "" };
+    create.next.from.as_ref().map(|from| format!("{from}{end}"))
+}
+
+/// The request for the given options. Omitted options change nothing.
+pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, Report> {
+    let request = v1::UpdateSecretRequest {
+        reference: update.reference.clone(),
+        label_add: labels::parse(&update.label_add)?,
+        label_rm: update.label_rm.clone(),
+        max_age_ms: update.max_age.map(duration::millis),
+        keep_versions: update.keep,
+        lease_ms: update.lease.map(duration::millis),
+        keep_ms: update.keep_for.map(duration::millis),
+        schedule: schedule(&update.next),
+        schedule_off: update.rotate_off,
+        ends_at_ms: update.expires.map(End::at_ms),
+    };
+    let unchanged = v1::UpdateSecretRequest { reference: update.reference.clone(), ..Default::default() };
+    if request == unchanged {
+        return Err(Report::usage("nothing to change").hint(
+            "give --label-add, --label-rm, --max-age, --expires, --keep, --keep-for, --from, --rotate-generate, \
+             --rotate-hook, --rotate-off or --lease; to set a new value, use `secret rotate`",
+        ));
+    }
+    Ok(request)
+}
+
+/// The schedule from the options. The parser accepts only one of them.
+pub fn schedule(made_by: &RotationSchedule) -> Option<v1::Schedule> {
+    let generate = made_by.rotate_generate.map(schedule::Source::Generate);
+    let hook = || made_by.rotate_hook.clone().map(schedule::Source::Hook);
+    let follow = |from: &String| {
+        schedule::Source::Follow(v1::Follow {
+            from: from.clone(),
+            every_ms: made_by.check_every.map_or(0, duration::millis),
+        })
+    };
+    let source = generate.or_else(hook).or_else(|| made_by.from.as_ref().map(follow))?;
+    Some(v1::Schedule { source: Some(source) })
+}
+
+pub fn prune_request(prune: &SecretPrune) -> v1::PruneVersionsRequest {
+    v1::PruneVersionsRequest {
+        references: prune.references.clone(),
+        keep: prune.keep,
+        older_than_ms: prune.older_than.map_or(0, duration::millis),
+        ..v1::PruneVersionsRequest::default()
+    }
+}
+
+/// The request without the value.
+pub fn rotate_request(arguments: &SecretRotate) -> v1::RotateSecretRequest {
+    v1::RotateSecretRequest {
+        reference: arguments.name.clone(),
+        erase_old: arguments.erase_old,
+        ends_at_ms: arguments.expires.map_or(0, End::at_ms),
+        ..v1::RotateSecretRequest::default()
+    }
+}
+
+/// The version to which a rollback returns. The managers check one that is named.
+pub fn rollback_version(secret: &v1::Secret, named: Option<u32>) -> Result<u32, Report> {
+    let previous = || wardroom_view::secrets::rollback_target(secret).map(|version| version.number);
+    named.or_else(previous).ok_or_else(|| {
+        Report::new(Exit::Conflict, format!("{} has no earlier value that is still kept", secret.name))
+            .hint("rotate it with a file that has the value you want")
+    })
+}
+
+/// The version that `NAME@N` names. Without a number it is the current one, or the last that was current.
+pub fn exposed_version(secret: &v1::Secret, number: u32) -> Result<&v1::Version, Report> {
+    let found = if number == 0 { secret.current_version().or(secret.versions.last()) } else { secret.version(number) };
+    found.ok_or_else(|| {
+        Report::new(Exit::NotFound, format!("{} has no version {number}", secret.name))
+            .hint(format!("`wardroom secret versions {}` lists the versions", secret.name))
+    })
+}
+
+/// Splits `NAME@N`. Version 0 means all versions.
+pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
+    let Some((name, number)) = reference.split_once('@') else {
+        return Ok((reference, 0));
+    };
+    match number.parse() {
+        Ok(number) if number > 0 && !name.is_empty() => Ok((name, number)),
+        _ => Err(Report::usage(format!("invalid version in '{reference}': expected a number from 1 after @"))
+            .hint(format!("`wardroom secret versions {name}` lists the versions"))),
+    }
+}
+
+pub fn write_off_request(arguments: &SecretWriteOff) -> Result<v1::WriteOffCopiesRequest, Report> {
+    let (name, version) = split_version(&arguments.name)?;
+    Ok(v1::WriteOffCopiesRequest {
+        reference: name.to_owned(),
+        version,
+        hostname: arguments.node.clone().unwrap_or_default(),
+        reason: arguments.reason.clone().unwrap_or_default(),
+        ..Default::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use wardroom_report::Exit;
+
+    use super::*;
+
+    #[test]
+    fn the_version_is_the_number_after_the_at_sign() {
+        assert_eq!(split_version("db").unwrap(), ("db", 0));
+        assert_eq!(split_version("db@3").unwrap(), ("db", 3));
+        for wrong in ["db@", "db@0", "db@x", "@3", "db@-1"] {
+            assert_eq!(split_version(wrong).unwrap_err().exit, Exit::Usage, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Builds the spec of a new service from the options of `service create`. An image with arguments makes a container, as
+//! in Docker. A command after two dashes without an image makes a process on the worker. A service without a name gets
+//! one of two words.
+
+use wardroom_api::v1::{self, Executor};
+use wardroom_report::Report;
+use wardroom_spec::did_you_mean;
+
+use super::parse_options::{self, container_only};
+use crate::arguments::ServiceCreate;
+
+pub fn spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
+    let mut run = run_spec(create)?;
+    parse_options::reload(&create.reload, &mut run)?;
+    let name = create.name.clone().map_or_else(random_name, Ok)?;
+    let mut spec = v1::ServiceSpec { name, run: Some(run), replicas: 1, ..v1::ServiceSpec::default() };
+    parse_options::apply(&create.settings.given, &mut spec)?;
+    Ok(spec)
+}
+
+/// What the tasks run: an image, a command, or nothing if they only hold files.
+fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
+    check_options(create)?;
+    let image = create.image.image.clone();
+    let mut words = create.words.clone();
+    let executor = match create.executor {
+        Some(executor) => executor,
+        None if image.is_none() && words.is_empty() => Executor::Process,
+        None => Executor::Container,
+    };
+    let image = match (executor, image) {
+        (Executor::Container, Some(image)) if !image.is_empty() => image,
+        (Executor::Container, _) if words.first().is_none_or(String::is_empty) => {
+            return Err(Report::usage("an image is required")
+                .hint("usage: wardroom service create [OPTIONS] IMAGE [COMMAND] [ARG...]"));
+        }
+        (Executor::Container, _) => words.remove(0),
+        (_, Some(_)) => return Err(container_only("--image")),
+        (_, None) => String::new(),
+    };
+    let command: Vec<String> = words.into_iter().chain(create.command.iter().cloned()).collect();
+    match executor {
+        Executor::Process if command.is_empty() => {
+            Err(Report::usage("a command is required")
+                .hint("name an image, or a command after two dashes: -- sleep 1000"))
+        }
+        Executor::Files if !command.is_empty() => {
+            Err(Report::usage("the files executor runs no command").hint("remove the command"))
+        }
+        _ => Ok(v1::RunSpec { executor: executor.into(), image, command, ..v1::RunSpec::default() }),
+    }
+}
+
+/// Detects an unknown option, which the parser takes for the image.
+fn check_options(create: &ServiceCreate) -> Result<(), Report> {
+    let Some(word) = create.words.first().filter(|word| word.starts_with('-')) else {
+        return Ok(());
+    };
+    let report = Report::usage(format!("unexpected argument '{word}' found"));
+    let given = word.trim_start_matches('-').split('=').next().unwrap_or_default();
+    let known = crate::arguments::options(&["service", "create"]);
+    Err(match did_you_mean::suggest(given, known.iter().map(String::as_str)) {
+        Some(near) => report.hint(format!("a similar argument exists: --{near}")),
+        None => report
+            .hint("`wardroom service create --help` lists the options; write options of the command after the image"),
+    })
+}
+
+const ADJECTIVES: [&str; 32] = [
+    "able", "brave", "brisk", "calm", "careful", "clear", "deft", "eager", "early", "fair", "fleet", "frank", "gentle",
+    "glad", "hardy", "honest", "keen", "kind", "lively", "loyal", "merry", "neat", "nimble", "patient", "proud",
+    "quick", "quiet", "ready", "sharp", "steady", "swift", "wise",
+];
+const NOUNS: [&str; 32] = [
+    "anchor", "barge", "beacon", "bosun", "bow", "brig", "buoy", "captain", "clipper", "compass", "cutter", "deck",
+    "dinghy", "ensign", "ferry", "galley", "harbour", "helm", "hull", "jib", "keel", "ketch", "lantern", "mast", "oar",
+    "pilot", "purser", "rudder", "sail", "schooner", "sextant", "tender",
+];
+
+/// A name such as `steady_anchor42`. Collisions are rare, and the manager refuses a name that is in use.
+pub fn random_name() -> Result<String, Report> {
+    let mut bytes = [0u8; 4];
+    random(&mut bytes)?;
+    let pick = |list: [&'static str; 32], byte: u8| list[usize::from(byte) % list.len()];
+    let number = u16::from_le_bytes([bytes[2], bytes[3]]) % 100;
+    Ok(format!("{}_{}{number}", pick(ADJECTIVES, bytes[0]), pick(NOUNS, bytes[1])))
+}
+
+pub fn random(bytes: &mut [u8]) -> Result<(), Report> {
+    getrandom::fill(bytes)
+        .map_err(|error| Report::failure(format!("cannot read random bytes from the operating system: {error}")))
+}
+
+#[cfg(test)]
+mod random_name_tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn random_names_are_valid_and_different() {
+        let names: std::collections::BTreeSet<String> = (0..50).map(|_| random_name().unwrap()).collect();
+        assert!(names.len() > 40, "{names:?}");
+        let well_formed = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        assert!(names.iter().all(well_formed), "{names:?}");
+    }
+}

@@ -1,0 +1,39 @@
+//! Tests that a service that was written as a stack file is read back unchanged.
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+use clap::Parser;
+use wardroom_api::v1::ServiceSpec;
+
+use crate::arguments::{Arguments, Noun};
+
+/// The spec that the command line creates.
+fn spec(line: &str) -> ServiceSpec {
+    let words = shlex::split(&format!("wardroom service create {line}")).unwrap();
+    let Some(Noun::Service(crate::arguments::Service::Create(create))) =
+        Arguments::try_parse_from(words).unwrap().command
+    else {
+        panic!("{line}")
+    };
+    crate::requests::service::create_spec::spec(&create).unwrap()
+}
+
+#[test]
+fn a_written_service_has_no_needless_settings() {
+    let spec = spec("--name web --replicas 2 --secret db --secret source=key,mode=0400 nginx:1");
+    insta::assert_snapshot!(wardroom_spec::compose::emit_as_it_is(&wardroom_spec::compose::write(&spec)), @r#"
+    services:
+      web:
+        image: "nginx:1"
+        deploy:
+          replicas: 2
+        secrets:
+          - db
+          - mode: 0400
+            source: key
+    secrets:
+      db:
+        external: true
+      key:
+        external: true
+    "#);
+}

@@ -1,0 +1,89 @@
+//! Checks the value of a secret, however it has come in.
+
+use std::fmt;
+
+use wardroom_ca::ForeignCertificate;
+use wardroom_keys::{Encoding, SecretBytes, encoding};
+use wardroom_report::Report;
+use wardroom_view::{format, time};
+use zeroize::Zeroizing;
+
+pub use wardroom_sources::trimmed;
+
+/// The smallest length that is refused, 500 KiB as in Docker.
+pub const TOO_LONG: usize = 512_000;
+
+/// Refuses what is no value, however it has come in.
+pub fn checked(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretBytes, Report> {
+    check_size(&bytes, origin)?;
+    let value = SecretBytes::new(std::mem::take(&mut *bytes));
+    if trimmed(&value).expose().trim_ascii().is_empty() {
+        return Err(Report::usage(format!("{origin} contains only white space"))
+            .hint("check that the variable with the value is set; --generate N generates one"));
+    }
+    Ok(value)
+}
+
+/// Checks the size, with Docker's error messages.
+fn check_size(bytes: &[u8], origin: &str) -> Result<(), Report> {
+    if bytes.is_empty() {
+        return Err(Report::usage(format!("error reading from {origin}: data is empty"))
+            .hint("a secret needs at least one byte; --generate N generates a value"));
+    }
+    if bytes.len() >= TOO_LONG {
+        return Err(Report::usage("secret data must be larger than 0 and less than 512000 bytes")
+            .hint("encrypt the data, store it elsewhere, and store only the key in wardroom"));
+    }
+    Ok(())
+}
+
+/// What Windows and some editors add to a text. It breaks logins, and only `--trim` removes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Addition {
+    ByteOrderMark,
+    Utf16,
+    Newline,
+}
+
+impl fmt::Display for Addition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::ByteOrderMark => "the value begins with a byte order mark",
+            Self::Utf16 => "the value is encoded as UTF-16, as Windows does",
+            Self::Newline => "the value ends with a newline",
+        })
+    }
+}
+
+pub fn additions(value: &[u8]) -> Vec<Addition> {
+    let encoded = match encoding(value) {
+        Encoding::Plain => None,
+        Encoding::MarkedUtf8 => Some(Addition::ByteOrderMark),
+        Encoding::Utf16 => Some(Addition::Utf16),
+    };
+    encoded.into_iter().chain(value.ends_with(b"\n").then_some(Addition::Newline)).collect()
+}
+
+/// Describes a value without showing it: `certificate for shop.example with its key, 28 lines, ends in 2 days`.
+pub fn describe(value: &[u8], now_ms: i64) -> String {
+    let has_key = value.windows(PRIVATE_KEY.len()).any(|window| window == PRIVATE_KEY);
+    let lines = value.split_inclusive(|byte| *byte == b'\n').count();
+    let size = format::size(value.len() as u64);
+    let lines_text = format::count(lines, "line");
+    if let Some(ForeignCertificate { names, not_after_ms }) = ForeignCertificate::first_in(value) {
+        let name = names.first().map(|name| format!(" for {name}")).unwrap_or_default();
+        let key = if has_key { " with its key" } else { "" };
+        let ends = if not_after_ms > now_ms { "ends" } else { "ended" };
+        return format!("certificate{name}{key}, {lines_text}, {ends} {}", time::relative(now_ms, not_after_ms));
+    }
+    match std::str::from_utf8(value) {
+        Err(_) => format!("{size}, not text"),
+        Ok(_) if has_key => format!("private key, {lines_text}"),
+        Ok(_) if lines > 1 => format!("{size} in {lines_text}"),
+        Ok(text) if text.ends_with('\n') => format!("{size} with a line end"),
+        Ok(_) => size,
+    }
+}
+
+/// The end of the first and the last line of a key in PEM.
+const PRIVATE_KEY: &[u8] = b"PRIVATE KEY-----";

@@ -1,0 +1,82 @@
+//! Defines the effects that `update` requests and the runtime executes. They are plain data, and their `Debug` output
+//! contains no secret value.
+
+use std::io;
+use std::path::PathBuf;
+
+use wardroom_api::v1::{Confidential, LogsRequest};
+
+use crate::lesson;
+use crate::operations::Call;
+
+/// Matches an answer with its request. An answer that no page waits for is dropped.
+pub type Ticket = u64;
+
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "there are few at a time, and each is executed at once")]
+pub enum Effect {
+    Call(Ticket, Call),
+    /// Reads a value from a file on this machine.
+    ReadFile(Ticket, String),
+    /// Finds out what is at a path on this machine, and how the path could go on.
+    LookAtPath(Ticket, String),
+    /// Reads the output of tasks until `StopLogs`. Only one stream runs at a time.
+    ReadLogs(Ticket, LogsRequest),
+    StopLogs,
+    /// Copies a name to the terminal's clipboard.
+    Copy(String),
+    /// Copies a token or key to the clipboard, when the user asks for it.
+    CopyHidden(Confidential),
+    /// Opens the console on the cluster of another context.
+    Switch(String),
+    /// Ends the console, and runs this command of the program in its place.
+    Start(&'static str),
+    /// Reconnects the watch stream at once, without the pause between two attempts.
+    Reconnect,
+    /// Opens a text in the user's editor, on the terminal of the console.
+    /// The first field is the name of its file, by which the editor recognizes the format.
+    Edit(&'static str, Vec<u8>),
+    Lesson(Ticket, lesson::Request),
+    Redraw,
+    Suspend,
+    Quit,
+}
+
+/// The answer to [`Effect::LookAtPath`].
+#[derive(Debug)]
+pub struct PathFacts {
+    /// A description of the file, without its content.
+    pub file: Result<String, ReadFileError>,
+    /// The names in its folder that begin like its last part, sorted. That of a folder ends with a slash.
+    pub names: Vec<String>,
+}
+
+/// Why [`Effect::ReadFile`] has no content.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadFileError {
+    #[error("cannot read {path}: {source}; check the path, it is read on this machine")]
+    Io { path: String, source: io::Error },
+    #[error("{path} is not a regular file; name a file")]
+    NotRegular { path: String },
+    #[error("{path} could not be read in time")]
+    Timeout { path: String },
+}
+
+/// Why [`Effect::Edit`] has no text.
+#[derive(Debug, thiserror::Error)]
+pub enum EditorError {
+    #[error("there is no folder in memory: $XDG_RUNTIME_DIR or /dev/shm has to be one")]
+    NoFolderInMemory,
+    #[error("cannot write into {}: {source}", parent.display())]
+    CreateFolder { parent: PathBuf, source: io::Error },
+    #[error("cannot write {}: {source}", path.display())]
+    Write { path: PathBuf, source: io::Error },
+    #[error("$EDITOR cannot be read: a quote is not closed in {command}")]
+    OpenQuote { command: String },
+    #[error("cannot start {program}: {source}; name an editor for this terminal in $EDITOR")]
+    Start { program: String, source: io::Error },
+    #[error("{program} ended with an error: nothing is changed")]
+    Failed { program: String },
+    #[error("cannot read the edited text: {0}")]
+    Read(#[source] io::Error),
+}

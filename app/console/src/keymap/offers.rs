@@ -1,0 +1,164 @@
+//! Decides which actions are offered now: on the last line, in the menu and in the help.
+
+use wardroom_api::v1::{CheckLevel, OperatorRole};
+use wardroom_view::keys;
+
+use super::{Action, Binding, Context, bindings, context, movement_list, rights, takes_text};
+use crate::input::Key;
+use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage};
+use crate::operations::OperationId;
+use crate::operations::catalog::{edit_config, revoke, rollback};
+use crate::rows::{selection, tables};
+
+/// An action that does something here, with its keys.
+pub struct Offer {
+    pub keys: Vec<Key>,
+    pub binding: &'static Binding,
+}
+
+pub fn offers(model: &Model, context: Context) -> Vec<Offer> {
+    let all = bindings(&model.options.keys, context, model.read_only()).into_iter();
+    let useful = all.filter(|(_, binding)| {
+        !matches!(context, Context::List(_)) || (applies(model, binding.action) && rights::may(model, binding))
+    });
+    useful.map(|(keys, binding)| Offer { keys, binding }).collect()
+}
+
+/// Whether the action does something with the selected row.
+fn applies(model: &Model, action: Action) -> bool {
+    let view = &model.cluster;
+    let secret = || selection::secret(model);
+    let has_row = || model.selected(model.focused()).is_some();
+    match action {
+        Action::Test if model.focused() == ListId::Alerts => selection::receiver(model).is_some(),
+        Action::EditSecret | Action::Open if model.focused() == ListId::Variables => secret().is_some(),
+        Action::EditSecret if model.focused() == ListId::Due => secret().is_some(),
+        Action::Next | Action::Previous => model.screen().lists().len() > 1,
+        Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row(),
+        Action::Logs => selection::service(model).is_some() && model.focused() != ListId::Logs,
+        Action::Why => selection::can_explain(model),
+        Action::AuditOf => selection::history_filter(model).is_some(),
+        Action::Copy => selection::remedy(model).is_some() || selection::name(model).is_some(),
+        Action::Remedy => selection::remedy(model).is_some(),
+        Action::Leak => secret().is_some_and(|secret| !edit_config::is_config(secret)),
+        Action::UsedBy => secret().is_some(),
+        Action::WhoCanRead => secret().is_some() && view.teams.is_some(),
+        Action::Plan | Action::Undo => !model.staged.is_empty(),
+        Action::Start(_) => model.is_first_visit(),
+        Action::ShowUnlockKey => keys::autolock(view) || !keys::is_docker_swarm(view),
+        Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder | Action::Columns => {
+            model.focused() != ListId::Audit && tables::titles(model, model.focused()).len() > 1
+        }
+        Action::Change(id) if id.check_supported(view, model.is_demo).is_err() => false,
+        Action::Change(OperationId::PauseOrResumeRotation | OperationId::CancelRotation) => selection::rotates(model),
+        Action::Change(OperationId::RollBackSecret) => {
+            selection::rotates(model) || secret().is_some_and(|secret| rollback::candidates(view, secret).is_ok())
+        }
+        Action::Change(OperationId::WriteOffCopies) => {
+            secret().is_some_and(|it| view.open_copies.of(&it.id).count() > 0)
+        }
+        Action::Change(OperationId::MuteOrUnmute) => selection::finding_to_mute(model).is_some(),
+        Action::Change(OperationId::ReplaceReceiver) => selection::receiver(model).is_some(),
+        Action::Change(OperationId::EndBackupSchedule) => {
+            view.monitoring.as_ref().is_some_and(|it| it.backup_schedule.is_some())
+        }
+        Action::Change(OperationId::RemoveOperator | OperationId::EditOperator) => selection::operator(model).is_some(),
+        Action::Change(OperationId::RenewOperator) => {
+            selection::operator(model).is_some_and(|it| it.unix_user.is_empty())
+        }
+        Action::Change(OperationId::RotateSecret) if model.focused() == ListId::Variables => secret().is_some(),
+        Action::Change(OperationId::RevokeSecret) if model.focused() == ListId::Versions => {
+            secret().is_some_and(|secret| !revoke::is_gone(view, secret, selection::version(model).unwrap_or(0)))
+        }
+        Action::Change(id) => has_row() || id.needs_no_row(),
+        _ => true,
+    }
+}
+
+/// All that can be done with the selected row: first what changes something.
+pub fn menu(model: &Model) -> Vec<Offer> {
+    let mut listed = offers(model, Context::List(movement_list(model)));
+    listed
+        .retain(|offer| !offer.binding.word.is_empty() && !matches!(offer.binding.action, Action::Next | Action::Menu));
+    listed.sort_by_key(|offer| !offer.binding.writes);
+    // An action without a key gets a digit while the menu is open.
+    let without_key = listed.iter_mut().filter(|offer| offer.keys.is_empty());
+    without_key.zip('1'..='9').for_each(|(offer, digit)| offer.keys.push(crate::input::char_key(digit)));
+    listed
+}
+
+/// Returns the keys for the last line: the first key of each binding, and its label. While a text field has the focus,
+/// only keys that type no character are offered.
+pub fn bar(model: &Model) -> Vec<(Key, Action, &'static str)> {
+    let context = context(model);
+    let typing = takes_text(model);
+    let shown = offers(model, context).into_iter().filter_map(|Offer { keys, binding }| {
+        let key = keys.iter().find(|key| !typing || key.typed().is_none())?;
+        let label = label(model, context, typing, binding);
+        (!label.is_empty()).then_some((*key, binding.action, label))
+    });
+    shown.collect()
+}
+
+/// The label of a key on the last line. Empty if the key does nothing now, or is not shown there.
+fn label(model: &Model, context: Context, typing: bool, binding: &'static Binding) -> &'static str {
+    let page = model.operation.as_ref();
+    let verb = page.and_then(|page| Some(page.operation.as_ref().ok()?.verb));
+    let is_blocked = page.and_then(|page| page.text.as_ref()).is_some_and(|text| text.level == CheckLevel::Blocked);
+    let is_refused = is_blocked || page.and_then(|page| page.plan.as_ref()).is_some_and(|plan| !plan.runnable);
+    let named = page.is_some_and(|page| page.name_to_confirm().is_some());
+    let shown = match &model.overlay {
+        Some(Overlay::Shown(shown)) => Some((shown.what, matches!(shown.stage, RevealStage::Open { .. }))),
+        _ => None,
+    };
+    let searches = match &model.overlay {
+        Some(Overlay::Filter(ListId::Logs, _) | Overlay::Page(_)) => Some("find"),
+        Some(Overlay::Filter(..)) => Some("keep the filter"),
+        _ => None,
+    };
+    let text = if let Some(Overlay::Page(text)) = &model.overlay { Some(text) } else { None };
+    let is_wide = || text.is_some_and(|text| text.lines.iter().any(|line| line.width() + 2 > model.size.width.into()));
+    let rotation = || model.cluster.rotation_of_secret(&selection::secret(model)?.id);
+    let is_paused = || binding.is_on_bar && rotation().is_some_and(|rotation| rotation.paused);
+    match (context, binding.action) {
+        (Context::Change, Action::Run | Action::Next) if page.is_some_and(|page| page.sent.is_some()) => "",
+        (Context::Change, Action::Next) if page.is_some_and(|page| page.page.form.fields.is_empty()) => "",
+        // Nobody would guess that these two are in the menu.
+        (Context::List(ListId::Keys), Action::Menu) if !model.read_only() => "autolock, lock, more",
+        (Context::Change, Action::Accept) if named => verb.unwrap_or("run it"),
+        (Context::Change, Action::Accept) if typing => "go on",
+        (Context::Change, Action::Next) if page.is_some_and(|page| page.page.form.focused_path().is_some()) => {
+            "complete"
+        }
+        // Without a complete form, or with a plan that says no, there is nothing to run.
+        (Context::Change, Action::Run) if page.is_some_and(|page| page.runs_command()) && is_refused => "check again",
+        (Context::Change, Action::Run) if is_refused => "",
+        (Context::Change, Action::Run) if page.is_some_and(|page| page.page.passphrase_problem().is_some()) => "",
+        (Context::Change, Action::Copy) if page.is_some_and(|page| !page.has_command_line()) => "",
+        (Context::Change, Action::Run) => verb.unwrap_or_default(),
+        (Context::Line, Action::Accept) => searches.unwrap_or(binding.word),
+        (Context::Line, Action::Next) if searches.is_some() => "",
+        (Context::Shown, Action::Copy) if shown.is_some_and(|(_, open)| !open) => "",
+        // Only join tokens come in pairs.
+        (Context::Shown, Action::Next) if !matches!(shown, Some((RevealKind::Token(_), false))) => "",
+        (Context::Shown, Action::Run) if shown == Some((RevealKind::UnlockKey, true)) => "confirm: it is stored",
+        (Context::Shown, Action::Run) if shown.is_some_and(|(what, open)| open || what == RevealKind::RunnerToken) => {
+            ""
+        }
+        (Context::Text, Action::Next | Action::Open) if text.is_none_or(|text| text.links.is_empty()) => "",
+        (_, Action::Change(OperationId::MuteOrUnmute))
+            if selection::finding_to_mute(model).is_some_and(|finding| finding.mute.is_some()) =>
+        {
+            "unmute"
+        }
+        (Context::List(ListId::Variables), Action::Remedy) => "set it",
+        (_, Action::Change(OperationId::PauseOrResumeRotation)) if is_paused() => "resume",
+        (_, Action::Change(OperationId::EditOperator)) => match selection::operator(model) {
+            Some(operator) if operator.role() == OperatorRole::Runner => "team",
+            _ => "role and team",
+        },
+        (Context::Text, Action::Right) if !is_wide() => "",
+        _ if binding.is_on_bar => binding.word,
+        _ => "",
+    }
+}

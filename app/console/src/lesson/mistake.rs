@@ -1,0 +1,62 @@
+//! Defines what can be wrong in a lesson file.
+
+use crate::operations::usage_line;
+
+/// `line 3, column 9: expected a number, found 'two'`
+#[derive(Debug, thiserror::Error)]
+#[error("line {line}, column {column}: {cause}")]
+pub struct Mistake {
+    pub line: usize,
+    /// In characters, from 1.
+    pub column: usize,
+    pub cause: Cause,
+}
+
+/// A `name` is that of a key of the lesson or of a goal.
+#[derive(Debug, thiserror::Error)]
+pub enum Cause {
+    /// The explanation also names characters that only look like the expected ones.
+    #[error("{explanation}")]
+    Syntax { explanation: String, source: toml_edit::TomlError },
+    /// `found` is empty at the end of the text.
+    #[error("{}", unexpected(expected, found, suggestion.as_deref()))]
+    Unexpected { expected: String, found: String, suggestion: Option<String> },
+    #[error("this fact is a text, so {operator} cannot compare it: write = or !=")]
+    OrderedText { operator: String },
+    #[error("this brace is not closed: expected }}")]
+    OpenBrace,
+    #[error("a lesson needs a story: story = \"...\"")]
+    NoStory,
+    #[error("a lesson needs a goal, which begins with the line [[goal]]")]
+    NoGoal,
+    #[error("expected [[goal]], with two brackets on each side")]
+    GoalsNotTables,
+    #[error("{name} is missing: {name} = \"...\"")]
+    Missing { name: &'static str },
+    #[error("expected a text in quotes: {name} = \"...\"")]
+    NotText { name: &'static str },
+    #[error("expected a list of texts: {name} = [\"...\", \"...\"]")]
+    NotList { name: &'static str },
+    #[error("expected a text in quotes")]
+    ElementNotText,
+    #[error("expected files with their content: files = {{ \"pin.txt\" = \"4711\" }}")]
+    FilesNotTable,
+    #[error("expected a file name without a folder, found '{file}'")]
+    FileName { file: String },
+    #[error("expected the content of {file} in quotes")]
+    FileContent { file: String },
+    #[error("a quote is not closed: {EXAMPLE_COMMAND}")]
+    OpenQuote,
+    #[error("expected a command of wardroom: {EXAMPLE_COMMAND}")]
+    OtherProgram,
+    #[error("{}", usage_line(.0))]
+    Usage(#[source] clap::Error),
+}
+
+const EXAMPLE_COMMAND: &str = "\"wardroom secret create pin pin.txt\"";
+
+fn unexpected(expected: &str, found: &str, suggestion: Option<&str>) -> String {
+    let suggestion = suggestion.map_or_else(String::new, |word| format!("; did you mean {word}?"));
+    let found = if found.is_empty() { "the end of the text".to_owned() } else { format!("'{found}'") };
+    format!("expected {expected}, found {found}{suggestion}")
+}

@@ -1,0 +1,80 @@
+//! Keeps the state of the lesson that is shown beside the screens.
+
+use std::collections::VecDeque;
+
+use super::Model;
+use crate::effect::Ticket;
+use crate::input::Key;
+use crate::lesson::Opened;
+use crate::lesson::file::{self, Lesson};
+
+/// The lesson beside the screens.
+#[derive(Debug)]
+pub struct Coach {
+    pub lesson: Lesson,
+    /// `None` for a trainer's own lesson.
+    pub number: Option<usize>,
+    pub stage: LessonStage,
+    /// The number of goals that are reached. The next one is checked.
+    pub reached: usize,
+    pub shows_hint: bool,
+    pub is_hidden: bool,
+    /// The keys that the coach still presses, each with the pause after it.
+    pub typing: VecDeque<(Key, i64)>,
+    pub typed_at_ms: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LessonStage {
+    /// The lesson removes what this demo contains, so the user has to confirm it.
+    Confirming,
+    /// The cluster is starting.
+    Starting,
+    Preparing(Ticket),
+    /// The demo is prepared at this index, which the view has not reached yet.
+    CatchingUp(u64),
+    Running,
+    Ended,
+    Failed(String),
+}
+
+/// How far the return of a demo to its samples is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DemoReset {
+    #[default]
+    No,
+    /// The key was pressed once, and has to be pressed again.
+    Asked,
+    Running(Ticket),
+}
+
+impl Coach {
+    pub fn new(Opened { lesson, number }: Opened, stage: LessonStage) -> Self {
+        Self {
+            lesson,
+            number,
+            stage,
+            reached: 0,
+            shows_hint: false,
+            is_hidden: false,
+            typing: VecDeque::new(),
+            typed_at_ms: 0,
+        }
+    }
+
+    pub fn goal(&self) -> Option<&file::Goal> {
+        self.lesson.goals.get(self.reached).filter(|_| self.stage == LessonStage::Running)
+    }
+}
+
+impl Model {
+    /// The lesson, unless the user has hidden it.
+    pub fn shown_coach(&self) -> Option<&Coach> {
+        self.coach.as_deref().filter(|coach| !coach.is_hidden)
+    }
+
+    /// When the coach presses its next key.
+    pub fn next_coach_key_ms(&self) -> Option<i64> {
+        self.coach.as_ref().filter(|coach| !coach.typing.is_empty()).map(|coach| coach.typed_at_ms)
+    }
+}

@@ -1,0 +1,49 @@
+//! Keeps what the current screen has gathered from many objects. It is built with the rows, so that a frame or a key
+//! does not go through all secrets or all audit records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wardroom_view::attention::Checked;
+use wardroom_view::due::Calendar;
+use wardroom_view::exposure::Exposure;
+use wardroom_view::history::index::AuditIndex;
+
+use crate::effect::Ticket;
+
+/// Only the parts that the current screen needs are filled.
+#[derive(Debug, Default)]
+pub struct Gathered {
+    pub environments: BTreeSet<String>,
+    /// For each variable, the id of its secret in each environment that has it.
+    pub variables: BTreeMap<String, BTreeMap<String, String>>,
+    /// The ids of the secrets that follow a source, by its name in lower case.
+    pub followers: BTreeMap<String, Vec<String>>,
+    pub stacks: BTreeMap<String, Stack>,
+    pub calendar: Calendar,
+    /// How many secrets each team owns.
+    pub secrets_of_team: BTreeMap<String, usize>,
+    pub audit: AuditIndex,
+    pub exposure: Option<Exposure>,
+    pub checklist: Vec<Checked>,
+    /// The number of versions that have a value, and of secrets with a current one.
+    pub data_keys: usize,
+    pub current_secrets: usize,
+}
+
+/// The ids of a stack's objects.
+#[derive(Debug, Default)]
+pub struct Stack {
+    pub services: Vec<String>,
+    /// Configs too.
+    pub secrets: Vec<String>,
+}
+
+/// The text of one version of a config. It is not secret.
+#[derive(Debug)]
+pub struct ConfigText {
+    pub id: String,
+    pub version: u32,
+    pub ticket: Ticket,
+    /// `None` until the answer has arrived. The error is a sentence.
+    pub data: Option<Result<Vec<u8>, String>>,
+}

@@ -1,0 +1,179 @@
+//! Grants a secret to a service, as a file in each task, and sends all changes that are staged in the matrix.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::v1::{Grant, GrantChange, OnChange, UpdateGrantsRequest};
+use wardroom_api::{ClusterView, Word};
+use wardroom_view::format::{self, service_name};
+
+use crate::operations::form::{Choice, FieldRef, Form, Line, choice, line, proposal};
+use crate::operations::page::words;
+use crate::operations::{Call, ConsoleChange, Operation, Page, PageError, Selected, TrackedChange};
+
+/// The effects of a rotation on the tasks with the file.
+const ON_ROTATION: [(OnChange, &str); 4] = [
+    (OnChange::Auto, "restart if read only once"),
+    (OnChange::Swap, "no restart"),
+    (OnChange::Restart, "always restart"),
+    (OnChange::Signal, "send a signal"),
+];
+
+/// The fields for the file that the tasks get.
+struct FileFields {
+    target: FieldRef<Line>,
+    mode: FieldRef<Line>,
+    owner: FieldRef<Line>,
+    on_change: FieldRef<Choice<OnChange>>,
+    signal: FieldRef<Line>,
+}
+
+impl FileFields {
+    fn add(form: &mut Form, grant: &Grant) -> Self {
+        let target = line("File", &grant.target).hint("its name below /run/secrets; empty: the secret's name");
+        let target = form.add(target);
+        let mode = form.add(proposal("Mode", &format::mode(grant.mode)).hint("permission bits, such as 0400"));
+        let owner = form.add(proposal("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid"));
+        let on_change = form.add(choice("On rotation", ON_ROTATION).choose(&grant.on_change()));
+        let signal = if grant.signal.is_empty() { "SIGHUP" } else { &grant.signal };
+        let signal = form.add(proposal("Signal", signal).only_with(&on_change, &OnChange::Signal));
+        Self { target, mode, owner, on_change, signal }
+    }
+
+    /// The grant in the format of `--secret-add`.
+    fn option(&self, form: &Form, secret: &str, pinned: u32) -> String {
+        let version = if pinned == 0 { String::new() } else { format!("@{pinned}") };
+        let target = match self.target.text(form) {
+            "" => secret,
+            target => target,
+        };
+        let owner = self.owner.text(form);
+        let (uid, gid) = owner.split_once(':').unwrap_or((owner, "0"));
+        let mode = self.mode.text(form);
+        let on_change = match self.on_change.chosen(form) {
+            OnChange::Signal => format!("signal:{}", self.signal.text(form)),
+            other => other.word().to_owned(),
+        };
+        format!("source={secret}{version},target={target},uid={uid},gid={gid},mode={mode},on-change={on_change}")
+    }
+}
+
+/// Preselects the service and the secret if they are known, and otherwise a pair without a grant. The page replaces
+/// only the grant whose settings it has shown.
+pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
+    let view = selected.view;
+    let mut services: Vec<&str> = view.services.values().map(service_name).collect();
+    let mut secrets: Vec<&str> = view.secrets.values().map(|secret| secret.name.as_str()).collect();
+    services.sort_unstable();
+    secrets.sort_unstable();
+    let (Some(&first_service), Some(&first_secret)) = (services.first(), secrets.first()) else {
+        return Err(PageError::NothingToGrant);
+    };
+    let grant = |service: &str, secret: &str| {
+        view.service_named(service)?.spec.as_ref()?.grants.iter().find(|grant| grant.secret_name == secret)
+    };
+    let secret = selected.secret.map(|secret| secret.name.as_str());
+    let lacking_service = || services.iter().copied().find(|name| secret.is_some_and(|it| grant(name, it).is_none()));
+    let service = selected.service.map(service_name).or_else(lacking_service).unwrap_or(first_service);
+    let lacking_secret = || secrets.iter().copied().find(|name| grant(service, name).is_none());
+    let secret = secret.or_else(lacking_secret).unwrap_or(first_secret);
+
+    let options = |names: &[&str]| names.iter().map(|&name| (name.to_owned(), name.to_owned())).collect::<Vec<_>>();
+    let mut form = Form::default();
+    let service_field = form.add(choice("Service", options(&services)).choose(&service.to_owned()));
+    let secret_field = form.add(choice("Secret", options(&secrets)).choose(&secret.to_owned()));
+    form.focus = usize::from(selected.service.is_some());
+    let shown = grant(service, secret).cloned();
+    let file = FileFields::add(&mut form, shown.as_ref().unwrap_or(&Grant { mode: 0o444, ..Grant::default() }));
+    let shown_service = service.to_owned();
+    let page = Page::new(form, move |form| {
+        let service = service_field.chosen(form);
+        let secret = secret_field.chosen(form);
+        let mut line = words(["service", "update"]);
+        let replaced = shown.as_ref().filter(|grant| *service == shown_service && grant.secret_name == *secret);
+        if replaced.is_some() {
+            line.extend(words(["--secret-rm", secret]));
+        }
+        let pinned = replaced.map_or(0, |grant| grant.pinned);
+        line.extend(words(["--secret-add", &file.option(form, secret, pinned), service]));
+        line
+    });
+    Ok(page.titled("Let a service read a secret"))
+}
+
+/// A service and a secret: one cell of the matrix.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pair {
+    pub service_id: String,
+    pub secret_id: String,
+}
+
+impl Pair {
+    pub fn new(service_id: &str, secret_id: &str) -> Self {
+        Self { service_id: service_id.to_owned(), secret_id: secret_id.to_owned() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Edit {
+    Add(Grant),
+    Remove,
+}
+
+impl Edit {
+    /// The grant that the cell would contain.
+    pub fn grant(&self) -> Option<&Grant> {
+        match self {
+            Self::Add(grant) => Some(grant),
+            Self::Remove => None,
+        }
+    }
+}
+
+/// Groups the edits by service, because a request may contain each service only once.
+fn changes(edits: &BTreeMap<Pair, Edit>) -> Vec<GrantChange> {
+    let mut found: BTreeMap<&str, GrantChange> = BTreeMap::new();
+    for (Pair { service_id, secret_id }, edit) in edits {
+        let change = found.entry(service_id).or_default();
+        change.service.clone_from(service_id);
+        match edit {
+            Edit::Add(grant) => change.add.push(grant.clone()),
+            Edit::Remove => change.remove.push(secret_id.clone()),
+        }
+    }
+    found.into_values().collect()
+}
+
+pub fn staged_page() -> Page {
+    Page::of_console_change(ConsoleChange::Staged, Vec::new()).titled("Change access to secrets")
+}
+
+/// Sends all grant changes that are staged in the matrix in one request.
+pub fn staged(edits: &BTreeMap<Pair, Edit>, view: &ClusterView) -> Operation {
+    let changes = changes(edits);
+    let names = changes.iter().filter_map(|change| view.services.get(&change.service)).map(service_name);
+    let names: Vec<&str> = names.collect();
+    let title = format!("{} for {}", format::count(edits.len(), "change"), names.join(", "));
+    let tracked = match names.as_slice() {
+        [one] => TrackedChange::Service((*one).to_owned()),
+        names => TrackedChange::Done(format!("the secrets of {} services are changed", names.len())),
+    };
+    let call = Call::UpdateGrants(UpdateGrantsRequest { changes, ..UpdateGrantsRequest::default() });
+    Operation::new(title, "change them", call, tracked)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_contains_every_service_once() {
+        let edits = BTreeMap::from([
+            (Pair::new("web", "a"), Edit::Remove),
+            (Pair::new("web", "b"), Edit::Add(Grant::default())),
+            (Pair::new("api", "b"), Edit::Remove),
+        ]);
+        let found = changes(&edits);
+        let shape = found.iter().map(|it| (it.service.as_str(), it.add.len(), it.remove.len()));
+        assert_eq!(shape.collect::<Vec<_>>(), [("api", 0, 1), ("web", 1, 1)]);
+    }
+}

@@ -1,0 +1,262 @@
+//! Adds and changes people, runners and teams. Each page runs its command.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::teams::{NODE_LABEL, owns};
+use wardroom_api::v1::{Node, Operator, OperatorRole, PlanAction, PlanCheck, PlanStep, Role, Team};
+use wardroom_api::{ClusterView, Word};
+use wardroom_commands::arguments::{self, Noun};
+use wardroom_commands::time::now_ms;
+use wardroom_spec::duration;
+use wardroom_view::due::SOON_MS;
+use wardroom_view::{access, copies, format, members, time};
+
+use crate::operations::form::{Choice, Form, NewField, choice, line, new_path, word_list};
+use crate::operations::lookup::{self, node_reference};
+use crate::operations::page::{option, words};
+use crate::operations::plan::{blocked, step, warning};
+use crate::operations::{Page, PageError};
+
+const RUNNER: &str = "runner";
+const ADMIN: &str = "admin";
+
+/// The names of the teams with their labels, after the empty name for none.
+fn teams(view: &ClusterView) -> Vec<(String, String)> {
+    let teams = access::teams(view).iter().map(|team| (team.name.clone(), team.name.clone()));
+    [(String::new(), "none: reaches everything".to_owned())].into_iter().chain(teams).collect()
+}
+
+pub fn add_page(view: &ClusterView, name: &str) -> Page {
+    let mut form = Form::default();
+    let name = form.add(line("Name", name).required().hint("of a person, or of a CI pipeline"));
+    let role = form.add(choice("Role", ["viewer", "operator", ADMIN, RUNNER].map(|role| (role, role))));
+    let has_teams = !access::teams(view).is_empty();
+    let team = has_teams.then(|| form.add(choice("Team", teams(view)).only_without(&role, &ADMIN)));
+    let ways = [(false, "a certificate"), (true, "a Unix user on the managers")];
+    let is_unix_user = form.add(choice("Comes in with", ways).only_without(&role, &RUNNER));
+    let user = line("Unix user", "").required().hint("the login on every manager");
+    let user = form.add(user.only_with(&is_unix_user, &true));
+    let file =
+        form.add(new_path("Key file", "").hint("a new file; empty: NAME.bundle").only_with(&is_unix_user, &false));
+    let expiry = line("Ends after", "").hint("such as 30d; empty: as for nodes");
+    let expiry = form.add(expiry.only_with(&is_unix_user, &false));
+    let secrets = word_list("Secrets", "").required().hint("names or patterns, such as prod.*");
+    let secrets = form.add(secrets.only_with(&role, &RUNNER));
+    let ttl = form.add(line("Ends after", "").hint("at most 90d; empty: 1d").only_with(&role, &RUNNER));
+    let issuer = line("CI system", "").hint("https://...; empty: the token is enough");
+    let issuer = form.add(issuer.only_with(&role, &RUNNER));
+    let claims = word_list("Claims", "").hint("that its jobs must have: NAME=PATTERN");
+    let claims = form.add(claims.only_with(&role, &RUNNER));
+    let page = Page::new(form, move |form| {
+        let role = *role.chosen(form);
+        let mut line = words(["operator", "add", name.text(form), "--role", role]);
+        line.extend(team.iter().filter(|_| role != ADMIN).flat_map(|team| option("--team", team.chosen(form))));
+        let options =
+            [("--unix-user", user), ("--out", file), ("--expiry", expiry), ("--ttl", ttl), ("--issuer", issuer)];
+        line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
+        if role == RUNNER {
+            line.extend(secrets.words(form).iter().flat_map(|pattern| option("--secret", pattern)));
+            line.extend(claims.words(form).iter().flat_map(|claim| option("--claim", claim)));
+        }
+        line
+    });
+    page.titled("New person or runner")
+}
+
+fn role_of_person(operator: &Operator) -> NewField<Choice<OperatorRole>> {
+    let roles = [OperatorRole::Viewer, OperatorRole::Operator, OperatorRole::Admin].map(|role| (role, role.word()));
+    choice("Role", roles).choose(&operator.role())
+}
+
+pub fn renew_page(operator: &Operator) -> Result<Page, PageError> {
+    let name = operator.name.clone();
+    if !operator.unix_user.is_empty() {
+        return Err(PageError::NothingToRenew(name));
+    }
+    let is_person = operator.role() != OperatorRole::Runner;
+    let title = format!("New {} for {name}", if is_person { "certificate" } else { "token" });
+    let mut form = Form::default();
+    let expiry = form.add(line("Ends after", "").hint("such as 30d; empty: as long as before"));
+    let role = is_person.then(|| form.add(role_of_person(operator)));
+    let file = is_person.then(|| form.add(new_path("Key file", &new_bundle(&name)).required().hint("a new file")));
+    // `y` works at once, unless the same length of time would soon end again.
+    let life_ms = members::operator_life(operator).1 - operator.created_at_ms;
+    form.focus = if (1..SOON_MS).contains(&life_ms) { 0 } else { form.fields.len() };
+    let role_before = operator.role();
+    let page = Page::new(form, move |form| {
+        let mut line = words(["operator", "renew", &name]);
+        let role = role.as_ref().map(|role| *role.chosen(form)).filter(|role| *role != role_before);
+        line.extend(role.into_iter().flat_map(|role| option("--role", role.word())));
+        line.extend(option("--expiry", expiry.text(form)));
+        line.extend(file.into_iter().flat_map(|file| option("--out", file.text(form))));
+        line
+    });
+    Ok(page.titled(title))
+}
+
+/// The role of a person with a certificate is in that certificate, so another role renews it.
+pub fn update_page(view: &ClusterView, operator: &Operator) -> Page {
+    let mut form = Form::default();
+    let role = (operator.role() != OperatorRole::Runner).then(|| form.add(role_of_person(operator)));
+    let has_certificate = role.is_some() && operator.unix_user.is_empty();
+    let team = choice("Team", teams(view)).choose(&operator.team);
+    let (team, file) = match &role {
+        Some(role) if has_certificate => {
+            let file = new_path("Key file", &new_bundle(&operator.name)).required().hint("a new role needs a new key");
+            (
+                form.add(team.only_with(role, &operator.role())),
+                Some(form.add(file.only_without(role, &operator.role()))),
+            )
+        }
+        Some(role) => (form.add(team.only_without(role, &OperatorRole::Admin)), None),
+        None => (form.add(team), None),
+    };
+    let title = format!("{} of {}", if role.is_some() { "Role and team" } else { "Team" }, operator.name);
+    let name = operator.name.clone();
+    let page = Page::new(form, move |form| {
+        let role = role.as_ref().map_or("", |role| role.chosen(form).word());
+        if let Some(file) = file.filter(|file| file.is_visible(form)) {
+            return words(["operator", "renew", &name, "--role", role, "--out", file.text(form)]);
+        }
+        let mut line = words(["operator", "update", &name]);
+        line.extend(option("--role", if has_certificate { "" } else { role }));
+        let team = if team.is_visible(form) { team.chosen(form).as_str() } else { "" };
+        line.extend(if team.is_empty() { words(["--no-team"]) } else { words(["--team", team]) });
+        line
+    });
+    page.titled(title).editing()
+}
+
+/// The file of the first certificate may still be there, so this name has the time.
+fn new_bundle(name: &str) -> String {
+    format!("{name}-{}.bundle", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"))
+}
+
+pub fn own_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageError> {
+    let workers = view.nodes.values().filter(|node| node.role() == Role::Worker && !node.runner && !node.has_left());
+    let free = workers.filter(|node| !node.labels.contains_key(NODE_LABEL));
+    let label = |node: &Node| format!("{} ({})", node.hostname, node.availability().word());
+    let mut nodes: Vec<(String, String)> = free.map(|node| (node_reference(node).to_owned(), label(node))).collect();
+    if nodes.is_empty() {
+        return Err(PageError::NoFreeWorker);
+    }
+    nodes.sort();
+    let mut form = Form::default();
+    let node = form.add(choice("Worker", nodes));
+    let label = format!("{NODE_LABEL}={}", team.name);
+    let page = Page::new(form, move |form| words(["node", "update", "--label-add", &label, node.chosen(form)]));
+    Ok(page.titled(format!("A drained worker for team {}", team.name)))
+}
+
+pub fn member_page(view: &ClusterView, team: &Team) -> Result<Page, PageError> {
+    let others = view.operators.values().filter(|it| it.role() != OperatorRole::Admin && it.team != team.name);
+    let mut others: Vec<&Operator> = others.collect();
+    if others.is_empty() {
+        return Err(PageError::NoPossibleMember);
+    }
+    // Those who would have to leave another team come last.
+    others.sort_by_key(|it| (!it.team.is_empty(), &it.name));
+    let label = |it: &Operator| match it.team.as_str() {
+        "" => it.name.clone(),
+        team => format!("{} (leaves {team})", it.name),
+    };
+    let names = others.into_iter().map(|it| (it.name.clone(), label(it)));
+    let mut form = Form::default();
+    let member = form.add(choice("Who", names));
+    let name = team.name.clone();
+    let page = Page::new(form, move |form| words(["operator", "update", member.chosen(form), "--team", &name]));
+    Ok(page.titled(format!("New member of team {}", team.name)))
+}
+
+pub fn team_page(known: Option<&Team>) -> Page {
+    let mut form = Form::default();
+    let name = known.is_none().then(|| form.add(line("Name", "").required().hint("such as shop")));
+    let Team { name: known_name, patterns: before } = known.cloned().unwrap_or_default();
+    let patterns = word_list("Patterns", &before.join(" ")).required();
+    let patterns = form.add(patterns.hint("such as shop_* shop.* vault:kv/shop/*"));
+    let page = Page::new(form, move |form| {
+        let after = patterns.words(form);
+        if let Some(name) = name {
+            return [words(["team", "create", name.text(form)]), after].concat();
+        }
+        let mut line = words(["team", "update", &known_name]);
+        line.extend(after.iter().filter(|it| !before.contains(it)).flat_map(|it| option("--add", it)));
+        line.extend(before.iter().filter(|it| !after.contains(it)).flat_map(|it| option("--rm", it)));
+        line
+    });
+    match known {
+        Some(team) => page.titled(format!("Patterns of team {}", team.name)).editing(),
+        None => page.titled("New team"),
+    }
+}
+
+/// The end of a certificate or token before and after its renewal, and a warning if that gains little.
+pub fn renewal(command: &Noun, view: &ClusterView) -> Option<(PlanStep, Option<PlanCheck>)> {
+    let Noun::Operator(arguments::Operator::Renew(renew)) = command else { return None };
+    let operator = lookup::operator(view, &renew.reference).ok()?;
+    let before_ms = Some(members::operator_life(operator).1).filter(|ends_ms| *ends_ms > 0)?;
+    let life_ms = renew.expiry.map_or(before_ms.abs_diff(operator.created_at_ms), duration::millis);
+    let after_ms = now_ms().saturating_add_unsigned(life_ms);
+    let change = format!("{} UTC, instead of {}", time::date(after_ms), time::date(before_ms));
+    let ends_soon = renew.expiry.is_none() && after_ms < now_ms() + SOON_MS;
+    let check = format!("it ends again {}; put a longer time into Ends after", time::relative(now_ms(), after_ms));
+    Some((step(PlanAction::Create, "access ends".to_owned(), change), ends_soon.then(|| warning(check))))
+}
+
+/// Refuses a new pattern that includes one of another team, or is included in it. The managers also find patterns that
+/// overlap only in part.
+pub fn overlaps(command: &Noun, view: &ClusterView) -> Vec<PlanCheck> {
+    let (name, added) = match command {
+        Noun::Team(arguments::Team::Create { name, patterns }) => (name, patterns),
+        Noun::Team(arguments::Team::Update(it)) => (&it.name, &it.add),
+        _ => return Vec::new(),
+    };
+    let includes = |pattern: &String, other: &str| owns(std::slice::from_ref(pattern), other);
+    let others = access::teams(view).iter().filter(|team| team.name != *name);
+    let taken = others.flat_map(|team| team.patterns.iter().map(move |pattern| (&team.name, pattern)));
+    let overlap = |(team, theirs): (&String, &String)| {
+        let own = added.iter().find(|own| includes(own, theirs) || includes(theirs, own))?;
+        Some(blocked(format!("{own} overlaps {theirs} of team {team}, and no name may belong to two teams")))
+    };
+    taken.filter_map(overlap).collect()
+}
+
+/// What the members of a team gain and lose by a command.
+pub fn effects(command: &Noun, view: &ClusterView) -> Vec<PlanStep> {
+    let of_team = |name: &str| access::teams(view).iter().find(|team| team.name == name).map(|it| it.patterns.clone());
+    let everything = || vec!["*".to_owned()];
+    let (before, after) = match command {
+        Noun::Team(arguments::Team::Create { patterns, .. }) => (Vec::new(), patterns.clone()),
+        Noun::Team(arguments::Team::Update(it)) => {
+            let before = of_team(&it.name).unwrap_or_default();
+            let kept = before.iter().filter(|pattern| !it.remove.contains(pattern));
+            let after = kept.chain(&it.add).cloned().collect();
+            (before, after)
+        }
+        Noun::Operator(arguments::Operator::Update(it)) if it.team.is_some() || it.no_team => {
+            let operator = view.operators.values().find(|operator| operator.name == it.reference);
+            let before = operator.and_then(|operator| of_team(&operator.team)).unwrap_or_else(everything);
+            (before, it.team.as_deref().and_then(of_team).unwrap_or_else(everything))
+        }
+        _ => return Vec::new(),
+    };
+    let [secrets_before, services_before] = reached(view, &before);
+    let [secrets_after, services_after] = reached(view, &after);
+    let steps = [
+        (PlanAction::Create, "gains secrets", &secrets_after - &secrets_before),
+        (PlanAction::Create, "gains services", &services_after - &services_before),
+        (PlanAction::Cut, "loses secrets", &secrets_before - &secrets_after),
+        (PlanAction::Cut, "loses services", &services_before - &services_after),
+    ];
+    let steps = steps.into_iter().filter(|(.., names)| !names.is_empty());
+    let listed = |names: BTreeSet<&str>| copies::list(&names.into_iter().map(str::to_owned).collect::<Vec<_>>());
+    steps.map(|(action, subject, names)| step(action, subject.to_owned(), listed(names))).collect()
+}
+
+/// The names of the secrets and of the services that a team with these patterns reaches.
+fn reached<'a>(view: &'a ClusterView, patterns: &[String]) -> [BTreeSet<&'a str>; 2] {
+    let services = || view.services.values().filter(|service| owns(patterns, format::service_name(service)));
+    let granted = services().flat_map(access::granted).filter_map(|id| view.secrets.get(id));
+    let secrets = view.secrets.values().filter(|secret| owns(patterns, &secret.name)).chain(granted);
+    [secrets.map(|secret| secret.name.as_str()).collect(), services().map(format::service_name).collect()]
+}

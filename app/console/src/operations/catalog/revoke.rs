@@ -1,0 +1,117 @@
+//! Revokes secrets and versions, and destroys old versions.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{RevokeSecretRequest, Secret};
+use wardroom_commands::arguments::{SecretPrune, SecretRevoke};
+use wardroom_commands::requests::secret;
+use wardroom_view::format::count;
+use wardroom_view::{keys, secrets};
+
+use crate::operations::form::{FieldRef, Form, Switch, choice, number, switch};
+use crate::operations::page::{title_of, words};
+use crate::operations::selected::Targets;
+use crate::operations::{Call, Operation, Page, TrackedChange};
+
+/// What the page of one secret revokes.
+#[derive(PartialEq, Eq)]
+enum Scope {
+    /// Every version but the current one.
+    OldVersions,
+    Version(u32),
+    WholeSecret,
+}
+
+/// Adds the option to destroy old copies. A Docker Swarm has no keys that could be destroyed.
+fn add_shred(form: &mut Form, view: &ClusterView) -> Option<FieldRef<Switch>> {
+    let shred = switch("Disks", false, "make old logs and snapshots unreadable too");
+    (!keys::is_docker_swarm(view)).then(|| form.add(shred))
+}
+
+fn revoke_line(form: &Form, shred: Option<FieldRef<Switch>>, reference: &str) -> Vec<String> {
+    let shred = if shred.is_some_and(|shred| shred.is_on(form)) { "--shred" } else { "" };
+    words(["secret", "revoke", shred, reference])
+}
+
+/// The page to revoke secrets with all their versions.
+pub fn all_versions_page(view: &ClusterView, names: &Targets<'_, str>) -> Page {
+    let mut form = Form::default();
+    let shred = add_shred(&mut form, view);
+    Page::for_each(form, names.to_vec(), move |form, name| revoke_line(form, shred, name))
+}
+
+/// Whether a version is named whose value does not exist. It gets no form: the leader says why it cannot be revoked.
+pub fn is_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
+    version > 0 && !secrets::is_sealed(view, &secret.id, version)
+}
+
+/// `version` is the selected version; 0 for none.
+pub fn version_page(view: &ClusterView, secret: &Secret, version: u32) -> Page {
+    let name = secret.name.clone();
+    if is_gone(view, secret, version) {
+        return Page::of_line(words(["secret", "revoke", &format!("{name}@{version}")]));
+    }
+    let users = view.services_granted(&secret.id).count();
+    let used = if users == 0 { String::new() } else { format!(", used by {} now", count(users, "service")) };
+    let numbers = secret.versions.iter().rev().map(|version| version.number);
+    let old: Vec<u32> =
+        numbers.filter(|number| secrets::is_sealed(view, &secret.id, *number) && *number != secret.current).collect();
+    let mut options = Vec::new();
+    if secret.current > 0 && !old.is_empty() {
+        options.push((Scope::OldVersions, "only old versions".to_owned()));
+    }
+    options.extend(old.iter().map(|number| (Scope::Version(*number), format!("v{number}, an old one"))));
+    if secret.current > 0 {
+        options.push((Scope::Version(secret.current), format!("v{}{used}", secret.current)));
+    }
+    options.push((Scope::WholeSecret, format!("all of {name}{used}")));
+    // Of these, the last that is offered is chosen: the selected version, else the least harmful choice.
+    let scope = choice("Revoke", options)
+        .choose(&Scope::WholeSecret)
+        .choose(&Scope::OldVersions)
+        .choose(&Scope::Version(version));
+    let mut form = Form::default();
+    let scope = form.add(scope);
+    let shred = add_shred(&mut form, view);
+    let page = Page::new(form, move |form| match scope.chosen(form) {
+        Scope::OldVersions => words(["secret", "prune", "--keep", "0", &name]),
+        Scope::Version(number) => revoke_line(form, shred, &format!("{name}@{number}")),
+        Scope::WholeSecret => revoke_line(form, shred, &name),
+    });
+    page.titled(title_of(&words(["secret", "revoke"])))
+}
+
+pub fn revoke(line: &SecretRevoke, secret: &Secret, version: u32, view: &ClusterView) -> Operation {
+    let what = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
+    let call = Call::RevokeSecret(RevokeSecretRequest {
+        reference: secret.id.clone(),
+        version,
+        shred: line.shred,
+        ..RevokeSecretRequest::default()
+    });
+    let tracked = TrackedChange::Erasure { secret_id: secret.id.clone(), what: what.clone(), version };
+    let operation = Operation::new(format!("Revoke {what}"), "revoke it", call, tracked);
+    operation.confirm_name(&secret.name).warning(if keys::is_docker_swarm(view) {
+        "services lose it; Docker stores the value until the secret is removed"
+    } else {
+        "this cannot be undone: the encrypted value is destroyed at once"
+    })
+}
+
+/// The page to destroy old versions that no task needs.
+pub fn prune_page(names: &Targets<'_, str>) -> Page {
+    let mut form = Form::default();
+    let keep = form.add(number("Keep", 1).hint("the number of newest old versions to keep for a roll-back"));
+    Page::for_each(form, names.to_vec(), move |form, name| words(["secret", "prune", "--keep", keep.text(form), name]))
+}
+
+pub fn prune(line: &SecretPrune) -> Operation {
+    let names = line.references.join(", ");
+    let call = Call::PruneVersions(secret::prune_request(line));
+    let tracked = TrackedChange::Detail("destroyed");
+    let operation = Operation::new(format!("Destroy old versions of {names}"), "destroy them", call, tracked);
+    let operation = operation.warning("a destroyed version cannot be restored");
+    match line.references.as_slice() {
+        [name] => operation.confirm_name(name),
+        _ => operation,
+    }
+}

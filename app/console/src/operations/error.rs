@@ -1,0 +1,184 @@
+//! Defines why a page cannot be opened, and why its command lines describe no operation.
+
+use clap::error::ContextKind;
+use wardroom_api::Word;
+use wardroom_api::v1::{Availability, Role};
+use wardroom_report::Report;
+use wardroom_spec::compose::Problems;
+use wardroom_view::format::count;
+
+use super::form::{Form, FormError};
+
+/// A name in a command line stands for no object, or for several.
+#[derive(Debug, thiserror::Error)]
+pub enum LookupError {
+    #[error("there is no secret {0}")]
+    NoSecret(String),
+    #[error("secret {0} is not read yet, if there is one; try again")]
+    SecretNotRead(String),
+    #[error("there is no service {0}")]
+    NoService(String),
+    #[error("there is no node {0}")]
+    NoNode(String),
+    #[error("several nodes are or were called {name}: give the id, {}", ids.join(" or "))]
+    AmbiguousNode { name: String, ids: Vec<String> },
+    #[error("there is no operator {0}")]
+    NoOperator(String),
+    #[error("{0} has no recent rotation")]
+    NoRotation(String),
+}
+
+/// Why the page of an operation cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum PageError {
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+    #[error("only the nodes of `wardroom demo` have faults on demand")]
+    NotADemo,
+    #[error("a Docker Swarm does not have this feature")]
+    NotOnDockerSwarm,
+    #[error("no secret is selected")]
+    NoSecretSelected,
+    #[error("no service is selected")]
+    NoServiceSelected,
+    #[error("no node is selected")]
+    NoNodeSelected,
+    #[error("select an operator: nodes are removed on screen 6")]
+    NoOperatorSelected,
+    #[error("select a team first")]
+    NoTeamSelected,
+    #[error("nobody can join this team; n in the list of people adds a person")]
+    NoPossibleMember,
+    #[error("{0} is a Unix user, and has no certificate to renew")]
+    NothingToRenew(String),
+    #[error("no worker is without a team")]
+    NoFreeWorker,
+    #[error("no source is selected")]
+    NoSourceSelected,
+    #[error("no stack is selected")]
+    NoStackSelected,
+    #[error("no finding is selected")]
+    NoFindingSelected,
+    #[error("no receiver is selected")]
+    NoReceiverSelected,
+    #[error("{0} has no earlier value that is still kept")]
+    NothingKept(String),
+    #[error("Docker never returns the value of a secret, so it cannot come back; rotate it with a file that has it")]
+    ValueNotReadable,
+    #[error("this works on one row only: esc removes the marks")]
+    RowsAreMarked,
+    #[error("no marked row is shown: clear the filter, or press esc to remove the marks")]
+    NoMarkedRowShown,
+    #[error("{secret} is not being rotated")]
+    NotRotating { secret: String },
+    #[error("{secret} has no copy to write off")]
+    NoOpenCopy { secret: String },
+    #[error("a grant needs a secret and a service: create them first")]
+    NothingToGrant,
+}
+
+/// Why the input of a page describes no operation. The page shows it instead of a plan.
+#[derive(Debug, thiserror::Error)]
+pub enum OperationError {
+    #[error(transparent)]
+    Form(#[from] FormError),
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+    #[error(transparent)]
+    Edit(#[from] EditError),
+    /// The parser of the command line refuses the words.
+    #[error("{}", usage_line(.0))]
+    Usage(#[from] clap::Error),
+    /// The command line's own functions make no request of the arguments.
+    #[error("{}", with_hint(.0))]
+    Request(#[from] Report),
+    /// The same for `secret write-off`, which is shown without its hint.
+    #[error("{}", .0.message)]
+    WriteOffRequest(#[source] Report),
+    /// The reader then runs the line as a command.
+    #[error("the console has no page for this command")]
+    NotInConsole,
+    #[error("run this command in a shell: {0}")]
+    NeedsShell(&'static str),
+
+    #[error("this command changes nothing")]
+    ChangesNothing,
+    #[error("only one object at a time; the command line accepts several")]
+    SeveralObjects,
+    #[error("the marked objects need different changes, {}: mark only objects that need the same", verbs.join(" and "))]
+    MixedChanges { verbs: Vec<String> },
+    /// The error of each marked object.
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
+    AllRefused(Vec<OperationError>),
+    #[error("type a name")]
+    NoName,
+    #[error("name the file that holds the value")]
+    NoValueFile,
+    #[error("a Docker Swarm has no schedules; this needs a wardroom cluster")]
+    ScheduleOnDockerSwarm,
+    #[error("{service} already has {}", count(*replicas, "task"))]
+    SameReplicas { service: String, replicas: u32 },
+    #[error("{service} was not updated yet, so it has no previous settings")]
+    NoPreviousSpec { service: String },
+    #[error("{node} is already a {}, or becoming one", role.word())]
+    SameRole { node: String, role: Role },
+    #[error("{node} is {} already: choose another", availability.word())]
+    SameAvailability { node: String, availability: Availability },
+    #[error("no manager leads now")]
+    NoLeader,
+    #[error("the connected manager is not known yet")]
+    ManagerUnknown,
+    #[error("choose what happens")]
+    UnknownFault,
+}
+
+impl OperationError {
+    /// Names the form's field in place of the option, if the parser has refused the text of a field.
+    pub fn in_form(self, form: &Form) -> Self {
+        let Self::Usage(error) = &self else { return self };
+        let label = error.get(ContextKind::InvalidValue).and_then(|text| form.label_of(&text.to_string()));
+        match (label, std::error::Error::source(error)) {
+            (Some(label), Some(cause)) => FormError::Invalid { label, cause: cause.to_string() }.into(),
+            _ => self,
+        }
+    }
+}
+
+/// Why a service or config cannot be edited as text, or why the edited text is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum EditError {
+    #[error("{service} has settings that a stack file cannot contain: use `wardroom service update`")]
+    NoStackFile { service: String },
+    #[error("the service was removed meanwhile")]
+    ServiceRemoved,
+    #[error("the config was removed meanwhile")]
+    ConfigRemoved,
+    #[error("{0} was changed meanwhile, so this text is outdated: close it, and edit the service again")]
+    ServiceChanged(String),
+    #[error("{0} was changed meanwhile, so this text is outdated: close it, and edit the config again")]
+    ConfigChanged(String),
+    #[error("the text is empty")]
+    Empty,
+    #[error("the text has no changes")]
+    Unchanged,
+    #[error("{}", .0.errors().join("\n"))]
+    InvalidStackFile(Problems),
+    #[error("secret {0} does not exist yet: create it first, and write `external: true`")]
+    NewSecret(String),
+    #[error("the text must have one service with the same name: {service}")]
+    OtherServices { service: String },
+}
+
+/// The first paragraph of the parser's error as one line, without the word `error`.
+pub fn usage_line(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let lines: Vec<&str> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
+    lines.join(" ").trim_start_matches("error: ").to_owned()
+}
+
+fn with_hint(report: &Report) -> String {
+    match &report.hint {
+        Some(hint) => format!("{}; {hint}", report.message),
+        None => report.message.clone(),
+    }
+}

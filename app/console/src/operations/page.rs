@@ -1,0 +1,211 @@
+//! Defines the page of an operation: its form, and the command lines that the form produces.
+
+use std::fmt;
+
+use wardroom_commands::advice::{complete, quoted};
+use wardroom_commands::backup::check_new_passphrase;
+use wardroom_commands::command::{COMMANDS, Command};
+use zeroize::Zeroizing;
+
+use super::form::{FieldRef, Form, FormError, Hidden, hidden, line};
+use super::{Edited, EditedConfig};
+use crate::input::SecretInput;
+
+/// A change that depends on the console's own state, which a command line cannot express.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ConsoleChange {
+    /// Lock the connected manager.
+    Lock,
+    /// Send the changes that are staged in the matrix.
+    Staged,
+    /// Update a service with the text from the editor.
+    Edited(Edited),
+    /// Give a config the text from the editor.
+    Config(EditedConfig),
+    /// Find the secret that has the typed value.
+    FindLeak,
+}
+
+/// A new passphrase, which is typed twice.
+#[derive(Clone, Copy, Debug)]
+pub struct PassphraseFields {
+    pub first: FieldRef<Hidden>,
+    pub repeated: FieldRef<Hidden>,
+}
+
+/// Creates the command line for the object with that index.
+type Compose = Box<dyn Fn(&Form, usize) -> Vec<String>>;
+
+/// A form, and one command line for each object that it changes. Secret input is in no command line: it is added to
+/// the call when the operation runs.
+pub struct Page {
+    pub form: Form,
+    /// If it is set, it is made instead of the command lines.
+    pub console_change: Option<ConsoleChange>,
+    /// Without one, the title says what the command does.
+    title: Option<String>,
+    value: Option<FieldRef<Hidden>>,
+    passphrase: Option<PassphraseFields>,
+    /// For a page that edits an object: the command lines of the form as it was opened.
+    unchanged: Option<Vec<Vec<String>>>,
+    objects: usize,
+    compose: Compose,
+}
+
+impl Page {
+    /// A page with one command line.
+    pub fn new(form: Form, compose: impl Fn(&Form) -> Vec<String> + 'static) -> Self {
+        Self::for_each(form, vec![()], move |form, ()| compose(form))
+    }
+
+    /// A page whose input applies to each of the objects. There must be at least one.
+    pub fn for_each<T: 'static>(
+        form: Form,
+        objects: Vec<T>,
+        compose: impl Fn(&Form, &T) -> Vec<String> + 'static,
+    ) -> Self {
+        Self {
+            form,
+            console_change: None,
+            title: None,
+            value: None,
+            passphrase: None,
+            unchanged: None,
+            objects: objects.len(),
+            compose: Box::new(move |form, index| compose(form, &objects[index])),
+        }
+    }
+
+    /// An operation without options.
+    pub fn of_line(words: Vec<String>) -> Self {
+        Self::of_lines(vec![words])
+    }
+
+    /// An operation without options on several objects.
+    pub fn of_lines(lines: Vec<Vec<String>>) -> Self {
+        Self::for_each(Form::default(), lines, |_, line| line.clone())
+    }
+
+    /// A command line that the user has typed, for correction. If it reads standard input, a hidden field takes that.
+    pub fn of_typed(text: &str) -> Self {
+        let mut form = Form::default();
+        let command = form.add(line("Command", text));
+        let input = text.split(' ').any(|word| word == "-").then(|| form.add(hidden("Input")));
+        // Moves the focus behind the line, so that `y` confirms it.
+        form.focus = 1;
+        Self::new(form, move |form| shlex::split(command.text(form)).unwrap_or_default()).with_value(input)
+    }
+
+    /// `similar_line` is what a shell has instead. It is empty if no single command does the same.
+    pub fn of_console_change(change: ConsoleChange, similar_line: Vec<String>) -> Self {
+        Self { console_change: Some(change), ..Self::of_line(similar_line) }
+    }
+
+    pub fn titled(self, title: impl Into<String>) -> Self {
+        Self { title: Some(title.into()), ..self }
+    }
+
+    /// Names the field for the value of a secret, if the form has one.
+    pub fn with_value(self, value: Option<FieldRef<Hidden>>) -> Self {
+        Self { value, ..self }
+    }
+
+    pub fn with_passphrase(self, fields: PassphraseFields) -> Self {
+        Self { passphrase: Some(fields), ..self }
+    }
+
+    /// For a form that shows how an object is now. It cannot be run until a field is changed.
+    pub fn editing(self) -> Self {
+        Self { unchanged: Some(self.lines()), ..self }
+    }
+
+    /// Refuses a form that is not complete, or changes nothing.
+    pub fn check(&self) -> Result<(), FormError> {
+        self.form.check()?;
+        if self.unchanged.as_ref().is_some_and(|unchanged| *unchanged == self.lines()) {
+            return Err(FormError::Unchanged);
+        }
+        Ok(())
+    }
+
+    /// What is wrong with the new passphrase, if the form asks for one.
+    pub fn passphrase_problem(&self) -> Option<String> {
+        let fields = self.passphrase()?;
+        let first = fields.first.secret(&self.form);
+        let repeated = fields.repeated.secret(&self.form);
+        match () {
+            () if first.is_empty() => Some("type a passphrase, or choose recipients".to_owned()),
+            () if repeated.is_empty() => Some("type the passphrase once more".to_owned()),
+            () if !first.same_as(repeated) => Some("the two passphrases are not the same".to_owned()),
+            () => check_new_passphrase(&Zeroizing::new(first.copy(false))).err().map(|report| report.message),
+        }
+    }
+
+    /// The title while the command line is not valid yet.
+    pub fn title(&self) -> &str {
+        self.title.as_deref().unwrap_or_else(|| title_of(&(self.compose)(&self.form, 0)))
+    }
+
+    /// `None` if the form has no field for the value of a secret.
+    pub fn typed_value(&self) -> Option<&SecretInput> {
+        self.value.map(|field| field.secret(&self.form))
+    }
+
+    /// `None` if the form does not ask for a passphrase now.
+    pub fn passphrase(&self) -> Option<PassphraseFields> {
+        self.passphrase.filter(|fields| fields.first.is_visible(&self.form))
+    }
+
+    /// The arguments of `wardroom`, one line for each object.
+    pub fn lines(&self) -> Vec<Vec<String>> {
+        (0..self.objects).map(|index| (self.compose)(&self.form, index)).collect()
+    }
+
+    /// The command lines for a shell, with the options that selected the cluster.
+    pub fn shell(&self) -> Vec<String> {
+        self.shell_lines().collect()
+    }
+
+    /// The same, of which a screen builds only the first.
+    pub fn shell_lines(&self) -> impl ExactSizeIterator<Item = String> {
+        let shell = |words: Vec<String>| {
+            // A shell knows the home folder only outside of quotes.
+            let quoted = words.iter().map(|word| match word.strip_prefix("~/") {
+                Some(below_home) => format!("~/{}", quoted(below_home)).into(),
+                None => quoted(word),
+            });
+            let line = std::iter::once("wardroom".into()).chain(quoted);
+            complete(&line.collect::<Vec<_>>().join(" ")).into_owned()
+        };
+        (0..self.objects).map(move |index| shell((self.compose)(&self.form, index)))
+    }
+}
+
+impl fmt::Debug for Page {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Page")
+            .field("form", &self.form)
+            .field("console_change", &self.console_change)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What the command does that the line begins with.
+pub fn title_of(line: &[String]) -> &'static str {
+    let begins_line = |command: &&Command| match line {
+        [verb, ..] if command.noun.is_empty() => verb == command.verb,
+        [noun, verb, ..] => noun == command.noun && verb == command.verb,
+        _ => false,
+    };
+    COMMANDS.iter().rfind(begins_line).map_or("Change the cluster", |command| command.help)
+}
+
+/// The option with its value, unless the value is empty.
+pub fn option(name: &str, value: &str) -> Vec<String> {
+    if value.is_empty() { Vec::new() } else { words([name, value]) }
+}
+
+/// The words of a command line, without the empty ones.
+pub fn words<const N: usize>(texts: [&str; N]) -> Vec<String> {
+    texts.iter().filter(|text| !text.is_empty()).map(|text| (*text).to_owned()).collect()
+}

@@ -1,0 +1,118 @@
+//! Describes the objects that the user has selected or marked, to which an operation applies.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{BackupRecord, Forwarder, Node, Operator, Receiver, Role, Secret, Service, Team};
+use wardroom_view::attention::Attention;
+
+use super::PageError;
+
+/// What the selected row stands for. A row can stand for several kinds of object, such as a service and its secret.
+pub struct Selected<'a> {
+    pub view: &'a ClusterView,
+    pub secret: Option<&'a Secret>,
+    /// The version of the secret, in a list of versions.
+    pub version: Option<u32>,
+    pub service: Option<&'a Service>,
+    pub node: Option<&'a Node>,
+    pub operator: Option<&'a Operator>,
+    pub team: Option<&'a Team>,
+    /// The name of the source, or of the stack.
+    pub source: Option<&'a str>,
+    pub stack: Option<&'a str>,
+    pub finding: Option<&'a Attention>,
+    pub backup: Option<&'a BackupRecord>,
+    pub receiver: Option<&'a Receiver>,
+    pub forwarder: Option<&'a Forwarder>,
+    /// The selected row of the list of managers, even if another list has the focus.
+    pub manager: Option<&'a Node>,
+    pub token_role: Role,
+    pub is_read_only: bool,
+    /// The ids of the marked rows that are shown, in order. `None` if no row is marked.
+    pub marked: Option<Vec<String>>,
+}
+
+impl<'a> Selected<'a> {
+    pub fn secret(&self) -> Result<&'a Secret, PageError> {
+        self.secret.ok_or(PageError::NoSecretSelected)
+    }
+
+    pub fn service(&self) -> Result<&'a Service, PageError> {
+        self.service.ok_or(PageError::NoServiceSelected)
+    }
+
+    pub fn node(&self) -> Result<&'a Node, PageError> {
+        self.node.ok_or(PageError::NoNodeSelected)
+    }
+
+    /// The marked secrets, or else the selected one.
+    pub fn secrets(&self) -> Result<Targets<'a, Secret>, PageError> {
+        self.targets(self.secret, &self.view.secrets, PageError::NoSecretSelected)
+    }
+
+    /// The marked services, or else the selected one.
+    pub fn services(&self) -> Result<Targets<'a, Service>, PageError> {
+        self.targets(self.service, &self.view.services, PageError::NoServiceSelected)
+    }
+
+    /// The marked nodes, or else the selected one.
+    pub fn nodes(&self) -> Result<Targets<'a, Node>, PageError> {
+        self.targets(self.node, &self.view.nodes, PageError::NoNodeSelected)
+    }
+
+    /// Refuses marked rows, for an operation that has no sense for several.
+    pub fn without_marks(&self) -> Result<&Self, PageError> {
+        if self.marked.is_some() { Err(PageError::RowsAreMarked) } else { Ok(self) }
+    }
+
+    fn targets<T>(
+        &self,
+        selected: Option<&'a T>,
+        by_id: &'a BTreeMap<String, T>,
+        missing: PageError,
+    ) -> Result<Targets<'a, T>, PageError> {
+        let objects = match &self.marked {
+            None => selected.map(|object| vec![object]),
+            // A filter may hide marked rows. Only what is shown is changed.
+            Some(ids) if ids.is_empty() => return Err(PageError::NoMarkedRowShown),
+            Some(ids) => ids.iter().map(|id| by_id.get(id)).collect(),
+        };
+        objects.map(Targets).ok_or(missing)
+    }
+}
+
+/// The objects of one operation. There is at least one.
+pub struct Targets<'a, T: ?Sized>(Vec<&'a T>);
+
+impl<'a, T: ?Sized> Targets<'a, T> {
+    pub fn one(object: &'a T) -> Self {
+        Self(vec![object])
+    }
+
+    /// The object whose options the form offers.
+    pub fn first(&self) -> &'a T {
+        self.0[0]
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &'a T> {
+        self.0.iter().copied()
+    }
+
+    /// A part of each object.
+    pub fn map<U: ?Sized>(&self, part: impl Fn(&'a T) -> &'a U) -> Targets<'a, U> {
+        Targets(self.iter().map(part).collect())
+    }
+
+    /// The value that all objects have, if they have the same.
+    pub fn common<V: PartialEq>(&self, value: impl Fn(&T) -> V) -> Option<V> {
+        let first = value(self.first());
+        self.iter().skip(1).all(|object| value(object) == first).then_some(first)
+    }
+}
+
+impl Targets<'_, str> {
+    pub fn to_vec(&self) -> Vec<String> {
+        self.iter().map(str::to_owned).collect()
+    }
+}

@@ -1,0 +1,96 @@
+//! Builds the rows of the overview: problems, and which worker has which secret in memory.
+
+use wardroom_api::v1::{Node, NodeState};
+use wardroom_view::attention::{Attention, Severity};
+use wardroom_view::states::FileCounts;
+
+use crate::model::Model;
+use crate::model::size::left_width;
+use crate::rows::{Row, Table};
+use crate::theme::sign;
+use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
+
+/// Up to this number, each file is one dot. More files are shown as a number.
+const DOTS: usize = 4;
+/// Width of one worker's column in the table of secrets in memory.
+const WORKER: usize = 12;
+
+pub fn attention_table<'a>(model: &'a Model) -> Table<'a> {
+    let row = |item: &&'a Attention| Row::new(&item.name, item.text()).problem(true);
+    let cells = |item: &&Attention| vec![mark(item.severity) + " ".into() + plain(item.text())];
+    Table::of(vec![Column::untitled()], model.problems.iter().collect(), row, cells)
+}
+
+pub fn mark(severity: Severity) -> Text {
+    match severity {
+        Severity::Failure => bad(sign::BAD),
+        Severity::Warning => warning(sign::WARNING),
+        Severity::Notice => dim(sign::WAITING),
+        Severity::Advice => dim(sign::NOTHING),
+    }
+}
+
+fn dots(held: FileCounts) -> Text {
+    let some = |glyph: &str, count: usize| match count {
+        0..=DOTS => glyph.repeat(count),
+        many => format!("{glyph}{many}"),
+    };
+    if held == FileCounts::default() {
+        return dim(sign::NOTHING);
+    }
+    good(some(sign::GOOD, held.proved)) + warning(some(sign::WAITING, held.waiting)) + bad(some(sign::BAD, held.owed))
+}
+
+/// Returns as many of the machines that run tasks as fit, and whether there are more.
+fn holders(model: &Model) -> (Vec<&Node>, bool) {
+    let view = &model.cluster;
+    let holds = |node: &&Node| {
+        node.runs_tasks && (node.state() != NodeState::Down || model.states.files_of_node(&node.id).sum() > 0)
+    };
+    let mut nodes: Vec<&Node> = view.nodes.values().filter(holds).collect();
+    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    let room = (usize::from(left_width(model.size.width)).saturating_sub(50) / WORKER).max(1);
+    let more = nodes.len() > room;
+    nodes.truncate(room);
+    (nodes, more)
+}
+
+pub fn memory_table(model: &Model) -> Table<'_> {
+    let (nodes, more) = holders(model);
+    let mut columns = vec![Column::new("SECRET"), Column::new("VERSION").optional(2)];
+    columns.extend(nodes.iter().map(|node| Column::new(node.hostname.as_str())));
+    if more {
+        columns.push(Column::new("OTHERS"));
+    }
+    columns.extend([Column::new("USED BY").optional(1)]);
+    let cells = move |id: &str| {
+        let secret = model.cluster.secrets.get(id)?;
+        let rolling = model.states.state(secret, model.now_ms).is_rolling();
+        let version = format!("v{}", secret.current);
+        let mut cells = vec![
+            plain(&secret.name),
+            match (secret.current, rolling) {
+                (0, _) => dim("revoked"),
+                (_, true) => accent(version),
+                (_, false) => plain(version),
+            },
+        ];
+        let mut rest = model.states.files(id);
+        for node in &nodes {
+            let held = model.states.files_on(id, &node.id);
+            rest = rest.without(held);
+            // What a silent worker has is what it said last.
+            let dots = dots(held);
+            cells.push(if node.state() == NodeState::Ready { dots } else { dots.dimmed() });
+        }
+        if more {
+            cells.push(dots(rest));
+        }
+        let readers = model.states.readers(id);
+        cells.push(if readers.is_empty() { warning("nobody") } else { plain(readers) });
+        Some(cells)
+    };
+    let is_none = model.cluster.secrets.is_empty();
+    let empty = if is_none { "there is no secret yet: n creates one" } else { "no secret is in memory" };
+    Table::new(columns, Vec::new, cells).or_empty(empty)
+}

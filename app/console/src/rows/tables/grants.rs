@@ -1,0 +1,71 @@
+//! Builds the two axes of the matrix: services down, secrets across.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::v1::Service;
+use wardroom_view::{format, secrets};
+
+use crate::model::{Fields, Filter};
+use crate::model::{List, ListId, Model};
+use crate::rows::{Row, Table};
+use crate::widgets::{Column, plain};
+
+pub fn services_table<'a>(model: &'a Model) -> Table<'a> {
+    let rows = || {
+        let mut found: Vec<&Service> = model.cluster.services.values().collect();
+        found.sort_by_key(|service| format::service_name(service));
+        let row = |service: &'a Service| {
+            let labels = service.spec.as_ref().map(|spec| &spec.labels);
+            Row::new(&service.id, format::service_name(service)).at(service.created_at_ms).labels(labels)
+        };
+        found.into_iter().map(row).collect()
+    };
+    let cells = |id: &str| {
+        let service = model.cluster.services.get(id)?;
+        let spec = service.spec.as_ref()?;
+        let secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
+        Some(vec![plain(&spec.name), plain(secrets.join(" "))])
+    };
+    Table::new(vec![Column::new("SERVICE"), Column::new("SECRET")], rows, cells)
+}
+
+/// The axis that a filter is for: the services if it finds one by its name, else the secrets.
+pub fn searched_axis(model: &Model, filter: &Filter) -> ListId {
+    let finds = |service: &Service| {
+        let mut fields = Fields::default();
+        fields.add("service", format::service_name(service));
+        fields.add_labels(service.spec.iter().flat_map(|spec| &spec.labels));
+        filter.passes(|name, word| fields.has(name, word))
+    };
+    if model.cluster.services.values().any(finds) { ListId::Matrix } else { ListId::MatrixSecrets }
+}
+
+/// The services, while they are filtered.
+pub fn filtered_services(model: &Model) -> Option<&List> {
+    model.list(ListId::Matrix).filter(|list| !list.filter.is_empty())
+}
+
+/// The secrets that one of the filtered services has or will get, or all.
+pub fn secrets_table(model: &Model) -> Table<'_> {
+    // All secrets are in order already.
+    let rows = || {
+        let Some(services) = filtered_services(model) else { return Vec::new() };
+        let granted = services.keys.iter().filter_map(|id| model.cluster.services.get(id)?.spec.as_ref());
+        let granted = granted.flat_map(|spec| &spec.grants).map(|grant| &grant.secret_id);
+        let staged = model.staged.keys().filter(|pair| services.keys.contains(&pair.service_id));
+        let shown: BTreeSet<&String> = granted.chain(staged.map(|pair| &pair.secret_id)).collect();
+        let shown = shown.into_iter().filter_map(|id| model.cluster.secrets.get(id));
+        let rows = shown.map(|secret| {
+            let row = Row::new(&secret.id, &secret.name).at(secrets::created_at_ms(secret));
+            row.problem(model.states.state(secret, model.now_ms).is_problem()).labels(Some(&secret.labels))
+        });
+        let mut rows: Vec<Row<'_>> = rows.collect();
+        rows.sort_by(|a, b| a.name.cmp(&b.name));
+        rows
+    };
+    let cells = |id: &str| {
+        let secret = model.cluster.secrets.get(id)?;
+        Some(vec![plain(&secret.name), plain(model.states.readers(id))])
+    };
+    Table::new(vec![Column::new("SECRET"), Column::new("SERVICE")], rows, cells)
+}

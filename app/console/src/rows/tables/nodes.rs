@@ -1,0 +1,173 @@
+//! Builds the rows of the nodes, and of the files in one node's memory.
+
+use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Reading};
+use wardroom_view::{format, members, secrets, time};
+
+use super::{Status, tasks};
+use crate::model::Model;
+use crate::model::activity::Event;
+use crate::rows::{Fold, Row, Table};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Column, Text, bad, dim, good, plain, strong, warning};
+
+pub fn status_text(model: &Model, node: &Node) -> Text {
+    let status = match (node.state(), node.availability()) {
+        _ if node.has_left() => Status::new(sign::NOTHING, Tone::Dim, "has left"),
+        (NodeState::Down, _) => Status::new(sign::BAD, Tone::Bad, "down"),
+        // The leader notices later that a manager is down.
+        _ if model.cluster.lost_managers.contains_key(&node.id) => Status::new(sign::BAD, Tone::Bad, "no answer"),
+        (NodeState::Ready, Availability::Drain) => Status::new(sign::WAITING, Tone::Warning, "drained"),
+        (NodeState::Ready, Availability::Pause) => Status::new(sign::WAITING, Tone::Warning, "takes no new tasks"),
+        (NodeState::Ready, _) => Status::new(sign::GOOD, Tone::Good, "ready"),
+        _ => Status::new(sign::WAITING, Tone::Dim, "no status yet"),
+    };
+    status.text()
+}
+
+fn rank(manager_status: &str) -> Text {
+    match manager_status {
+        "Leader" => strong("leads"),
+        "Reachable" => plain("votes"),
+        "learner" | "waiting" => warning("copies the log"),
+        "Unreachable !" => bad("no answer"),
+        "unknown" => dim("no status yet"),
+        other => dim(other),
+    }
+}
+
+/// Managers first, each group sorted by name.
+pub fn table<'a>(model: &'a Model) -> Table<'a> {
+    let view = &model.cluster;
+    let rows = || {
+        let mut nodes: Vec<&Node> = view.nodes.values().collect();
+        nodes.sort_by(|a, b| (a.role, &a.hostname).cmp(&(b.role, &b.hostname)));
+        let row = |node: &'a Node| {
+            Row::new(&node.id, &node.hostname)
+                .at(node.state_since_ms)
+                .problem(members::is_silent(view, node))
+                .labels(Some(&node.labels))
+        };
+        nodes.into_iter().map(row).collect()
+    };
+    let cells = |id: &str| {
+        let node = view.nodes.get(id)?;
+        let tasks = view.tasks_on_node(id).filter(|task| format::is_active(task)).count();
+        let held = model.states.files_of_node(id);
+        let memory = match (held.owed, held.sum()) {
+            (0, 0) => dim("-"),
+            (0, files) => plain(format::count(files, "file")),
+            (owed, _) => bad(format!("{owed} to be erased")),
+        };
+        Some(vec![
+            plain(&node.hostname),
+            plain(members::role_words(node, "becomes")),
+            status_text(model, node),
+            rank(members::manager_status(view, node)),
+            if node.runs_tasks { plain(tasks.to_string()) } else { dim("-") },
+            memory,
+            tasks::last_hour(model, id, Event::Restart),
+            tasks::last_hour(model, id, Event::Read),
+            plain(time::long_left(model.now_ms, node.certificate_not_after_ms)),
+            plain(&node.version),
+            dim(format::labels(&node.labels)),
+        ])
+    };
+    Table::new(
+        vec![
+            Column::new("NODE"),
+            Column::new("ROLE"),
+            Column::new("STATE"),
+            Column::new("RAFT").optional(3),
+            Column::new("TASKS").right_aligned().optional(2),
+            Column::new("IN MEMORY").optional(1),
+            Column::new("RESTARTS, 1 H").optional(5),
+            Column::new("READS, 1 H").optional(8),
+            Column::new("CERTIFICATE").optional(4),
+            Column::new("VERSION").optional(6),
+            Column::new("LABELS").optional(7),
+        ],
+        rows,
+        cells,
+    )
+}
+
+/// Whether the worker has confirmed that the file is erased.
+fn is_gone(holding: &Holding) -> bool {
+    holding.state() == HoldingState::Erased && !holding.owed
+}
+
+/// Files that must be erased first, then the others by secret and task. Erased files come last.
+pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
+    let view = &model.cluster;
+    let prefix = format!("{node_id}/");
+    let rows = move || {
+        let of_node = view.holdings.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        let mut found: Vec<(&String, &Holding)> = of_node.collect();
+        found.sort_by_key(|(_, it)| {
+            (is_gone(it), !it.owed, &it.secret_name, &it.task_name, std::cmp::Reverse(it.version))
+        });
+        let row = |(key, holding): (&'a String, &'a Holding)| {
+            Row::new(key, &holding.secret_name)
+                .at(holding.since_ms)
+                .problem(holding.owed || holding.state() == HoldingState::Failed)
+                .old(is_gone(holding))
+        };
+        found.into_iter().map(row).collect()
+    };
+    let cells = |key: &str| Some(file_cells(model, view.holdings.get(key)?));
+    Table::new(
+        vec![
+            Column::new("SECRET"),
+            Column::new("VERSION"),
+            Column::new("TASK"),
+            Column::new("STATE"),
+            Column::new("READ").optional(1),
+            Column::new("FILE").optional(2),
+        ],
+        rows,
+        cells,
+    )
+    .or_empty("no secret is in its memory")
+    .folded(Fold { noun: "erased file", is_past: true })
+}
+
+fn file_cells(model: &Model, held: &Holding) -> Vec<Text> {
+    let view = &model.cluster;
+    let since = time::clock_or_day(model.now_ms, held.since_ms);
+    let bytes = match held.state() {
+        _ if held.owed => bad(format!("{} to be erased", sign::BAD)),
+        HoldingState::Failed => bad(format!("{} {}", sign::BAD, held.message)),
+        HoldingState::Erased => dim(format!("{} erased {since}", sign::NOTHING)),
+        _ if secrets::is_proof(held) => good(sign::GOOD) + plain(format!(" {} {since}", secrets::proved(view))),
+        _ => warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
+    };
+    vec![
+        plain(&held.secret_name),
+        plain(format!("v{}", held.version)),
+        plain(format::with_hostnames(view, &held.task_name)),
+        bytes,
+        match held.reading() {
+            Reading::Read => plain(time::clock_or_day(model.now_ms, held.read_at_ms)),
+            Reading::Watched => dim("not yet"),
+            Reading::Unknown => dim("-"),
+        },
+        dim(&held.target),
+    ]
+}
+
+/// The nodes that have joined since the screen was opened.
+pub fn joined_table<'a>(model: &'a Model) -> Table<'a> {
+    let since_ms = model.history.here().opened_ms;
+    let joined = model.cluster.nodes.values().filter(|node| node.created_at_ms >= since_ms && !node.runner);
+    let row = |node: &&'a Node| Row::new(&node.id, &node.hostname).at(node.created_at_ms);
+    let cells = |node: &&Node| {
+        let joined = format!(
+            "joined at {} as a {}",
+            time::clock(node.created_at_ms),
+            members::role_words(node, "and becomes a")
+        );
+        vec![plain(&node.hostname), status_text(model, node), plain(joined)]
+    };
+    Table::of(vec![Column::untitled(); 3], joined.collect(), row, cells)
+        .or_empty("waiting: a machine appears here as soon as it has joined")
+}

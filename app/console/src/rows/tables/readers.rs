@@ -1,0 +1,146 @@
+//! Defines the list of services and tasks that read a secret, with file, worker and proof.
+
+use wardroom_api::v1::{Grant, HoldingState, Reading, Service, Task};
+use wardroom_view::{format, rotations, secrets, time};
+
+use super::service;
+use crate::model::Model;
+use crate::rows::{Row, Table};
+use crate::theme::sign;
+use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
+
+/// One file in one task, or a file of a service without tasks.
+#[derive(Clone, Copy)]
+struct Reader<'a> {
+    service: &'a Service,
+    grant: &'a Grant,
+    task: Option<&'a Task>,
+}
+
+impl Reader<'_> {
+    fn key(&self) -> String {
+        let task = self.task.map_or("", |task| &task.id);
+        format!("{}/{task}/{}", self.service.id, self.grant.target)
+    }
+
+    fn has_same_file(&self, other: &Self) -> bool {
+        (&self.service.id, &self.grant.target) == (&other.service.id, &other.grant.target)
+    }
+}
+
+/// Returns the readers, sorted by service, file and task.
+fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
+    let view = &model.cluster;
+    let mut found = Vec::new();
+    let services =
+        view.services.values().filter(|service| service.spec.as_ref().is_some_and(|it| it.grants_secret(secret_id)));
+    let mut services: Vec<&Service> = services.collect();
+    services.sort_by_key(|service| format::service_name(service));
+    for service in services {
+        let mut tasks: Vec<&Task> = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).collect();
+        tasks.sort_by_key(|task| (task.slot, &task.name));
+        let grants = service.spec.iter().flat_map(|spec| &spec.grants);
+        for grant in grants.filter(|grant| grant.secret_id == secret_id) {
+            let reader = |task| Reader { service, grant, task };
+            found.extend(tasks.iter().map(|task| reader(Some(*task))));
+            found.extend(tasks.is_empty().then(|| reader(None)));
+        }
+    }
+    found
+}
+
+/// Returns the task of a row in this list.
+pub fn task_of(key: &str) -> Option<&str> {
+    key.split('/').nth(1).filter(|task| !task.is_empty())
+}
+
+fn file_width(all: &[Reader<'_>]) -> usize {
+    let widest = all.iter().map(|it| it.grant.target.chars().count()).max().unwrap_or(0);
+    widest.max(service::FILES.len())
+}
+
+pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
+    let found = readers(model, secret_id);
+    // The file and the task share a column, in which a branch connects them.
+    let file = format!("{:<1$}TASK", service::FILES, file_width(&found) + 4);
+    let columns = vec![
+        Column::new("SERVICE"),
+        Column::new(file),
+        Column::new("WORKER").optional(1),
+        Column::new("HAS"),
+        Column::new("READ").optional(2),
+        Column::new("ON ROTATION").optional(3),
+    ];
+    let all = found.clone();
+    let row = |it: &Reader<'a>| Row::new(it.key(), format::service_name(it.service));
+    let cells = move |it: &Reader<'_>| reader_cells(model, &all, it);
+    let has_value = model.cluster.secrets.get(secret_id).is_some_and(|secret| secret.current > 0);
+    let empty = if has_value { "no service may read it: a gives access" } else { "it has no value: r gives it one" };
+    Table::of(columns, found, row, cells).or_empty(empty)
+}
+
+fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<Text> {
+    let group: Vec<&Reader<'_>> = all.iter().filter(|it| it.has_same_file(reader)).collect();
+    let at = group.iter().position(|it| it.key() == reader.key()).unwrap_or(0);
+    let name = format::service_name(reader.service);
+    let same_service =
+        all.iter().take_while(|it| it.key() != reader.key()).any(|it| it.service.id == reader.service.id);
+    let grant = reader.grant;
+    let file = match at {
+        0 => plain(&grant.target),
+        1 => dim(format!("{}, {}:{}", format::mode(grant.mode), grant.uid, grant.gid)),
+        _ => Text::default(),
+    };
+    let [.., down, _, across] = sign::JOINTS;
+    let missing = file_width(all).saturating_sub(file.width());
+    let rule = |count: usize| std::iter::repeat_n(across, count).collect::<String>();
+    let branch = match (at, group.len()) {
+        (0, 1) => line(format!(" {} ", rule(missing + 2))),
+        (0, _) => line(format!(" {}{down}{across} ", rule(missing))),
+        (at, all) => {
+            let end = if at + 1 == all { sign::LAST_BRANCH } else { sign::BRANCH };
+            Text::from(" ".repeat(missing + 1)) + line(end)
+        }
+    };
+    let Some(task) = reader.task else { return vec![strong(name), file + dim("   no task runs")] };
+    let view = &model.cluster;
+    vec![
+        if same_service { Text::default() } else { strong(name) },
+        file + branch + plain(format::with_hostnames(view, &task.name)),
+        plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) }),
+        has(model, reader, task),
+        read(model, reader, task),
+        if at == 0 { dim(service::on_rotation(grant)) } else { Text::default() },
+    ]
+}
+
+/// The version in the task's file, and whether the worker has proved it.
+fn has(model: &Model, reader: &Reader<'_>, task: &Task) -> Text {
+    let view = &model.cluster;
+    let Some(file) = task.files.iter().find(|file| file.target == reader.grant.target) else {
+        return warning(sign::WAITING) + " waits for it".into();
+    };
+    let rotation = view.rotation_of_secret(&file.secret_id).filter(|it| rotations::is_running(it));
+    let version = format!("v{} ", file.version);
+    let version = if rotation.is_some_and(|it| it.to == file.version) { accent(version) } else { plain(version) };
+    match secrets::holding(view, task, file) {
+        Some(held) if held.state() == HoldingState::Failed => version + bad(format!("{} {}", sign::BAD, held.message)),
+        Some(held) if held.told && held.owed => version + bad(format!("{} revoked", sign::BAD)),
+        Some(held) if secrets::is_proof(held) => {
+            let since = time::clock_or_day(model.now_ms, held.since_ms);
+            version + good(sign::GOOD) + plain(format!(" {} {since}", secrets::proved(view)))
+        }
+        _ => version + warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
+    }
+}
+
+/// Whether the task's own program has read its version.
+fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Text {
+    let file = task.files.iter().find(|file| file.target == reader.grant.target);
+    let held = file.and_then(|file| secrets::holding(&model.cluster, task, file));
+    match held.map(|held| (held.reading(), held.read_at_ms)) {
+        Some((Reading::Read, at_ms)) => plain(time::clock_or_day(model.now_ms, at_ms)),
+        Some((Reading::Watched, _)) => dim("not yet"),
+        _ => dim("-"),
+    }
+}

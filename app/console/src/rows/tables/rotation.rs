@@ -1,0 +1,124 @@
+//! Builds the rows of the tasks that one rotation changes.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::v1::{HoldingState, Rotation, RotationPhase, Task, TaskState};
+use wardroom_view::{format, secrets};
+
+use crate::model::{Model, ScreenId};
+use crate::rows::{Row, Table, order};
+use crate::theme::sign;
+use crate::widgets::{Column, Text, accent, bad, dim, good, plain};
+
+/// How far a task is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sign {
+    /// It has the version that every task should have.
+    Has,
+    Changing,
+    /// It has the other version.
+    Before,
+    Failed,
+}
+
+/// The version that the tasks get, and the one that they leave. A rotation that goes back swaps them.
+pub struct Versions {
+    pub to: u32,
+    pub from: u32,
+}
+
+pub fn versions(rotation: &Rotation) -> Versions {
+    match rotation.phase() {
+        RotationPhase::RollingBack | RotationPhase::RolledBack => Versions { to: rotation.from, from: rotation.to },
+        _ => Versions { to: rotation.to, from: rotation.from },
+    }
+}
+
+/// The tasks that the rotation changes, by worker, each with its sign. Of a task that was replaced only the newest one
+/// counts.
+pub fn signs<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Sign)> {
+    let view = &model.cluster;
+    let concerns = |task: &&Task| {
+        let failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
+        let counts = format::is_active(task) || (failed && task.state_since_ms >= rotation.started_at_ms);
+        counts && rotation.services.iter().any(|part| part.service_id == task.service_id)
+    };
+    let mut newest: BTreeMap<(&str, &str), &Task> = BTreeMap::new();
+    for task in view.tasks.values().filter(concerns) {
+        let kept = newest.entry((&task.service_id, &task.name)).or_insert(task);
+        let rank = |task: &Task| (format::is_active(task), task.created_at_ms);
+        if rank(kept) < rank(task) {
+            *kept = task;
+        }
+    }
+    let mut found: Vec<(&Task, Sign)> = newest.into_values().map(|task| (task, sign(model, rotation, task))).collect();
+    found.sort_by_cached_key(|(task, _)| (order::key(view.hostname(&task.node_id)), order::key(&task.name)));
+    found
+}
+
+fn sign(model: &Model, rotation: &Rotation, task: &Task) -> Sign {
+    if !format::is_active(task) {
+        return Sign::Failed;
+    }
+    let before = versions(rotation).from;
+    let Some(file) = task.files.iter().find(|file| file.secret_id == rotation.secret_id) else { return Sign::Changing };
+    match secrets::holding(&model.cluster, task, file) {
+        _ if file.version == before => Sign::Before,
+        Some(held) if held.state() == HoldingState::Failed => Sign::Failed,
+        Some(held) if secrets::is_proof(held) && task.state() == TaskState::Running => Sign::Has,
+        _ => Sign::Changing,
+    }
+}
+
+pub fn glyph(sign: Sign) -> Text {
+    match sign {
+        Sign::Has => good(sign::GOOD),
+        Sign::Changing => accent(sign::UNDER_WAY),
+        Sign::Before => dim(sign::NOTHING),
+        Sign::Failed => bad(sign::BAD),
+    }
+}
+
+pub fn sign_label(rotation: &Rotation, sign: Sign) -> String {
+    let Versions { to, from } = versions(rotation);
+    match sign {
+        Sign::Has if to < from => format!("back on v{to}"),
+        Sign::Has => format!("has v{to}"),
+        Sign::Changing => "changing now".to_owned(),
+        Sign::Before => format!("still v{from}"),
+        Sign::Failed => "failed".to_owned(),
+    }
+}
+
+fn shown(model: &Model) -> Option<&Rotation> {
+    match model.screen() {
+        ScreenId::Rotation(id) => model.cluster.rotations.get(id),
+        _ => None,
+    }
+}
+
+pub fn table<'a>(model: &'a Model) -> Table<'a> {
+    let rotation = shown(model);
+    let found = rotation.map_or_else(Vec::new, |rotation| signs(model, rotation));
+    let by_id: BTreeMap<&str, Sign> = found.iter().map(|(task, sign)| (task.id.as_str(), *sign)).collect();
+    let rows = move || {
+        let row = |(task, sign): &(&'a Task, Sign)| {
+            Row::new(&task.id, &task.name).at(task.state_since_ms).problem(*sign == Sign::Failed)
+        };
+        found.iter().map(row).collect()
+    };
+    let cells = move |id: &str| {
+        let task = model.cluster.tasks.get(id)?;
+        let sign = *by_id.get(id)?;
+        let state = glyph(sign) + " ".into() + plain(sign_label(rotation?, sign));
+        Some(vec![plain(&task.name), plain(model.cluster.hostname(&task.node_id)), state])
+    };
+    Table::new(vec![Column::new("TASK"), Column::new("WORKER"), Column::new("STATE")], rows, cells)
+        .or_empty("no task reads it")
+}
+
+/// The id of the task that the shown rotation changes now.
+pub fn changing_task(model: &Model) -> Option<String> {
+    let found = signs(model, shown(model)?);
+    found.into_iter().find(|(_, sign)| *sign == Sign::Changing).map(|(task, _)| task.id.clone())
+}

@@ -1,0 +1,53 @@
+//! Builds the rows of the stacks.
+
+use wardroom_api::v1::Service;
+use wardroom_view::format;
+use wardroom_view::service_status::{self, ServiceStatus};
+
+use super::service::status_text;
+use crate::model::Model;
+use crate::model::gathered::Stack;
+use crate::rows::{Row, Table};
+use crate::widgets::{Column, dim, plain};
+
+pub fn services<'a>(model: &'a Model, stack: &Stack) -> Vec<&'a Service> {
+    let mut services: Vec<&Service> = stack.services.iter().filter_map(|id| model.cluster.services.get(id)).collect();
+    services.sort_by_key(|service| format::service_name(service));
+    services
+}
+
+/// The state of a service that has failed, else of one that changes, else of any.
+fn worst(model: &Model, stack: &Stack) -> Option<ServiceStatus> {
+    let states =
+        services(model, stack).into_iter().map(|it| service_status::of_service(&model.cluster, it, model.now_ms));
+    states.max_by_key(|state| {
+        (state.failure().is_some(), matches!(state, ServiceStatus::Waiting(_)), *state == ServiceStatus::Settled)
+    })
+}
+
+pub fn table<'a>(model: &'a Model) -> Table<'a> {
+    let rows = || {
+        let has_failed = |stack| worst(model, stack).is_some_and(|state| state.failure().is_some());
+        let row = |(name, stack): (&'a String, &'a Stack)| Row::new(name, name).problem(has_failed(stack));
+        model.gathered.stacks.iter().map(row).collect()
+    };
+    let cells = |name: &str| {
+        let stack = model.gathered.stacks.get(name)?;
+        let prefix = format!("{name}_");
+        let names = services(model, stack).into_iter().map(format::service_name);
+        let names: Vec<&str> = names.map(|service| service.strip_prefix(&prefix).unwrap_or(service)).collect();
+        Some(vec![
+            plain(name),
+            worst(model, stack).map_or_else(|| dim("no service"), |state| status_text(&state)),
+            plain(format::number(stack.secrets.len())),
+            plain(names.join(", ")),
+        ])
+    };
+    let columns = [
+        Column::new("STACK"),
+        Column::new("STATE"),
+        Column::new("OWN SECRETS").right_aligned(),
+        Column::new("SERVICES"),
+    ];
+    Table::new(columns, rows, cells).or_empty("there is no stack yet: n deploys a stack file")
+}

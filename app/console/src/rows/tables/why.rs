@@ -1,0 +1,121 @@
+//! Builds the chains from the grants to the programs. A chain ends where it breaks.
+
+use wardroom_view::format;
+use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
+
+use crate::model::{ListId, Model, ScreenId};
+use crate::operations::Pair;
+use crate::rows::{Row, Table};
+use crate::theme::sign;
+use crate::widgets::{Column, Text, bad, dim, good, plain, warning};
+
+/// One row: a file of one task, or a service without tasks for it.
+pub struct Chain {
+    pub key: String,
+    /// The place of the pair in the screen's list of pairs.
+    pub pair: usize,
+    pub service: String,
+    pub secret: String,
+    /// The name of the task, or of the service.
+    pub name: String,
+    /// The steps of the service, then those of the task.
+    pub links: Vec<Link>,
+}
+
+impl Chain {
+    /// The step that fails or is waiting, or whose program uses an old value, if there is one.
+    pub fn problem(&self) -> Option<&Link> {
+        let first = |holds| self.links.iter().find(|link| link.holds == holds);
+        let old = || self.links.iter().find(|link| link.uses_old());
+        first(StepResult::No).or_else(|| first(StepResult::NotYet)).or_else(old)
+    }
+
+    /// The command that solves the problem or shows more about it.
+    pub fn remedy(&self) -> Option<String> {
+        self.problem().map(|link| link.command.clone()).filter(|command| !command.is_empty())
+    }
+}
+
+pub fn chains(model: &Model) -> Vec<Chain> {
+    let ScreenId::Why { pairs, task } = model.screen() else { return Vec::new() };
+    let mut found = Vec::new();
+    for (pair, Pair { service_id, secret_id }) in pairs.iter().enumerate() {
+        let why = why::why(&model.cluster, service_id, secret_id, task.as_deref());
+        if why.tasks.is_empty() {
+            found.push(chain(model, pair, &why, None));
+        }
+        found.extend(why.tasks.iter().map(|task| chain(model, pair, &why, Some(task))));
+    }
+    found
+}
+
+fn chain(model: &Model, pair: usize, why: &Why, task: Option<&TaskChain>) -> Chain {
+    let id = task.map_or_else(|| "/".to_owned(), |task| format!("{}/{}", task.task_id, task.target));
+    // A grant is followed by its version.
+    let of_service = task.map_or(&why.links[..], |task| &why.links[task.grant..task.grant + 2]);
+    Chain {
+        key: format!("{pair}/{id}"),
+        pair,
+        service: why.service.clone(),
+        secret: why.secret.clone(),
+        name: task.map_or_else(|| why.service.clone(), |task| format::with_hostnames(&model.cluster, &task.task)),
+        links: of_service.iter().chain(task.into_iter().flat_map(|task| &task.links)).cloned().collect(),
+    }
+}
+
+pub fn selected_chain(model: &Model) -> Option<Chain> {
+    let key = model.selected(ListId::Why)?;
+    chains(model).into_iter().find(|chain| chain.key == key)
+}
+
+pub fn table(model: &Model) -> Table<'_> {
+    let found = chains(model);
+    let one_secret = found.iter().all(|chain| chain.secret == found[0].secret);
+    let row = |chain: &Chain| {
+        Row::new(chain.key.clone(), format!("{} {}", chain.name, chain.secret)).problem(chain.problem().is_some())
+    };
+    let cells = move |chain: &Chain| {
+        let secret = if one_secret { Text::default() } else { plain(format!(" {}", chain.secret)) };
+        std::iter::once(plain(&chain.name) + secret).chain(short(chain)).collect()
+    };
+    Table::of(
+        vec![
+            Column::new("TASK"),
+            Column::new("MAY READ"),
+            Column::new("VERSION"),
+            Column::new("WORKER"),
+            Column::new("FILE"),
+            Column::new("PROGRAM"),
+        ],
+        found,
+        row,
+        cells,
+    )
+    .linked()
+}
+
+const COLUMNS: [&[Step]; 5] =
+    [&[Step::Grant], &[Step::Version], &[Step::Assignment], &[Step::Delivery, Step::File, Step::Digest], &[Step::Read]];
+
+/// The short text of each link, up to the first that does not hold.
+fn short(chain: &Chain) -> Vec<Text> {
+    let mut shown = Vec::new();
+    for steps in COLUMNS {
+        let links = || chain.links.iter().filter(|link| steps.contains(&link.step));
+        let broken = links().find(|link| matches!(link.holds, StepResult::No | StepResult::NotYet));
+        let Some(link) = broken.or_else(|| links().next_back()) else { break };
+        shown.push(match link.holds {
+            StepResult::No => bad(format!("{} {}", sign::BAD, link.text)),
+            StepResult::NotYet => warning(format!("{} {}", sign::WAITING, link.text)),
+            _ if link.uses_old() => warning(format!("{} {}", sign::WARNING, link.text)),
+            StepResult::Open if matches!(link.step, Step::File | Step::Read) => {
+                dim(format!("{} {}", sign::NOTHING, link.short))
+            }
+            _ => good(sign::GOOD) + plain(format!(" {}", link.short)),
+        });
+        if broken.is_some() {
+            break;
+        }
+    }
+    shown
+}

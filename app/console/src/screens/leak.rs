@@ -1,0 +1,58 @@
+//! Draws a leak: who had the value, the steps that close it, and what wardroom cannot know.
+
+use ratatui::layout::Rect;
+use wardroom_view::exposure::Exposure;
+
+use super::Canvas;
+use super::parts::layout::{Height, gone, stack, subject};
+use super::parts::list::{self, height};
+use crate::model::records::OlderRecords;
+use crate::model::{ListId, Model};
+use crate::theme::sign;
+use crate::widgets::{Text, dim, extent, good, key, plain, warning, wrap};
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str, version: u32) {
+    let Some(secret) = model.cluster.secrets.get(id) else { return gone(canvas, area, "secret") };
+    let area = subject(canvas, area, "Secrets", &format!("{} v{version} has leaked", secret.name), Text::default());
+    let Some(exposure) = &model.gathered.exposure else {
+        let text = match &model.older_records {
+            OlderRecords::Failed(cause) => warning(format!("the audit records cannot be read: {cause}")),
+            _ => dim("the audit records are being read"),
+        };
+        return canvas.lines(area, [text]);
+    };
+    let sentences = |all: &[String]| -> Vec<Text> {
+        all.iter().flat_map(|sentence| wrap(sentence, area.width.saturating_sub(2).into())).map(dim).collect()
+    };
+    let others = sentences(&exposure.others);
+    let limits = sentences(&exposure.limits);
+    let steps = extent(exposure.steps.len()) + 2;
+    let [holders, below_holders, closing, cannot] = stack(
+        area,
+        [
+            Height::new(4, height(model, ListId::LeakHolders)),
+            Height::new(1, extent(others.len())),
+            Height::new(steps, steps),
+            Height::new(3, extent(limits.len()) + 1),
+        ],
+    );
+    let title = format!("Who had {}", exposure.version_names());
+    list::draw(canvas, holders, model, ListId::LeakHolders, &title, dim(exposure.period()));
+    canvas.lines(below_holders, others);
+    list::draw(canvas, closing, model, ListId::LeakSteps, "Closing it", progress(exposure));
+    if let Some(command) = exposure.next_command().filter(|_| closing.height == steps) {
+        canvas.lines(Rect { y: closing.bottom() - 1, height: 1, ..closing }, [key("f") + dim("  $ ") + plain(command)]);
+    }
+    let is_cut = limits.len() >= usize::from(cannot.height);
+    let note = if is_cut { dim("the report has all") } else { Text::default() };
+    let inner = canvas.section(cannot, "What wardroom cannot know or do", note, false);
+    // Half a sentence could say something else than the whole one.
+    let fits = |count: &usize| sentences(&exposure.limits[..*count]).len() <= usize::from(inner.height);
+    let whole = (0..=exposure.limits.len()).rfind(fits).unwrap_or_default();
+    canvas.lines(inner, sentences(&exposure.limits[..whole]));
+}
+
+fn progress(exposure: &Exposure) -> Text {
+    let steps = format!("{} of {} steps", exposure.steps_done(), exposure.steps.len());
+    if exposure.is_closed() { good(format!("{} closed, {steps}", sign::GOOD)) } else { warning(steps) }
+}

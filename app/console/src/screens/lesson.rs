@@ -1,0 +1,212 @@
+//! Draws the lesson: beside the screen if the terminal is wide enough, otherwise on a few lines below it.
+
+use ratatui::layout::Rect;
+
+use super::Canvas;
+use crate::lesson::{LESSONS, file};
+use crate::model::Model;
+use crate::model::coach::{Coach, LessonStage};
+use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
+use crate::rows::lesson::facts;
+use crate::rows::lesson::prose_text;
+use crate::theme::sign;
+use crate::widgets::warning;
+use crate::widgets::{SafeText, Text, accent, bad, below, dim, good, key, plain, strong, wrap};
+
+/// The lines below the screen.
+const LINES: u16 = 7;
+struct CoachKey {
+    name: &'static str,
+    label: &'static str,
+}
+
+const KEYS: [CoachKey; 5] = [
+    CoachKey { name: "F1", label: "hint" },
+    CoachKey { name: "F2", label: "show me" },
+    CoachKey { name: "F3", label: "next lesson" },
+    CoachKey { name: "F4", label: "start again" },
+    CoachKey { name: "F5", label: "hide" },
+];
+
+/// Splits off the room for the lesson.
+pub fn split(model: &Model, area: Rect) -> [Rect; 2] {
+    let none = Rect { height: 0, ..area };
+    match model.shown_coach() {
+        Some(_) if area.width >= LESSON_AT_SIDE_FROM => {
+            let width = area.width - LESSON_WIDTH;
+            [Rect { width, ..area }, Rect { x: area.x + width, width: LESSON_WIDTH, ..area }]
+        }
+        Some(_) if area.height > 2 * LINES => {
+            let height = area.height - LINES;
+            [Rect { height, ..area }, Rect { y: area.y + height, height: LINES, ..area }]
+        }
+        _ => [area, none],
+    }
+}
+
+/// What the header shows instead of the cluster's name.
+pub fn heading(model: &Model) -> Option<String> {
+    let coach = model.coach.as_ref()?;
+    Some(coach.number.map_or_else(|| "lesson".to_owned(), |number| format!("lesson {number} of {}", LESSONS.len())))
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let Some(coach) = model.shown_coach().filter(|_| area.height > 0) else { return };
+    let is_at_side = area.height > LINES;
+    let number = coach.number.map_or_else(String::new, |number| format!("{number} {} ", sign::NOTHING));
+    let progress = match coach.stage {
+        LessonStage::Ended => "finished".to_owned(),
+        _ => format!("goal {} of {}", coach.reached + 1, coach.lesson.goals.len()),
+    };
+    // A long title leaves room for the progress.
+    let room = usize::from(area.width).saturating_sub(progress.len() + 6);
+    let title = SafeText::new(&format!("{number}{}", coach.lesson.title)).cut(room);
+    let inner = canvas.section(area, title, dim(progress), false);
+    let inner = if is_at_side { below(inner, 1) } else { inner };
+    let width = usize::from(inner.width.saturating_sub(2));
+    let mut lines = if is_at_side { page(model, coach, width, true) } else { short(model, coach, width) };
+    let room = usize::from(inner.height).saturating_sub(if is_at_side { 4 } else { 1 });
+    if lines.len() > room && is_at_side {
+        lines = page(model, coach, width, false);
+    }
+    lines.truncate(room);
+    if is_at_side {
+        lines.extend([Text::default(), Text::default()]);
+    } else {
+        lines.resize(room, Text::default());
+    }
+    lines.extend(keys(coach, width));
+    canvas.lines(inner, lines);
+}
+
+/// The keys that work now, on as many lines as they need.
+fn keys(coach: &Coach, width: usize) -> Vec<Text> {
+    let begins = matches!(coach.stage, LessonStage::Confirming | LessonStage::Ended | LessonStage::Failed(_));
+    let works =
+        |name: &str| coach.stage == LessonStage::Running || matches!(name, "F3" | "F5") || (name == "F4" && begins);
+    let mut lines = vec![Text::default()];
+    for CoachKey { name, label } in KEYS.into_iter().filter(|key| works(key.name)) {
+        let label = if coach.stage == LessonStage::Confirming && name == "F4" { "begin" } else { label };
+        let item = key(name) + dim(format!(" {label}"));
+        let line = lines.pop().unwrap_or_default();
+        match line.width() {
+            0 => lines.push(item),
+            used if used + 3 + item.width() <= width => lines.push(line + "   ".into() + item),
+            _ => lines.extend([line, item]),
+        }
+    }
+    lines
+}
+
+/// What is said before the goals, and instead of them.
+fn state(coach: &Coach) -> Option<String> {
+    match &coach.stage {
+        LessonStage::Confirming => {
+            Some("The lesson removes all secrets, services and operators of this demo.".to_owned())
+        }
+        LessonStage::Starting => Some("The cluster is starting.".to_owned()),
+        LessonStage::Preparing(_) | LessonStage::CatchingUp(_) => Some("The lesson is being prepared.".to_owned()),
+        LessonStage::Failed(why) => Some(format!("The lesson could not be prepared: {why}")),
+        LessonStage::Running | LessonStage::Ended => None,
+    }
+}
+
+fn wrapped(text: &str, width: usize, tone: fn(String) -> Text) -> impl Iterator<Item = Text> {
+    let lines = if text.trim().is_empty() { Vec::new() } else { wrap(text, width) };
+    lines.into_iter().map(tone)
+}
+
+fn mark(coach: &Coach, at: usize) -> Text {
+    match at {
+        at if at < coach.reached => good(sign::GOOD),
+        at if at == coach.reached && coach.stage == LessonStage::Running => accent(sign::UNDER_WAY),
+        _ => dim(sign::WAITING),
+    }
+}
+
+/// A goal with its mark, and its first keys on the right.
+fn goal(coach: &Coach, at: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
+    let room = width.saturating_sub(goal.keys.chars().count() + 4);
+    let mut lines = wrap(&goal.task, room).into_iter();
+    let first = mark(coach, at) + plain(format!(" {}", lines.next().unwrap_or_default()));
+    let first = first.padded(room + 4) + dim(&goal.keys);
+    std::iter::once(first).chain(lines.map(|line| plain(format!("  {line}")))).collect()
+}
+
+/// What the last reached goal has shown.
+fn notice(model: &Model, coach: &Coach) -> String {
+    let last = coach.reached.checked_sub(1).and_then(|at| coach.lesson.goals.get(at));
+    last.map_or_else(String::new, |goal| prose_text(model, &goal.notice))
+}
+
+fn hint(model: &Model, coach: &Coach) -> String {
+    let current = coach.lesson.goals.get(coach.reached).filter(|_| coach.shows_hint);
+    current.map_or_else(String::new, |goal| {
+        let hint = prose_text(model, &goal.hint);
+        match (hint.trim(), goal.show.is_empty()) {
+            ("", true) => "This goal needs no key: the cluster reaches it by itself. F4 starts again.".to_owned(),
+            ("", false) => "There is no hint for this goal. F2 shows it.".to_owned(),
+            _ => hint,
+        }
+    })
+}
+
+/// What the lesson says about a mistake that the learner has made in the current goal.
+fn slip(model: &Model, coach: &Coach) -> String {
+    let source = facts(model);
+    let made = coach.goal().and_then(|goal| goal.slips.iter().find(|slip| slip.when.holds(&source)));
+    made.map_or_else(String::new, |slip| prose_text(model, &slip.say))
+}
+
+fn question(model: &Model, coach: &Coach) -> String {
+    if coach.stage == LessonStage::Ended { prose_text(model, &coach.lesson.question) } else { String::new() }
+}
+
+/// The whole lesson, for the side of a wide terminal.
+fn page(model: &Model, coach: &Coach, width: usize, with_story: bool) -> Vec<Text> {
+    let mut lines = Vec::new();
+    let mut part = |title: &str, body: Vec<Text>| {
+        if !body.is_empty() {
+            lines.extend((!lines.is_empty()).then(Text::default));
+            lines.extend((!title.is_empty()).then(|| strong(title)));
+            lines.extend(body);
+        }
+    };
+    if with_story {
+        part("", wrapped(&prose_text(model, &coach.lesson.story), width, plain).collect());
+    }
+    if let Some(state) = state(coach) {
+        let tone = if matches!(coach.stage, LessonStage::Failed(_)) { bad } else { accent };
+        part("", wrapped(&state, width, tone).collect());
+    }
+    let goals = coach.lesson.goals.iter().enumerate();
+    part("Your task", goals.flat_map(|(at, it)| goal(coach, at, it, width)).collect());
+    part("Not quite", wrapped(&slip(model, coach), width, warning).collect());
+    part("Hint", wrapped(&hint(model, coach), width, plain).collect());
+    part("What to notice", wrapped(&notice(model, coach), width, plain).collect());
+    part("Question", wrapped(&question(model, coach), width, dim).collect());
+    lines
+}
+
+/// The current goal, and the text that matters most now, for a few lines below the screen.
+fn short(model: &Model, coach: &Coach, width: usize) -> Vec<Text> {
+    let current = coach.lesson.goals.get(coach.reached).filter(|_| coach.stage == LessonStage::Running);
+    let task = current.map(|it| goal(coach, coach.reached, it, width));
+    let texts = [
+        state(coach).unwrap_or_default(),
+        slip(model, coach),
+        hint(model, coach),
+        notice(model, coach),
+        question(model, coach),
+        prose_text(model, &coach.lesson.story),
+    ];
+    let mut texts = texts.iter().filter(|text| !text.trim().is_empty());
+    let mut lines: Vec<Text> = task.into_iter().flatten().collect();
+    let first = texts.next().cloned().unwrap_or_default();
+    lines.extend(wrapped(&first, width, plain));
+    // At the end, the question follows what was to be noticed.
+    if coach.stage == LessonStage::Ended {
+        lines.extend(texts.next().into_iter().flat_map(|text| wrapped(text, width, dim)));
+    }
+    lines
+}

@@ -1,0 +1,314 @@
+//! Draws the header, the tabs and the footer of every screen.
+
+use std::ops::Range;
+
+use ratatui::layout::{Position, Rect, Size};
+use wardroom_api::v1::NodeState;
+use wardroom_view::attention::Severity;
+use wardroom_view::managers::Quorum;
+use wardroom_view::{format, members, time};
+
+use super::tips;
+use crate::input::Key;
+use crate::keymap;
+use crate::keymap::Action;
+use crate::model::navigation::Tab;
+use crate::model::overlay::{Overlay, TextPage};
+use crate::model::size::WIDE;
+use crate::model::{Level, Link, Model, TABS};
+use crate::operations::State;
+use crate::screens::{Canvas, lesson};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Text, accent, bad, dim, extent, good, key, plain, strong, toned, warning, wrap};
+
+/// The most lines of the screen that a message may use.
+const NOTICE_LINES: usize = 4;
+
+pub fn header(canvas: &mut Canvas<'_>, model: &Model) {
+    let area = canvas.area();
+    let wide = area.width >= WIDE;
+    let facts = facts(model, wide);
+    let gap = if wide { "   " } else { "  " };
+    let joined = facts.into_iter().reduce(|all, fact| all + gap.into() + fact).unwrap_or_default();
+    let from = canvas.right((1, 0), area.width - 2, joined);
+    let name =
+        if model.cluster.cluster.is_some() { members::cluster_name(&model.cluster) } else { model.address.clone() };
+    let name = lesson::heading(model).unwrap_or(name);
+    let anchor = if canvas.theme.is_ascii { "" } else { "⚓ " };
+    let identity = model.identity();
+    // On a narrow screen, who you are matters more than the program's name.
+    let program = if identity.is_some() && !wide { Text::default() } else { strong("wardroom") + "  ".into() };
+    let mut title = accent(anchor) + program + accent(name);
+    if let Some(context) = &model.options.context {
+        title = title + toned(format!(" ({context})"), model.options.colour.unwrap_or(Tone::Dim));
+    }
+    if model.read_only() {
+        title = title + warning("  read-only");
+    }
+    if let Some(identity) = identity {
+        title = title + dim(format!("  {identity}"));
+    }
+    canvas.text((1, 0), from.saturating_sub(2), title);
+    if model.lock.is_none() {
+        tabs(canvas, model);
+    }
+}
+
+/// Facts for the header, the least important first. The last one shows how current the view is.
+fn facts(model: &Model, wide: bool) -> Vec<Text> {
+    if model.lock.is_some() {
+        return vec![bad(format!("{} locked", sign::BAD))];
+    }
+    if matches!(model.link, Link::Connecting(_)) {
+        return vec![warning("connecting")];
+    }
+    let view = &model.cluster;
+    let quorum = Quorum::of(view);
+    let count = |have: usize, all: usize, noun: &str| {
+        if wide { format!(" {have} of {}", format::count(all, noun)) } else { format!(" {have}/{all} {noun}s") }
+    };
+    let managers = if view.has_lost_quorum() {
+        bad(format!("{} no quorum,{}", sign::BAD, count(quorum.answering, quorum.members, "manager")))
+    } else if !quorum.has_leader && quorum.unheard == 0 {
+        bad(format!("{} no leader,", sign::BAD)) + plain(count(quorum.answering, quorum.members, "manager"))
+    } else if quorum.answering + quorum.unheard < quorum.members {
+        warning(sign::WARNING) + plain(count(quorum.answering, quorum.members, "manager"))
+    } else {
+        good(sign::GOOD) + plain(count(quorum.members, quorum.members, "manager"))
+    };
+    let workers = || members::workers(view);
+    let ready = workers().filter(|node| node.state() == NodeState::Ready).count();
+    let all = workers().count();
+    let mark = if ready == all { good(sign::GOOD) } else { bad(sign::BAD) };
+    let workers = mark + plain(count(ready, all, "worker"));
+    // Only a leader hears from the workers.
+    let mut facts = vec![managers, if model.old_since_ms().is_some() { workers.dimmed() } else { workers }];
+    let problems = |severity| model.problems.iter().filter(|it| it.severity == severity).count();
+    let failures = problems(Severity::Failure);
+    let warnings = problems(Severity::Warning);
+    if failures > 0 {
+        facts.push(bad(format!("{} {failures}", sign::BAD)));
+    }
+    if warnings > 0 {
+        facts.push(warning(format!("{} {warnings}", sign::WARNING)));
+    }
+    // Without a connection, nobody knows whether the managers and workers still answer.
+    if matches!(model.link, Link::Stale { .. }) {
+        facts = facts.into_iter().map(Text::dimmed).collect();
+    }
+    if wide {
+        facts.push(dim(format!("{} UTC", time::minute(model.now_ms))));
+    }
+    facts.push(match model.old_since_ms() {
+        None => good("live"),
+        Some(since) => {
+            let age = time::counted(model.now_ms.saturating_sub(since));
+            warning(if wide {
+                format!("change {}, {age} old", format::number(view.index))
+            } else {
+                format!("#{}, {age} old", view.index)
+            })
+        }
+    });
+    facts
+}
+
+/// The columns of each tab.
+fn tab_places(width: u16) -> Vec<Range<u16>> {
+    let gap = if width >= WIDE { 2 } else { 1 };
+    let mut x = 1;
+    let places = TABS.iter().map(|tab| {
+        let place = x..x + extent(tab.name.len()) + 2;
+        x = place.end + gap;
+        place
+    });
+    places.collect()
+}
+
+pub fn tab_at(width: u16, at: Position) -> Option<usize> {
+    let hit = |place: &Range<u16>| place.contains(&at.x);
+    (at.y == 1).then(|| tab_places(width).iter().position(hit)).flatten()
+}
+
+fn tabs(canvas: &mut Canvas<'_>, model: &Model) {
+    let width = canvas.area().width;
+    let here = model.screen().tab();
+    let mut end = 0;
+    for (at, (Tab { name, .. }, place)) in TABS.iter().zip(tab_places(width)).enumerate() {
+        let digit = (at + 1).to_string();
+        let text = if at == here { key(digit) + " ".into() + strong(*name) } else { dim(format!("{digit} {name}")) };
+        end = canvas.text((place.start, 1), place.end - place.start, text);
+    }
+    if width >= WIDE {
+        canvas.right((end, 1), width - end - 1, dim(": command  / filter  ? help"));
+    }
+}
+
+/// The latest result. A failure takes precedence over a success.
+fn notice(model: &Model) -> Option<(Text, String)> {
+    // On the page of the next change, an earlier result would read as the result of that one.
+    let is_current = |at_ms: i64| model.operation.is_none() || at_ms >= model.opened_ms;
+    let message = model.message().filter(|message| is_current(message.at_ms));
+    let last_change = model.last_change.as_ref().filter(|it| it.is_shown(model.now_ms));
+    let last_change = last_change.filter(|it| match it.progress.state {
+        State::UnderWay => true,
+        State::Done => it.since_ms() >= model.opened_ms,
+        State::Failed => is_current(it.since_ms()),
+    });
+    // The page of a new key says by itself what comes next.
+    let last_change = last_change.filter(|_| !matches!(model.overlay, Some(Overlay::Shown(_))));
+    if let Some(last_change) = last_change
+        && message.is_none_or(|message| message.level < Level::Warn && message.at_ms <= last_change.since_ms())
+    {
+        let mark = match last_change.progress.state {
+            State::UnderWay => accent(sign::UNDER_WAY),
+            State::Done => good(sign::GOOD),
+            State::Failed => bad(sign::BAD),
+        };
+        return Some((mark, last_change.progress.text.clone()));
+    }
+    if let Some(message) = message {
+        let mark = match message.level {
+            Level::Info => dim(sign::NOTHING),
+            Level::Good => good(sign::GOOD),
+            Level::Warn => warning(sign::WARNING),
+            Level::Bad => bad(sign::BAD),
+        };
+        let times = if message.times > 1 { format!(" ({} times)", message.times) } else { String::new() };
+        return Some((mark, format!("{}{times}", message.text)));
+    }
+    if let Link::Stale { since_ms, reason } = &model.link {
+        let since = time::clock(*since_ms);
+        return Some((warning(sign::WARNING), format!("data as of {since}, reconnecting: {reason}")));
+    }
+    let Some(since) = model.leadership.gone_since_ms else {
+        return tips::of_demo(model).map(|tip| (accent(sign::INTO), tip.to_owned()));
+    };
+    let length = time::counted(model.now_ms.saturating_sub(since));
+    if model.cluster.has_lost_quorum() {
+        let text = format!("no quorum for {length}: start more than half of the managers");
+        return Some((bad(sign::BAD), text));
+    }
+    let text = format!("no leader for {length}: nothing can be changed until a manager is elected");
+    Some((warning(sign::WARNING), text))
+}
+
+/// Draws the lines below the screen. Returns the row where they begin.
+pub fn footer(canvas: &mut Canvas<'_>, model: &Model) -> u16 {
+    let area = canvas.area();
+    let last = area.height - 1;
+    keys(canvas, last, model);
+    let room = usize::from(area.width.saturating_sub(4));
+    let Some((mark, text)) = notice(model) else { return last.saturating_sub(1) };
+    let lines = wrap(&text, room);
+    let count = lines.len().min(NOTICE_LINES);
+    let top = last.saturating_sub(extent(count));
+    canvas.text((1, top), 1, mark);
+    for (y, line) in (top..last).zip(lines) {
+        canvas.text((3, y), area.width - 4, line);
+    }
+    top
+}
+
+/// Draws the keys that work now, as many as fit, and the position of the selection.
+fn keys(canvas: &mut Canvas<'_>, y: u16, model: &Model) {
+    let width = canvas.area().width;
+    canvas.right((1, y), width - 2, dim(position(model)));
+    for label in key_labels(model, width) {
+        canvas.text((label.x, y), label.width, label.text);
+    }
+}
+
+/// A key on the last line.
+struct KeyLabel {
+    key: Key,
+    text: Text,
+    x: u16,
+    width: u16,
+}
+
+fn key_labels(model: &Model, width: u16) -> Vec<KeyLabel> {
+    let taken = extent(dim(position(model)).width());
+    let right = width.saturating_sub(taken.saturating_add(3));
+    let gap = if width >= WIDE { 3 } else { 2 };
+    let text = |(pressed, _, word): &(Key, Action, &str)| key(pressed.name()) + plain(format!(" {word}"));
+    // These two lead to everything else, so they are shown however little room there is.
+    let is_always_shown = |(_, action, _): &(Key, Action, &str)| matches!(action, Action::Menu | Action::Help);
+    let (last, first): (Vec<_>, Vec<_>) = keymap::bar(model).into_iter().partition(is_always_shown);
+    let mut room = right.saturating_sub(last.iter().map(|offer| extent(text(offer).width()) + gap).sum());
+    let fitting = first.iter().take_while(|offer| {
+        let left = room.checked_sub(extent(text(offer).width()) + gap);
+        room = left.unwrap_or(0);
+        left.is_some()
+    });
+    let mut x = 1_u16;
+    let mut places = Vec::new();
+    for offer in fitting.chain(&last) {
+        let text = text(offer);
+        let width = extent(text.width());
+        places.push(KeyLabel { key: offer.0, text, x, width });
+        x += width + gap;
+    }
+    places
+}
+
+pub fn key_at(model: &Model, at: Position) -> Option<Key> {
+    let Size { width, height } = model.terminal;
+    let mut labels = key_labels(model, width).into_iter().filter(|_| at.y + 1 == height);
+    labels.find(|label| (label.x..label.x + label.width).contains(&at.x)).map(|label| label.key)
+}
+
+fn position(model: &Model) -> String {
+    if model.lock.is_some() || matches!(model.overlay, Some(Overlay::Shown(_) | Overlay::Columns(_) | Overlay::Menu(_)))
+    {
+        return String::new();
+    }
+    if let Some(Overlay::Page(page)) = &model.overlay {
+        return page.position();
+    }
+    if let Some(page) = &model.operation {
+        let state = match () {
+            () if page.sent.is_some() => "sent",
+            () if page.is_outcome_unknown => "outcome unknown",
+            () => "nothing has changed yet",
+        };
+        return state.to_owned();
+    }
+    let list = model.list(model.focused());
+    let at = list.and_then(|list| Some((format::number(list.position()? + 1), list.count())));
+    at.map_or_else(String::new, |(at, all)| format!("{at} of {all}"))
+}
+
+/// Draws the line that is being typed above the keys, with its suggestions above it.
+pub fn line(canvas: &mut Canvas<'_>, bottom: u16, model: &Model) {
+    let area = canvas.area();
+    let whole = |y, height| Rect { y, height, ..area };
+    let y = area.height - 2;
+    match &model.overlay {
+        Some(Overlay::Filter(_, input) | Overlay::Page(TextPage { typed: Some(input), .. })) => {
+            canvas.clear(whole(y, 1));
+            canvas.text((1, y), 1, key("/"));
+            canvas.input((2, y), area.width - 3, input, true);
+        }
+        Some(Overlay::Command(command)) => {
+            let count = extent(command.suggestions.len());
+            let count = count.min(y.saturating_sub(3) * 3 / 4);
+            let top = (y - count).min(bottom);
+            canvas.clear(whole(top.saturating_sub(1), y + 2 - top));
+            // The best match is next to the line that is being typed.
+            let shown = usize::from(count);
+            let first = command.selected.map_or(0, |at| (at + 1).saturating_sub(shown));
+            let suggestions = command.suggestions.iter().enumerate().skip(first);
+            for (y, (at, found)) in (y - count..y).rev().zip(suggestions) {
+                let end = canvas.text((2, y), area.width - 4, found.line.as_str());
+                canvas.text((end.max(34) + 2, y), (area.width - 2).saturating_sub(end.max(34) + 2), dim(&found.help));
+                if command.selected == Some(at) {
+                    canvas.select(whole(y, 1));
+                }
+            }
+            canvas.text((1, y), 1, key(":"));
+            canvas.input((2, y), area.width - 3, &command.input, true);
+        }
+        _ => {}
+    }
+}

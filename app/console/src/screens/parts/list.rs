@@ -1,0 +1,263 @@
+//! Draws lists, and filters and sorts their rows. All lists of the console use this code.
+
+use ratatui::layout::Rect;
+use wardroom_view::{format, time};
+
+use super::tabs;
+use crate::model::geometry::NO_ROW;
+use crate::model::{FOLD, Filter, Folded, List, ListId, Model, Sort, SortOrder};
+use crate::rows::tables::{self, secret};
+use crate::rows::{Fold, Row, Table};
+use crate::screens::Canvas;
+use crate::theme::sign;
+use crate::widgets::strong;
+use crate::widgets::{Column, Text, below, dim, extent, key, table, warning};
+
+/// The height that the whole list needs, with its title and headings.
+pub fn height(model: &Model, id: ListId) -> u16 {
+    let rows = model.list(id).map_or(0, |list| list.keys.len().max(1));
+    extent(rows).saturating_add(2)
+}
+
+pub fn is_focused(model: &Model, id: ListId) -> bool {
+    model.focused() == id
+}
+
+pub fn condition(list: &List, columns: &[Column]) -> Text {
+    let mut text = match list.marked.len() {
+        0 => Text::default(),
+        marked => match list.marked_and_shown().len() {
+            shown if shown == marked => dim(format!("{marked} marked  ")),
+            shown => warning(format!("{marked} marked, {shown} of them shown  ")),
+        },
+    };
+    if !list.filter.is_empty() {
+        let shown = list.count();
+        let all = format::number(list.total);
+        text = text + warning(format!("{shown} of {all} have '{}'", list.filter.text()));
+    }
+    if let Some(SortOrder { by, is_reversed }) = list.sort {
+        let arrow = if is_reversed { sign::ASCENDING } else { sign::DESCENDING };
+        let by = match by {
+            Sort::Name => "name".to_owned(),
+            Sort::Age => "age".to_owned(),
+            Sort::Column(at) => columns.get(at).map_or_else(String::new, |column| column.title.to_lowercase()),
+        };
+        text = text + dim(format!("  by {by} {arrow}"));
+    }
+    text
+}
+
+/// Draws a section with the visible rows. With an empty title, the lists of the digit are the title. A title without
+/// room for a row would say nothing.
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text) {
+    let Some(list) = model.list(id).filter(|_| area.height > 1) else { return };
+    let table = tables::of(model, id);
+    let condition = condition(list, &table.columns);
+    let head = u16::from(table.is_headed());
+    // Headings without a row would say nothing either.
+    if area.height <= 1 + head && !list.keys.is_empty() {
+        return;
+    }
+    let is_longer = !title.is_empty() && list.keys.len() + usize::from(1 + head) > usize::from(area.height);
+    // Those that the first summary leaves out are on their way.
+    let is_partial = model.cluster.left_out.all > 0 && secret::in_order(model, id).is_some();
+    let note = match () {
+        () if id == ListId::Secrets && is_partial => {
+            let read = model.secrets.all.len();
+            let all = model.cluster.secret_count();
+            dim(format!("{} of {} read  ", format::number(read), format::number(all))) + condition
+        }
+        () if model.problems_only => warning("only problems: ! shows all  ") + condition,
+        () if condition.width() > 0 => condition,
+        () if note.width() == 0 && is_longer => dim(format!("{} in all", format::number(list.total))),
+        () => note,
+    };
+    let focused = is_focused(model, id);
+    let inner = if title.is_empty() {
+        tabs::section(canvas, area, model, note, focused)
+    } else {
+        canvas.section(area, title, note, focused)
+    };
+    draw_body(canvas, inner, model, id, &table);
+}
+
+/// Draws the headings of the columns, and the visible rows.
+pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId, table: &Table<'_>) {
+    let Some(list) = model.list(id) else { return };
+    let is_partial = model.cluster.left_out.all > 0 && secret::in_order(model, id).is_some();
+    if list.keys.is_empty() {
+        let text = if is_partial {
+            "the secrets are being read"
+        } else if !list.filter.is_empty() {
+            "no row matches the filter; esc clears it"
+        } else if model.problems_only {
+            "no row is a problem; ! shows everything"
+        } else {
+            table.empty
+        };
+        return canvas.lines(inner, [dim(text)]);
+    }
+    let head = u16::from(table.is_headed()).min(inner.height);
+    let height = inner.height - head;
+    let at = list.position();
+    let offset = canvas.geometry.viewport(id, list).scroll_to(at, list.keys.len(), usize::from(height));
+    let lines = lines(list, table, offset, height.into());
+    let cells = |line: &Line| if let Line::Row(at) = line { table.cells(&list.keys[*at]) } else { Vec::new() };
+    let rows: Vec<Vec<Text>> = lines.iter().map(cells).collect();
+    let options = table::Options {
+        previous_widths: &list.viewport.columns.widths,
+        skip: list.skipped_columns,
+        hidden: model.hidden_columns.get(&id).map_or(&[], Vec::as_slice),
+        is_linked: table.is_linked,
+    };
+    let layout = table::draw_with(canvas, inner, &table.columns, &rows, options);
+    canvas.geometry.viewport(id, list).columns = layout;
+    let below = Rect { y: inner.y + head, height, ..inner };
+    let row_of = |line: &Line| if let Line::Row(at) = line { *at } else { NO_ROW };
+    canvas.geometry.viewport(id, list).set_lines(below, lines.iter().map(row_of));
+    for (y, line) in (below.y..below.bottom()).zip(&lines) {
+        let key = match line {
+            Line::Row(at) => &list.keys[*at],
+            Line::Heading(heading) => {
+                canvas.text((inner.x + 1, y), inner.width.saturating_sub(2), strong(heading));
+                continue;
+            }
+        };
+        if list.marked.contains(key) {
+            canvas.text((inner.x, y), 1, crate::widgets::accent(sign::MARK));
+        }
+        if let Some(folded) = list.folded.filter(|_| key == FOLD) {
+            let text = fold_text(model, list, table, folded);
+            canvas.text((inner.x + 1, y), inner.width.saturating_sub(2), dim(text));
+        }
+    }
+    select(canvas, below, id, list, is_focused(model, id));
+    if id == ListId::Variables {
+        mark_cell(canvas, below, id, list);
+    }
+}
+
+/// Puts brackets around the selected cell, in the space between the columns.
+fn mark_cell(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List) {
+    let viewport = canvas.geometry.viewport(id, list);
+    let Some(line) = list.position().and_then(|at| viewport.line_of(at)) else { return };
+    let heading = viewport.columns.headings.iter().find(|heading| heading.column == list.cell + 1);
+    let Some(x) = heading.map(|heading| heading.x.clone()) else { return };
+    let y = area.y.saturating_add(extent(line));
+    canvas.text((x.start.saturating_sub(1), y), 1, key("["));
+    canvas.text((x.end, y), 1, key("]"));
+}
+
+enum Line {
+    Row(usize),
+    Heading(String),
+}
+
+/// The lines from the row `first` on, with a heading before each group. They begin later if the headings would push the
+/// selected row out.
+fn lines(list: &List, table: &Table<'_>, first: usize, height: usize) -> Vec<Line> {
+    let from = |first: usize| {
+        let mut lines = Vec::new();
+        let mut group = None;
+        for (at, key) in list.keys.iter().enumerate().skip(first).take(height) {
+            let own = table.group_of(key).filter(|_| list.sort.is_none() && height > 1);
+            if own != group {
+                lines.extend(own.clone().map(Line::Heading));
+                group = own;
+            }
+            lines.push(Line::Row(at));
+        }
+        lines.truncate(height);
+        lines
+    };
+    let selected = list.position().unwrap_or(first).max(first);
+    let shows_selected = |lines: &Vec<Line>| lines.iter().any(|line| matches!(line, Line::Row(at) if *at == selected));
+    (first..=selected).map(from).find(shows_selected).unwrap_or_default()
+}
+
+/// Describes the folded rows: `12 ended tasks, the last 12:04:11: enter shows them`.
+fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> String {
+    let Fold { noun, is_past } = table.fold;
+    // Only what has ended is missing in the list, not what runs well.
+    let nothing = if is_past && list.keys.first().is_some_and(|key| key == FOLD) { table.empty } else { "" };
+    let spacing = if nothing.is_empty() { "" } else { "; " };
+    let count = format::count(folded.count, noun);
+    let since = match folded.newest_ms {
+        0 => String::new(),
+        at_ms => format!(", the last {}", time::clock_or_day(model.now_ms, at_ms)),
+    };
+    let verb = if list.unfolded { "hides" } else { "shows" };
+    format!("{nothing}{spacing}{count}{since}: enter {verb} them")
+}
+
+/// Draws the first rows of a table that takes no keys, as far as they fit into half of the area. Returns the area
+/// below.
+pub fn draw_static(canvas: &mut Canvas<'_>, area: Rect, title: &str, note: Text, table: &Table<'_>) -> Rect {
+    let rows = table.rows().into_iter().filter(|row| !row.is_old);
+    let keys: Vec<String> = rows.map(|row| row.key.into_owned()).collect();
+    draw_rows(canvas, area, title, note, table, &keys)
+}
+
+/// The same for some rows of the table.
+pub fn draw_rows(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    title: &str,
+    note: Text,
+    table: &Table<'_>,
+    rows: &[String],
+) -> Rect {
+    let headed = u16::from(table.is_headed() && !rows.is_empty());
+    // A title or headings without a row would say nothing.
+    if area.height < 2 + headed {
+        return below(area, area.height);
+    }
+    let wanted = extent(rows.len().max(1)).saturating_add(1 + headed);
+    let height = wanted.min((area.height / 2).max(8)).min(area.height);
+    let inner = canvas.section(Rect { height, ..area }, title, note, false);
+    if rows.is_empty() {
+        canvas.lines(inner, [dim(table.empty)]);
+    } else {
+        let shown = usize::from(inner.height.saturating_sub(headed));
+        let cells: Vec<Vec<Text>> = rows.iter().take(shown).map(|key| table.cells(key)).collect();
+        table::draw(canvas, inner, &table.columns, &cells);
+    }
+    below(area, height + 1)
+}
+
+/// Draws the first rows with a problem that pass the filter.
+pub fn matching(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, filter: &str) {
+    let table = tables::of(model, id);
+    let filter = Filter::new(filter);
+    let inner = canvas.section(area, title, dim("enter lists them"), false);
+    let shown = usize::from(inner.height.saturating_sub(1));
+    let keys: Vec<String> = if id == ListId::Secrets {
+        secret::search(model, &table, &filter, |_| true).take(shown).map(|(id, _)| id.clone()).collect()
+    } else {
+        let has = |row: &Row<'_>| {
+            let text = table.text(row);
+            filter.passes(|name, word| text.has(name, word))
+        };
+        let passes = |row: &Row<'_>| row.problem && has(row);
+        table.rows().into_iter().filter(passes).take(shown).map(|row| row.key.into_owned()).collect()
+    };
+    let cells: Vec<Vec<Text>> = keys.iter().map(|key| table.cells(key)).collect();
+    table::draw(canvas, inner, &table.columns, &cells);
+}
+
+/// Highlights the selected row, if it is visible.
+pub fn select(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List, focused: bool) {
+    let viewport = canvas.geometry.viewport(id, list);
+    let Some(line) = list.position().filter(|_| focused).and_then(|at| viewport.line_of(at)) else { return };
+    let y = area.y.saturating_add(extent(line));
+    canvas.select(Rect { y, height: 1, ..area });
+}
+
+/// Draws the only list of a screen, and some lines below it.
+pub fn draw_with_remarks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, remarks: Vec<Text>) {
+    let height = height(model, id).saturating_add(3).min(area.height.saturating_sub(extent(remarks.len())));
+    draw(canvas, Rect { height, ..area }, model, id, "", Text::default());
+    let rest = canvas.unused(area);
+    canvas.lines(below(rest, u16::from(rest.height > extent(remarks.len()))), remarks);
+}

@@ -1,0 +1,243 @@
+//! Draws a long list as strips: one sign for each row, in groups with a name. A strip shows hundreds of rows in one
+//! line. The selection moves from sign to sign.
+
+use std::ops::Range;
+
+use ratatui::layout::Rect;
+use wardroom_view::{format, secrets};
+
+use super::list;
+use crate::model::{List, ListId, Model};
+use crate::rows::tables::secret::TABLE_MAX;
+use crate::screens::Canvas;
+use crate::theme::sign;
+use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, heading, names, warning};
+
+/// Room for a sentence beside the signs.
+const NOTE: u16 = 42;
+const NAME_MAX: usize = 20;
+
+/// One line of signs.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Strip {
+    group: String,
+    /// Whether it is the first line of its group.
+    first: bool,
+    rows: Range<usize>,
+}
+
+pub struct Strips {
+    id: ListId,
+    lines: Vec<Strip>,
+    /// The width of the groups' names.
+    name: u16,
+    /// How many rows one sign stands for.
+    scale: usize,
+}
+
+/// What is drawn for the rows.
+pub struct StripStyle<'a> {
+    pub title: &'a str,
+    pub legend: Text,
+    pub sign: &'a dyn Fn(&str) -> Text,
+    /// How much a row needs attention: 0 for not at all, up to `worst`. Of several rows, the worst is shown.
+    pub rank: &'a dyn Fn(&str) -> u8,
+    pub worst: u8,
+    /// The sentence beside a strip, about one of its rows: the selected one, or the worst that needs attention.
+    pub note: &'a dyn Fn(&str) -> Text,
+    /// Whether the number of rows stands at the end of each group.
+    pub counts: bool,
+}
+
+impl Strips {
+    pub fn new(id: ListId, groups: &[Group], width: u16, scale: usize) -> Self {
+        let widest = groups.iter().map(|(name, _)| SafeText::new(name).width()).max().unwrap_or(0).clamp(8, NAME_MAX);
+        let name = extent(widest);
+        let left = width.saturating_sub(name + 5).max(1);
+        let room = usize::from(if left > 2 * NOTE { left - NOTE } else { left });
+        Self { id, lines: strips(groups, room * scale), name, scale }
+    }
+
+    pub fn height(&self) -> u16 {
+        extent(self.lines.len())
+    }
+
+    pub fn draw(&self, canvas: &mut Canvas<'_>, area: Rect, list: &List, focused: bool, style: &StripStyle<'_>) {
+        if area.height < 2 {
+            return;
+        }
+        let x = area.x + 1 + self.name + 2;
+        let room = |x: u16| area.right().saturating_sub(x + 1);
+        canvas.text((area.x + 1, area.y), self.name, heading(style.title));
+        canvas.text((x, area.y), room(x), style.legend.clone());
+        let below = below(area, 1);
+        let selected = list.position().filter(|_| focused);
+        let at = list.position().and_then(|row| self.lines.iter().position(|strip| strip.rows.contains(&row)));
+        let from = canvas.geometry.viewport(self.id, list).scroll_to(at, self.lines.len(), usize::from(below.height));
+        let mut lines = Vec::new();
+        for (y, strip) in (below.y..below.bottom()).zip(self.lines.iter().skip(from)) {
+            if strip.first || lines.is_empty() {
+                canvas.text((area.x + 1, y), self.name, strip.group.as_str());
+            }
+            lines.push(strip.rows.start);
+            let keys = &list.keys[strip.rows.clone()];
+            let worst = |keys: &'_ [String]| {
+                let with = |rank: u8| keys.iter().position(|key| (style.rank)(key) == rank);
+                (1..=style.worst).rev().find_map(with)
+            };
+            let shown = keys.chunks(self.scale).map(|keys| &keys[worst(keys).unwrap_or(0)]);
+            let signs = shown.fold(Text::default(), |all, key| all + (style.sign)(key));
+            let end = canvas.text((x, y), room(x), signs);
+            let chosen = selected.filter(|row| strip.rows.contains(row));
+            let annotated = chosen.map(|row| &list.keys[row]).or_else(|| worst(keys).map(|row| &keys[row]));
+            let note = annotated.map(|key| (style.note)(key));
+            let ends = self.lines.get(from + lines.len()).is_none_or(|next| next.first);
+            let count = || {
+                let of_group = self.lines.iter().filter(|line| line.group == strip.group);
+                dim(format::number(of_group.map(|line| line.rows.len()).sum::<usize>()))
+            };
+            let note = note.or_else(|| (style.counts && ends).then(count));
+            canvas.text((end + 2, y), room(end + 2), note.unwrap_or_default());
+            if let Some(row) = chosen {
+                let column = extent((row - strip.rows.start) / self.scale);
+                canvas.highlight(Rect::new(x.saturating_add(column), y, 1, 1));
+            }
+        }
+        canvas.geometry.viewport(self.id, list).set_lines(below, lines);
+        canvas.geometry.viewport(self.id, list).columns.headings.clear();
+    }
+}
+
+/// Some rows beside each other, with their common name.
+pub type Group = (String, Range<usize>);
+
+/// The groups of rows beside each other for which `name` returns the same.
+pub fn groups(keys: &[String], name: impl Fn(&str) -> String) -> Vec<Group> {
+    let mut end = 0;
+    let group = |rows: &[String]| {
+        end += rows.len();
+        (name(&rows[0]), end - rows.len()..end)
+    };
+    keys.chunk_by(|a, b| name(a) == name(b)).map(group).collect()
+}
+
+/// Groups sorted names by their first word from `start` on. If the first and the last name of some rows have this word
+/// and the sign behind it in common, all between them do, and are not examined.
+fn by_word<'a>(name: &dyn Fn(usize) -> &'a str, rows: Range<usize>, start: usize, found: &mut Vec<Group>) {
+    let word = |row: usize| {
+        let rest = name(row).get(start..).unwrap_or_default();
+        let mut words = rest.split_inclusive(|character: char| !character.is_alphanumeric());
+        words.next().unwrap_or_default()
+    };
+    let first = word(rows.start);
+    let last = word(rows.end - 1);
+    let group = first.trim_end_matches(|character: char| !character.is_alphanumeric());
+    if rows.len() > 1 && (first != last || first == group) {
+        let middle = rows.start.midpoint(rows.end);
+        by_word(name, rows.start..middle, start, found);
+        return by_word(name, middle..rows.end, start, found);
+    }
+    match found.last_mut() {
+        Some((known, before)) if known == group => before.end = rows.end,
+        _ => found.push((group.to_owned(), rows)),
+    }
+}
+
+/// The secrets as strips, if there are too many for a table and their names form groups.
+pub fn of_memory(model: &Model, width: u16) -> Option<Strips> {
+    let list = model.list(ListId::Memory).filter(|list| list.keys.len() > TABLE_MAX && list.sort.is_none())?;
+    let name = |row: usize| model.cluster.secrets.get(&list.keys[row]).map_or("", |secret| secret.name.as_str());
+    let rows = 0..list.keys.len();
+    // What the first and the last name have in common, all have.
+    let common = names::common_start([name(0), name(rows.end - 1)]);
+    let mut groups = Vec::new();
+    by_word(&name, rows, common, &mut groups);
+    let strips = Strips::new(ListId::Memory, &groups, width, 1);
+    let lines = strips.height();
+    let room = (model.size.height / 3).max(1);
+    let strips =
+        if lines > room { Strips::new(ListId::Memory, &groups, width, lines.div_ceil(room).into()) } else { strips };
+    (usize::from(strips.height()) * 3 < list.keys.len()).then_some(strips)
+}
+
+/// Draws the secrets in memory as a map.
+pub fn draw_memory(canvas: &mut Canvas<'_>, area: Rect, model: &Model, strips: &Strips) {
+    let Some(list) = model.list(ListId::Memory) else { return };
+    let focused = list::is_focused(model, ListId::Memory);
+    let files = model.states.all.sum();
+    let secrets = list.keys.len();
+    let note = dim(format!("{} of {}", format::count(files, "file"), format::count(secrets, "secret")));
+    let inner = canvas.section(area, "In memory right now", note, focused);
+    let sign = |id: &str| match model.states.files(id) {
+        held if held.owed > 0 => bad(sign::BAD),
+        held if held.waiting > 0 => warning(sign::WAITING),
+        held if held.proved > 0 => good(sign::GOOD),
+        _ => dim(sign::NOTHING),
+    };
+    let rank = |id: &str| match () {
+        () if !model.states.unproved.contains(id) => 0,
+        () if model.states.files(id).owed > 0 => 2,
+        () => 1,
+    };
+    let worst = match model.states.all {
+        held if held.owed > 0 => 2,
+        held => u8::from(held.waiting > 0),
+    };
+    let note = |id: &str| {
+        let held = model.states.files(id);
+        let name = model.cluster.secrets.get(id).map_or("", |secret| secret.name.as_str());
+        match () {
+            () if held.owed > 0 => bad(format!("{name}: {} to be erased", format::count(held.owed, "file"))),
+            () if held.waiting > 0 => warning(format!(
+                "{name}: {} {}",
+                format::count(held.waiting, "file"),
+                secrets::not_proved(&model.cluster)
+            )),
+            () => dim(format!("{name}: {}", format::count(held.sum(), "file"))),
+        }
+    };
+    let scale = match strips.scale {
+        1 => "EACH SIGN IS A SECRET   ".to_owned(),
+        several => format!("EACH SIGN IS {several} SECRETS   "),
+    };
+    let legend = heading(scale)
+        + good(sign::GOOD)
+        + dim(format!(" every file {}   ", secrets::proved(&model.cluster)))
+        + warning(sign::WAITING)
+        + dim(" not yet   ")
+        + bad(sign::BAD)
+        + dim(" to be erased");
+    let style = StripStyle { title: "PREFIX", legend, sign: &sign, rank: &rank, worst, note: &note, counts: true };
+    strips.draw(canvas, inner, list, focused, &style);
+}
+
+/// Breaks the groups into strips of at most `room` signs.
+fn strips(groups: &[Group], room: usize) -> Vec<Strip> {
+    let of_group = |(group, rows): &Group| {
+        let group = group.clone();
+        let rows = rows.clone();
+        rows.clone().step_by(room).map(move |start| {
+            let end = (start + room).min(rows.end);
+            Strip { group: group.clone(), first: start == rows.start, rows: start..end }
+        })
+    };
+    groups.iter().flat_map(of_group).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_has_a_sign_in_the_strip_of_its_group() {
+        let names = ["a", "a_1", "a_2", "a1", "a_3", "b-1", "b-2"].map(str::to_owned);
+        let word = |name: &str| name.split(['_', '-']).next().unwrap_or_default().to_owned();
+        let mut found = Vec::new();
+        by_word(&|row| &names[row], 0..names.len(), 0, &mut found);
+        assert_eq!(found, groups(&names, word));
+        let found = strips(&found[..1], 2).into_iter().map(|strip| (strip.group, strip.first, strip.rows));
+        let expected = [("a", true, 0..2), ("a", false, 2..3)];
+        let expected = expected.map(|(group, first, rows)| (group.to_owned(), first, rows));
+        assert_eq!(found.collect::<Vec<_>>(), expected);
+    }
+}

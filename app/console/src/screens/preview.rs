@@ -1,0 +1,89 @@
+//! Draws the selected row in full: beside its list on a wide screen, and else in the room that the lists leave.
+
+use ratatui::layout::Rect;
+use wardroom_spec::config_name::shown;
+use wardroom_view::format;
+
+use super::parts::layout::{Height, stack};
+use super::parts::{details, list};
+use super::{Canvas, cluster, nodes, secret, service};
+use crate::model::gathered::Stack;
+use crate::model::{ListId, Model, ScreenId, TABS};
+use crate::rows::tables::{self, stacks};
+use crate::rows::{self, selection};
+use crate::widgets::{Text, below, dim};
+
+/// With fewer lines, a title would stand over almost nothing.
+const HEIGHT_MIN: u16 = 4;
+
+/// Whether the screen has no use for a part beside it.
+pub fn needs_whole_width(screen: &ScreenId) -> bool {
+    matches!(screen, ScreenId::Grants | ScreenId::Logs { .. } | ScreenId::Leak { .. } | ScreenId::Join)
+}
+
+pub fn room_below(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Option<Rect> {
+    let screen = model.screen();
+    // These say all about their rows by themselves.
+    let is_complete = needs_whole_width(screen) || matches!(screen, ScreenId::Cluster | ScreenId::Why { .. });
+    Some(below(canvas.unused(area), 1)).filter(|room| !is_complete && room.height >= HEIGHT_MIN)
+}
+
+/// Draws the facts about the row, then the secret, service or node that it belongs to.
+pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
+    if *model.screen() == ScreenId::Cluster {
+        let height = area.height.saturating_sub(10);
+        let [above, managers] = stack(area, [Height::new(height, height), Height::new(9, 9)]);
+        cluster::manager_diagram(canvas, managers, model);
+        area = above;
+    }
+    if let Some(details) = rows::details::selected(model) {
+        area = details::draw(canvas, area, &details);
+    }
+    if area.height < HEIGHT_MIN {
+        return;
+    }
+    if let Some(item) = selection::problem(model).filter(|item| !item.about.filter().is_empty()) {
+        let screen = ScreenId::about(&item.about);
+        return list::matching(canvas, area, model, screen.lists()[0], TABS[screen.tab()].name, item.about.filter());
+    }
+    if model.focused() == ListId::Configs {
+        return config(canvas, area, model);
+    }
+    if let Some((name, stack)) = selection::stack(model).and_then(|name| model.gathered.stacks.get_key_value(name)) {
+        return self::stack_parts(canvas, area, model, name, stack);
+    }
+    let is_elsewhere = |screen: ScreenId| *model.screen() != screen;
+    let secret = selection::secret(model).filter(|it| is_elsewhere(ScreenId::Secret(it.id.clone())));
+    let service = || selection::service(model).filter(|it| is_elsewhere(ScreenId::Service(it.id.clone())));
+    let node = || selection::node(model).filter(|it| it.runs_tasks && is_elsewhere(ScreenId::Node(it.id.clone())));
+    if let Some(secret) = secret {
+        secret::draw_preview(canvas, area, model, secret);
+    } else if let Some(service) = service() {
+        service::draw_preview(canvas, area, model, service);
+    } else if let Some(node) = node() {
+        nodes::draw_preview(canvas, area, model, node);
+    }
+}
+
+fn config(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let Some(config) = selection::secret(model) else { return };
+    let title = format!("{} v{}", shown(&config.name), config.current);
+    let inner = canvas.section(area, title, dim("d shows all of it"), false);
+    canvas.lines(inner, rows::details::config_lines(model, usize::from(inner.height)));
+}
+
+fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
+    let services: Vec<String> = stacks::services(model, stack).iter().map(|service| service.id.clone()).collect();
+    let note = dim(format::count(services.len(), "service"));
+    let area = list::draw_rows(canvas, area, name, note, &tables::of(model, ListId::Services), &services);
+    if !stack.secrets.is_empty() {
+        list::draw_rows(
+            canvas,
+            area,
+            "Its secrets",
+            Text::default(),
+            &tables::of(model, ListId::Secrets),
+            &stack.secrets,
+        );
+    }
+}

@@ -1,0 +1,43 @@
+//! Tests the lists of people and teams, and what the session of a member offers.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Caller, Operator, OperatorRole, Team, Teams};
+
+use super::fixture::{DAY, cluster, operator};
+use super::play::{Play, sized};
+
+/// ben is in the team pay, which owns the service api. That reads secrets of others, too.
+pub(super) fn with_teams() -> ClusterView {
+    let mut view = cluster();
+    let team = Team { name: "pay".into(), patterns: vec!["pay_*".into(), "api".into(), "edge".into()] };
+    view.teams = Some(Teams { teams: vec![team] });
+    let ben = operator("ben", OperatorRole::Operator, DAY);
+    let ben = Operator { team: "pay".into(), unix_user: "ben".into(), certificate_not_after_ms: 0, ..ben };
+    view.operators.insert(ben.id.clone(), ben);
+    view
+}
+
+fn as_ben(keys: &str) -> Play {
+    let mut play = sized((80, 24), "");
+    play.show(with_teams());
+    play.model.cluster.caller = Some(Caller { name: "ben".into(), operator_id: "o-ben".into() });
+    play.keys(keys);
+    play
+}
+
+#[test]
+fn a_member_is_named_and_is_offered_only_what_the_team_may_do() {
+    let last_line = |keys: &str| as_ben(keys).screen().lines().last().unwrap().to_owned();
+    as_ben("4").shows("ben, team pay");
+    assert!(last_line("4/pay_tls_key<enter>").contains("r rotate"));
+    assert!(!last_line("4/db_password<enter>").contains("r rotate"));
+    assert!(!last_line("33").contains("n new"));
+}
+
+#[test]
+fn the_page_of_a_team_sends_only_the_patterns_that_have_changed() {
+    let mut play = sized((120, 40), "");
+    play.show(with_teams());
+    play.keys("333e pay.*");
+    assert_eq!(play.model.operation.unwrap().page.lines(), [["team", "update", "pay", "--add", "pay.*"]]);
+}

@@ -1,0 +1,40 @@
+//! Reads the TOML files that users write: settings and lessons.
+
+use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+use std::str::Utf8Error;
+
+use wardroom_keys::saved_text;
+
+#[derive(Debug, thiserror::Error)]
+pub enum TextError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("it is larger than 1 MiB")]
+    TooLarge,
+    #[error("it is not a text file")]
+    NotText,
+    #[error("save it as UTF-8")]
+    NotUtf8(#[from] Utf8Error),
+}
+
+/// Reads the file in the encodings that editors write: UTF-8 or UTF-16, with or without a byte order mark.
+pub fn text(path: &Path) -> Result<String, TextError> {
+    const BYTES_MAX: usize = 1024 * 1024;
+    let mut bytes = Vec::new();
+    let read = fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    read?;
+    if bytes.len() > BYTES_MAX {
+        return Err(TextError::TooLarge);
+    }
+    let text = saved_text(&bytes).ok_or(TextError::NotText)?;
+    let text = std::str::from_utf8(text.expose())?;
+    Ok(text.to_owned())
+}
+
+/// Why a text is not TOML, in one line.
+pub fn syntax_error(text: &str, error: &toml_edit::TomlError) -> String {
+    let offset = error.span().map_or(0, |span| span.start);
+    wardroom_report::lookalike::explain(&error.message().trim().replace('\n', ", "), text, offset)
+}

@@ -1,0 +1,174 @@
+//! Applies cluster events to the model, and passes answers to the page that asked.
+
+pub mod catch_up;
+pub mod records;
+pub mod secret_pages;
+
+use wardroom_api::v1::{Change, Fault, FaultRequest, Kind, WatchMessage, change, object, watch_message};
+use wardroom_api::{CallError, CallKind, FeedEvent, UNKNOWN_CALL};
+
+use super::config_text;
+use super::operation::{self, edit, grants};
+use super::{lock, logs, reveal};
+use crate::effect::Ticket;
+use crate::model::{Dirty, Level, Link, ListId, Model};
+use crate::operations::{Call, Response};
+
+/// How long after an election the console hears about it at most.
+const ELECTION_MS: i64 = 2000;
+
+pub fn apply(model: &mut Model, event: FeedEvent) {
+    match event {
+        FeedEvent::Connected => {
+            lock::connected(model);
+            // Only a demo knows the first call, and it has no node without a name. Only a daemon knows the second.
+            if model.address.starts_with("unix://") {
+                let start = FaultRequest { fault: Fault::Start.into(), ..FaultRequest::default() };
+                model.demo_probe = Some(model.call(Call::Fault(start)));
+                model.daemon_probe = Some(model.call(Call::Daemon));
+            }
+            // The stream does not name the connected manager, so ask for it once for each connection.
+            model.call(Call::Status);
+            logs::reconnected(model);
+            secret_pages::read(model);
+        }
+        FeedEvent::Message(message) => {
+            let touches = touches(model, &message);
+            secret_pages::observe(model, &message);
+            if !catch_up::apply(model, message) {
+                return;
+            }
+            live(model);
+            observe(model);
+            if !model.staged.is_empty() {
+                grants::drop_outdated_marks(model);
+            }
+            model.refresh_progress();
+            model.cluster_moved |= touches;
+            model.wants_frame(Dirty::Background);
+        }
+        FeedEvent::Lost(reason) => {
+            lost(model, &reason);
+            if let CallError::Locked(_) = reason {
+                lock::refused(model);
+            } else {
+                lock::lost(model);
+            }
+        }
+    }
+}
+
+/// Whether the message may change the rows of the current screen. Audit records come with every change, but most
+/// screens list none.
+fn touches(model: &Model, message: &WatchMessage) -> bool {
+    let lists = model.screen().lists();
+    let records = [ListId::Audit, ListId::Changes, ListId::Attention, ListId::People, ListId::Alerts]
+        .iter()
+        .any(|list| lists.contains(list));
+    let is_record = |change: &Change| match &change.action {
+        Some(change::Action::Put(object)) => matches!(object.kind, Some(object::Kind::Audit(_))),
+        Some(change::Action::Removed(key)) => key.kind() == Kind::Audit,
+        None => true,
+    };
+    match &message.body {
+        Some(watch_message::Body::Changes(changes)) => records || !changes.changes.iter().all(is_record),
+        body => body.is_some(),
+    }
+}
+
+fn live(model: &mut Model) {
+    if model.cluster.index == 0 || model.lagging.is_some() {
+        return;
+    }
+    match std::mem::replace(&mut model.link, Link::Live) {
+        Link::Live => {}
+        Link::Connecting(_) => model.wants_frame(Dirty::Now),
+        Link::Stale { .. } => model.show_message(Level::Good, "reconnected"),
+    }
+}
+
+/// Reports a new leader as information, not as a warning.
+fn observe(model: &mut Model) {
+    if let Some(sentence) = model.leadership.observe(&model.cluster, model.now_ms) {
+        model.show_message(Level::Info, sentence);
+        // The election was a moment ago. Its message does not hide the result of the change that has caused it.
+        if let Some(message) = model.messages.back_mut() {
+            message.at_ms -= ELECTION_MS;
+        }
+    }
+}
+
+fn lost(model: &mut Model, reason: &CallError) {
+    let text = error_with_hint(reason);
+    model.attached = None;
+    catch_up::lost(model);
+    // While a manager stays locked, every attempt fails for the same reason.
+    if model.lock.is_none() {
+        model.wants_frame(Dirty::Now);
+    }
+    match &mut model.link {
+        Link::Connecting(why) => *why = Some(text),
+        Link::Stale { reason, .. } => *reason = text,
+        Link::Live => {
+            model.link = Link::Stale { since_ms: model.now_ms, reason: text };
+        }
+    }
+}
+
+/// Returns the error and what to do about it.
+pub fn error_with_hint(error: &CallError) -> String {
+    match error.hint() {
+        Some(hint) => format!("{error}; {hint}"),
+        None => error.to_string(),
+    }
+}
+
+pub fn on_response(model: &mut Model, ticket: Ticket, response: Result<Response, CallError>) {
+    if lock::awaits(model, ticket) {
+        return lock::on_response(model, response);
+    }
+    if model.demo_probe == Some(ticket) {
+        model.is_demo = response.is_err_and(|error| error.kind() == CallKind::NotFound);
+        return;
+    }
+    if model.daemon_probe == Some(ticket) {
+        model.is_embedded = response.is_err_and(|error| error.to_string().starts_with(UNKNOWN_CALL));
+        return;
+    }
+    if secret_pages::awaits(model, ticket) {
+        return secret_pages::on_response(model, response);
+    }
+    model.wants_frame(Dirty::Now);
+    if operation::awaits(model, ticket) {
+        return operation::on_response(model, ticket, response);
+    }
+    if records::awaits(model, ticket) {
+        return records::on_response(model, response);
+    }
+    if config_text::awaits(model, ticket) {
+        return config_text::on_response(model, response);
+    }
+    if edit::awaits(model, ticket) {
+        return edit::config_read(model, response);
+    }
+    if reveal::awaits(model, ticket) {
+        return reveal::on_response(model, response);
+    }
+    match response {
+        Ok(Response::Status(status)) => {
+            model.attached = Some(status.answered_by.clone());
+            for manager in status.managers {
+                model.cluster.lost_managers.remove(&manager.node_id);
+                model.cluster.managers.insert(manager.node_id.clone(), manager);
+            }
+            for lost in status.lost {
+                model.cluster.lost_managers.insert(lost.node_id, lost.reason);
+            }
+            model.cluster_moved = true;
+            observe(model);
+        }
+        Err(CallError::Locked(_)) => lock::refused(model),
+        // No page waits for the answer any more. A token in it is wiped without being shown.
+        Ok(_) | Err(_) => {}
+    }
+}

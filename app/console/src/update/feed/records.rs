@@ -1,0 +1,53 @@
+//! Reads the audit records that are older than those of the watch stream, once a screen needs them.
+
+use wardroom_api::v1::{AuditRecord, Kind, ListRequest};
+use wardroom_api::{CallError, ClusterObject};
+
+use super::error_with_hint;
+use crate::effect::Ticket;
+use crate::model::records::{OlderRecords, ReadRecords};
+use crate::model::{Link, Model, Rebuild, ScreenId};
+use crate::operations::{Call, Response};
+
+/// From this number of records on, the stream's older ones are dropped, so that a console can stay open for weeks.
+const STREAMED_MAX: usize = 10_000;
+const STREAMED_KEPT: usize = 1_000;
+
+pub fn sync(model: &mut Model) {
+    if model.cluster.audit.len() > STREAMED_MAX {
+        while model.cluster.audit.len() > STREAMED_KEPT {
+            model.cluster.audit.pop_first();
+        }
+        model.older_records = OlderRecords::NotRead;
+    }
+    let is_needed =
+        matches!(model.screen(), ScreenId::Audit(_) | ScreenId::People | ScreenId::Secret(_) | ScreenId::Leak { .. });
+    match model.older_records {
+        // The next screen that needs them tries again.
+        OlderRecords::Failed(_) if !is_needed || model.link != Link::Live => {
+            model.older_records = OlderRecords::NotRead;
+        }
+        OlderRecords::NotRead if is_needed && model.link == Link::Live && !model.has_all_records() => {
+            let all =
+                ListRequest { kind: Kind::Audit.into(), earlier_changes: true, stale: true, ..Default::default() };
+            model.older_records = OlderRecords::Reading(model.call(Call::List(all)));
+        }
+        _ => {}
+    }
+}
+
+pub fn awaits(model: &Model, ticket: Ticket) -> bool {
+    matches!(model.older_records, OlderRecords::Reading(awaited) if awaited == ticket)
+}
+
+pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
+    model.older_records = match response {
+        Ok(Response::Listed(listed)) => {
+            let records = listed.objects.into_iter().filter_map(AuditRecord::of).collect();
+            OlderRecords::Read(ReadRecords::new(records, model.cluster.audit.values().next()))
+        }
+        Ok(_) => OlderRecords::NotRead,
+        Err(error) => OlderRecords::Failed(error_with_hint(&error)),
+    };
+    model.needs(Rebuild::Rows);
+}

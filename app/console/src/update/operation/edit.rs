@@ -1,0 +1,84 @@
+//! Opens a service or a config as text in the user's editor, and then the page of the change.
+
+use wardroom_api::CallError;
+use wardroom_api::v1::ReadConfigRequest;
+
+use crate::effect::{EditorError, Effect, Ticket};
+use crate::keymap::{self, Context};
+use crate::model::{Dirty, Editing, Level, Model};
+use crate::operations::catalog::{edit_config, edit_service};
+use crate::operations::{Call, ConsoleChange, Edited, EditedConfig, PageError, Response};
+use crate::rows::selection;
+use crate::update::feed;
+
+pub fn service(model: &mut Model) {
+    match selection::service(model).map(edit_service::begin) {
+        Some(Ok(edited)) => open_service(model, edited),
+        Some(Err(error)) => model.show_message(Level::Warn, error.to_string()),
+        None => model.show_message(Level::Warn, PageError::NoServiceSelected.to_string()),
+    }
+}
+
+pub fn config(model: &mut Model) {
+    let Some(secret) = selection::secret(model) else {
+        return model.show_message(Level::Info, "no config is selected");
+    };
+    let id = secret.id.clone();
+    let ticket = model.call(Call::ReadConfig(ReadConfigRequest { reference: id.clone(), version: 0 }));
+    model.editing = Some(Editing::Reading(ticket, id));
+}
+
+pub fn awaits(model: &Model, ticket: Ticket) -> bool {
+    matches!(model.editing, Some(Editing::Reading(awaited, _)) if awaited == ticket)
+}
+
+pub fn config_read(model: &mut Model, response: Result<Response, CallError>) {
+    let Some(Editing::Reading(_, id)) = model.editing.take() else { return };
+    match response {
+        // Keys for a page that the user has opened meanwhile must not go to the editor.
+        Ok(Response::Config(read)) if matches!(keymap::context(model), Context::List(_)) => {
+            open_config(model, EditedConfig { id, version: read.version, before: read.data.clone(), text: read.data });
+        }
+        Ok(_) => {}
+        Err(error) => model.show_message(Level::Bad, feed::error_with_hint(&error)),
+    }
+}
+
+/// Opens the text of the current page in the editor again, so that the user can correct it.
+pub fn again(model: &mut Model) {
+    let page = model
+        .operation
+        .take_if(|page| matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_))));
+    match page.and_then(|page| page.page.console_change) {
+        Some(ConsoleChange::Edited(edited)) => open_service(model, edited),
+        Some(ConsoleChange::Config(edited)) => open_config(model, edited),
+        _ => {}
+    }
+}
+
+fn open_service(model: &mut Model, edited: Edited) {
+    model.effects.push(Effect::Edit("service.yml", edited.text.clone()));
+    model.editing = Some(Editing::Service(edited));
+}
+
+fn open_config(model: &mut Model, edited: EditedConfig) {
+    model.effects.push(Effect::Edit("config", edited.text.clone()));
+    model.editing = Some(Editing::Config(edited));
+}
+
+pub fn edited(model: &mut Model, response: Result<Vec<u8>, EditorError>) {
+    model.wants_frame(Dirty::Now);
+    let Some(editing) = model.editing.take() else { return };
+    let text = match response {
+        Ok(text) => text,
+        Err(error) => return model.show_message(Level::Bad, error.to_string()),
+    };
+    let page = match editing {
+        Editing::Service(before) if text != before.text => edit_service::page(Edited { text, ..before }),
+        Editing::Config(before) if text != before.text => {
+            edit_config::page(EditedConfig { text, ..before }, &model.cluster)
+        }
+        _ => return model.show_message(Level::Info, "the text is unchanged"),
+    };
+    super::open(model, page);
+}

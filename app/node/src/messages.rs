@@ -1,0 +1,124 @@
+//! Defines the messages about a node's state, in Docker's words with wardroom's command names.
+
+use crate::files::manifest::NodeRole;
+use crate::node_status::{MembershipState, NodeStatus};
+use crate::refusal::Refusal;
+
+pub const ALREADY: &str = "This node is already part of a swarm. Use \"wardroom swarm leave\" to leave this swarm and \
+                           join another one.";
+pub const NOT_PART: &str = "This node is not part of a swarm";
+pub const NOT_INITIALISED: &str = "This node is not a swarm manager. Use \"wardroom swarm init\" or \"wardroom swarm \
+                                   join\" to connect this node to swarm and try again.";
+pub const NOT_READY: &str = "This node is not a swarm manager. Manager is being prepared or has trouble connecting to \
+                             the cluster. If that lasts, the daemon's log says why.";
+pub const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster \
+    state. Please run this command on a manager node or promote the current node to a manager.";
+pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"wardroom \
+    swarm unlock\" to unlock it.";
+pub const NOT_LOCKED: &str = "swarm is not locked";
+pub const AUTOLOCK_OFF: &str = "this manager cannot be locked, because autolock is off: its keys are on its disk. Turn \
+                                it on first with \"wardroom swarm update --autolock=true\", and save the unlock key.";
+pub const LOCKED_LEAVE: &str = "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this \
+                                message.";
+pub const BROKEN_LEAVE: &str = "This manager does not run, and leaving erases its data, which may be the last copy. \
+    Read \"wardroom help recovery\" first, or use `--force` to ignore this message.";
+/// Prefix of errors for requests that need an unlocked manager.
+pub const UNLOCK_FIRST: &str = "This manager is locked. Unlock it first with \"wardroom swarm unlock\"";
+pub const ONLY_MANAGERS_LOCK: &str = "only managers can be locked: a worker has no encrypted data on its disk";
+pub const EXPIRED: &str = "Swarm certificates have expired. To replace them, leave the swarm and join again.";
+pub const JOIN_TIMED_OUT: &str = "Timeout was reached before node joined. The attempt to join the swarm will continue \
+    in the background. Use the \"wardroom swarm info\" command to see the current swarm \
+                                  status of your node.";
+
+const LEAVING: &str = "You are attempting to leave the swarm on a node that is participating as a manager. ";
+const LAST: &str = "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this \
+                    message. ";
+const CLOSING: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with \
+                       `--force-new-cluster`. Use `--force` to suppress this message.";
+
+/// Returns the error for a cluster command on a node where no manager answers.
+pub fn no_manager(local: &NodeStatus) -> Refusal {
+    match (&local.membership, local.role) {
+        (MembershipState::Changing(step), _) => {
+            Refusal::unreachable(format!("This node is {step}: try again in a moment."))
+        }
+        (MembershipState::Inactive, _) => Refusal::state(NOT_INITIALISED),
+        (MembershipState::Error(why), _) => Refusal::state(why.clone()),
+        (MembershipState::Locked, _) => Refusal::state(LOCKED),
+        (MembershipState::Active | MembershipState::Pending, Some(NodeRole::Worker)) => Refusal::state(WORKER),
+        (MembershipState::Active | MembershipState::Pending, _) => Refusal::state(NOT_READY),
+    }
+}
+
+/// How many managers this one can and cannot reach, itself included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Managers {
+    pub reachable: usize,
+    pub unreachable: usize,
+}
+
+/// Returns why a manager does not leave without `--force`. `managers` is `None` if this manager is not a voter.
+pub fn manager_leaves(managers: Option<Managers>) -> String {
+    let Some(Managers { reachable, unreachable }) = managers else {
+        return format!("{LEAVING}Doing so may lose the consensus of your cluster. {CLOSING}");
+    };
+    // Docker's rule: warn if the remaining managers are no more than half of all.
+    if reachable > unreachable + 2 {
+        return format!("{LEAVING}{CLOSING}");
+    }
+    if reachable == 1 && unreachable == 0 {
+        return format!("{LEAVING}{LAST}");
+    }
+    let left = reachable.saturating_sub(1);
+    let all = reachable + unreachable;
+    format!(
+        "{LEAVING}Removing this node leaves {left} managers out of {all}. Without a Raft quorum your swarm will be \
+         inaccessible. {CLOSING}"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn local(membership: MembershipState, role: Option<NodeRole>) -> NodeStatus {
+        NodeStatus { membership, role, ..NodeStatus::default() }
+    }
+
+    #[test]
+    fn every_state_without_a_manager_has_its_message() {
+        let answer = |membership, role| no_manager(&local(membership, role)).text;
+        assert!(answer(MembershipState::Inactive, None).contains("\"wardroom swarm init\" or \"wardroom swarm join\""));
+        assert_eq!(
+            answer(MembershipState::Changing("starting"), None),
+            "This node is starting: try again in a moment."
+        );
+        assert_eq!(answer(MembershipState::Active, Some(NodeRole::Worker)), WORKER);
+        assert_eq!(answer(MembershipState::Pending, Some(NodeRole::Worker)), WORKER);
+        assert_eq!(answer(MembershipState::Pending, Some(NodeRole::Manager)), NOT_READY);
+        assert_eq!(answer(MembershipState::Locked, Some(NodeRole::Manager)), LOCKED);
+        assert_eq!(answer(MembershipState::Error(EXPIRED.into()), Some(NodeRole::Worker)), EXPIRED);
+    }
+
+    #[test]
+    fn a_leaving_manager_gets_a_warning_about_the_consequences() {
+        let leave = |reachable, unreachable| manager_leaves(Some(Managers { reachable, unreachable }));
+        let closing = "The only way to restore a swarm that has lost consensus is to reinitialize it with \
+                       `--force-new-cluster`. Use `--force` to suppress this message.";
+        let last = leave(1, 0);
+        assert!(last.ends_with("Use `--force` to ignore this message. "), "{last}");
+        let two = leave(2, 0);
+        assert!(two.contains("leaves 1 managers out of 2. Without a Raft quorum"), "{two}");
+        assert!(leave(3, 1).contains("leaves 2 managers out of 4"));
+        for safe in [leave(3, 0), leave(5, 2)] {
+            assert_eq!(
+                safe,
+                format!(
+                    "You are attempting to leave the swarm on a node that is participating as a manager. {closing}"
+                )
+            );
+        }
+        let apart = manager_leaves(None);
+        assert!(apart.contains("may lose the consensus of your cluster. The only way"), "{apart}");
+    }
+}

@@ -1,0 +1,26 @@
+//! Parses and prints what describes a service: stack files, grants, ports and the values of settings.
+//!
+//! Nothing here does I/O. The caller provides the contents of files and the variables of the environment.
+//!
+//! | part | what it handles |
+//! |---|---|
+//! | [`compose`] | stack files and `.env` files |
+//! | [`setting_text`], [`executors`] | the values of a service's settings, and the executors that they apply to |
+//! | [`grant`], [`ports`], [`networks`], [`labels`] | the elements of a service's lists |
+//! | [`duration`], [`size`], [`csv_option`] | the syntax of single values |
+//! | [`enum_names`], [`config_name`], [`did_you_mean`] | names for people |
+#![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
+
+pub mod compose;
+pub mod config_name;
+pub mod csv_option;
+pub mod did_you_mean;
+pub mod duration;
+pub mod enum_names;
+pub mod executors;
+pub mod grant;
+pub mod labels;
+pub mod networks;
+pub mod ports;
+pub mod setting_text;
+pub mod size;

@@ -1,0 +1,197 @@
+//! Tests that a node's key changes its form without being lost, and without leaving a copy in clear.
+
+#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+use std::sync::{Arc, Mutex};
+
+use wardroom_keys::{Keyring, MemKeyStore, SealingRoot, SeededRandom, failpoint};
+
+use super::*;
+use crate::files::node_files::tests::files;
+use crate::identity::Role;
+
+/// A manager's keyring during a DEK rotation, with DEKs 1 and 2.
+fn keyring() -> Keyring {
+    let random = SeededRandom::new(1);
+    let mut keyring = Keyring::create(&random, "c1", "n1", &SealingRoot::generate(&random), 0);
+    keyring.set_autolock(true);
+    assert!(keyring.begin_dek_rotation(&random, 1, 0));
+    keyring
+}
+
+fn shared(keyring: Keyring) -> SharedKeyring {
+    SharedKeyring::new(keyring, Arc::new(MemKeyStore::default()))
+}
+
+/// Calls `work` with a key form that is sealed under the DEK of that epoch.
+fn sealed<T>(epoch: u32, work: impl FnOnce(&KeyStorage<'_>) -> T) -> T {
+    let dek = keyring().dek_of(epoch).unwrap();
+    work(&KeyStorage::Sealed(KeySeal { dek: &dek, cluster: "c1", node: "n1", random: &SeededRandom::new(9) }))
+}
+
+fn names(folder: &Path) -> Vec<String> {
+    let entries = fs::read_dir(folder).unwrap();
+    let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+/// Checks that no file of the folder contains one of these keys in clear, or its seed.
+fn assert_hidden(folder: &Path, numbers: &[i64]) {
+    for name in names(folder) {
+        let bytes = fs::read(folder.join(&name)).unwrap();
+        for number in numbers {
+            let key = files(*number).key;
+            let seed = &key.expose()[16..];
+            assert!(!bytes.windows(seed.len()).any(|window| window == seed), "{name}");
+        }
+    }
+}
+
+/// The number of the saved certificate, after checking that its key can be loaded.
+fn loaded(folder: &Path) -> i64 {
+    let loaded = NodeFiles::load(folder, Some(&shared(keyring()))).unwrap();
+    let number = (1..9).find(|number| files(*number).certificate_pem == loaded.certificate_pem);
+    let number = number.unwrap();
+    assert!(loaded.key.equals(files(number).key.expose()));
+    number
+}
+
+#[test]
+fn a_sealed_key_can_only_be_loaded_with_its_keyring() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    assert_eq!(names(folder), ["cert.pem", SEALED, "root.pem"]);
+    assert_hidden(folder, &[1]);
+    assert_eq!(loaded(folder), 1);
+    let error = NodeFiles::load(folder, None).err().unwrap();
+    assert!(matches!(error, FilesError::Sealed { .. }), "{error}");
+    let (identity, _) = NodeFiles::identity(folder).unwrap();
+    assert_eq!((identity.node_id.as_str(), identity.role), ("n1", Role::Manager));
+    let stranger = Keyring::create(&SeededRandom::new(5), "c1", "n1", &SealingRoot::generate(&SeededRandom::new(5)), 0);
+    let error = NodeFiles::load(folder, Some(&shared(stranger))).err().unwrap();
+    assert!(matches!(error, FilesError::Unseal { .. }), "{error}");
+}
+
+#[test]
+fn key_and_keyring_can_be_saved_separately_during_a_rotation() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
+    assert_eq!(node_key_epoch(&fs::read(folder.join(SEALED)).unwrap()), Some(2));
+    assert_eq!(loaded(folder), 1);
+    let mut finished = keyring();
+    assert!(finished.finish_dek_rotation(&SeededRandom::new(3)));
+    assert!(NodeFiles::load(folder, Some(&shared(finished))).is_ok());
+    assert_eq!(names(folder), ["cert.pem", SEALED, "root.pem"]);
+}
+
+#[test]
+fn a_key_once_stored_in_clear_is_noted_until_it_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    files(1).save(folder, &KeyStorage::Clear).unwrap();
+    assert!(!NodeFiles::was_exposed(folder).unwrap());
+    fs::hard_link(folder.join(CLEAR), folder.join("copy")).unwrap();
+    sealed(1, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
+    assert!(NodeFiles::was_exposed(folder).unwrap());
+    assert_hidden(folder, &[1]); // the hard link shows that the removed file was overwritten too
+    sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap();
+    assert!(NodeFiles::was_exposed(folder).unwrap(), "sealing it again changes nothing");
+    sealed(2, |rest| files(2).save(folder, rest)).unwrap();
+    assert!(!NodeFiles::was_exposed(folder).unwrap());
+    assert_eq!(loaded(folder), 2);
+    assert!(!folder.join(EXPOSED).exists(), "the note is removed with the key");
+}
+
+#[test]
+fn a_sealed_key_can_be_stored_in_clear_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    NodeFiles::rest_key(folder, &files(1).key, &KeyStorage::Clear).unwrap();
+    assert_eq!(names(folder), ["cert.pem", CLEAR, "root.pem"]);
+    assert!(NodeFiles::load(folder, None).is_ok());
+    assert!(!NodeFiles::was_exposed(folder).unwrap());
+}
+
+#[test]
+fn a_staged_key_is_sealed_and_noted_when_its_certificate_is_saved() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    NodeFiles::stage_key(folder, &files(1).key).unwrap();
+    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    assert_hidden(folder, &[1]);
+    assert!(NodeFiles::was_exposed(folder).unwrap());
+}
+
+#[test]
+fn an_incomplete_staged_key_is_ignored() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    sealed(1, |rest| files(1).save(folder, rest)).unwrap();
+    for half in [&b""[..], b"WRDNODEK", b"WRDNODEK\x01\x00\x01\x00\x00\x00half"] {
+        write_new(&waiting(folder, SEALED), half, 0o600).unwrap();
+        assert_eq!(loaded(folder), 1);
+    }
+}
+
+/// Copies of the folder after each step of `work`, and at the end.
+fn crashes(folder: &Path, work: impl FnOnce()) -> Vec<tempfile::TempDir> {
+    let copies = Arc::new(Mutex::new(Vec::new()));
+    let me = std::thread::current().id();
+    let from = folder.to_owned();
+    let into = Arc::clone(&copies);
+    let copy = move || {
+        if std::thread::current().id() == me {
+            let to = tempfile::tempdir().unwrap();
+            for name in names(&from) {
+                fs::copy(from.join(&name), to.path().join(&name)).unwrap();
+            }
+            into.lock().unwrap().push(to);
+        }
+    };
+    let armed = ["node-key.written", "node-key.renamed"].map(|point| failpoint::arm(point, copy.clone()));
+    work();
+    drop(armed);
+    copy();
+    std::mem::take(&mut *copies.lock().unwrap())
+}
+
+#[test]
+fn a_crash_at_any_step_leaves_a_matching_key_and_can_be_repaired() {
+    for what in ["locked", "unlocked", "renewed", "resealed"] {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        match what {
+            "locked" => files(1).save(folder, &KeyStorage::Clear).unwrap(),
+            _ => sealed(1, |rest| files(1).save(folder, rest)).unwrap(),
+        }
+        let copies = crashes(folder, || match what {
+            "locked" => sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
+            "unlocked" => NodeFiles::rest_key(folder, &files(1).key, &KeyStorage::Clear).unwrap(),
+            "renewed" => sealed(1, |rest| files(2).save(folder, rest)).unwrap(),
+            _ => sealed(2, |rest| NodeFiles::rest_key(folder, &files(1).key, rest)).unwrap(),
+        });
+        assert_eq!(copies.len(), 3, "{what}");
+        for (step, copy) in copies.iter().enumerate() {
+            let copy = copy.path();
+            let number = loaded(copy);
+            assert!(number == 1 || what == "renewed", "{what} {step}");
+            if what == "renewed" || what == "resealed" {
+                assert_hidden(copy, &[1, 2]);
+            }
+            // The next start finishes the change.
+            let key = files(number).key;
+            sealed(2, |rest| NodeFiles::rest_key(copy, &key, rest)).unwrap();
+            assert_eq!(loaded(copy), number, "{what} {step}");
+            assert_hidden(copy, &[1, 2]);
+            let exposed = what == "locked" || what == "unlocked"; // the key was in clear on the disk
+            assert_eq!(NodeFiles::was_exposed(copy).unwrap(), exposed, "{what} {step}");
+            NodeFiles::rest_key(copy, &key, &KeyStorage::Clear).unwrap();
+            assert!(NodeFiles::load(copy, None).unwrap().key.equals(key.expose()), "{what} {step}");
+        }
+    }
+}

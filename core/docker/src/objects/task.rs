@@ -1,0 +1,66 @@
+//! A task of a Docker Swarm.
+
+use serde::Deserialize;
+use wardroom_engine::json::Time;
+use wardroom_engine::objects::ObjectVersion;
+
+use super::TaskSpec;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Task {
+    #[serde(rename = "ID")]
+    pub(crate) id: String,
+    pub(crate) version: ObjectVersion,
+    pub(crate) created_at: Time,
+    #[serde(rename = "ServiceID")]
+    pub(crate) service_id: String,
+    #[serde(rename = "NodeID")]
+    pub(crate) node_id: String,
+    /// `None` for a task of a global service, and for the first one of a job.
+    pub(crate) slot: Option<u32>,
+    pub(crate) spec: TaskSpec,
+    pub(crate) status: TaskStatus,
+    pub(crate) desired_state: String,
+}
+
+impl Task {
+    /// Whether the task has that Docker secret or config.
+    pub(crate) fn has_version(&self, id: &str) -> bool {
+        self.spec.container_spec.references().any(|reference| reference.version_id() == id)
+    }
+
+    pub(crate) fn has_container(&self) -> bool {
+        matches!(self.status.state.as_str(), "starting" | "running")
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.status.state.as_str(), "failed" | "rejected")
+    }
+
+    pub(crate) fn should_run(&self) -> bool {
+        self.desired_state == "running"
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct TaskStatus {
+    /// When the task has entered its state.
+    pub(crate) timestamp: Time,
+    pub(crate) state: String,
+    pub(crate) message: String,
+    #[serde(rename = "Err")]
+    pub(crate) error: String,
+    pub(crate) container_status: ContainerStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct ContainerStatus {
+    #[serde(rename = "ContainerID")]
+    pub(crate) container_id: String,
+    #[serde(rename = "PID")]
+    pub(crate) pid: u32,
+    pub(crate) exit_code: i32,
+}

@@ -1,0 +1,127 @@
+//! Docker's own objects of one read, and the questions that are asked of them.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::v1::AuditRecord;
+
+use super::versions::{VersionedSecret, group};
+use crate::names::CONFIG;
+use crate::objects::{Node, Secret, Service, Swarm, Task};
+use crate::rotation_journal::{HEARTBEAT_TIMEOUT_MS, Journal};
+
+/// How long a new task must run before it counts, unless its service says otherwise.
+const DEFAULT_MONITOR_MS: i64 = 5_000;
+
+#[derive(Default)]
+pub(crate) struct EngineObjects {
+    pub(crate) swarm: Swarm,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) services: Vec<Service>,
+    pub(crate) tasks: Vec<Task>,
+    pub(crate) secrets: Vec<Secret>,
+    pub(crate) configs: Vec<Secret>,
+    /// The changes that wardroom has made, oldest first.
+    pub(crate) audit_records: Vec<AuditRecord>,
+    /// The engine's time, which may differ from the local one.
+    pub(crate) now_ms: i64,
+}
+
+/// The numbers of one service's tasks.
+pub(crate) struct TaskCounts {
+    pub(crate) wanted: u32,
+    pub(crate) running: u32,
+    /// Those that have run for the service's monitor time.
+    pub(crate) settled: u32,
+}
+
+impl EngineObjects {
+    /// All secrets and configs, by name.
+    pub(crate) fn versioned_secrets(&self) -> BTreeMap<String, VersionedSecret> {
+        let mut all = group(&self.secrets, "");
+        all.extend(group(&self.configs, CONFIG));
+        all
+    }
+
+    /// Docker's own secrets and configs, each of which is one version.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Secret> {
+        self.secrets.iter().chain(&self.configs)
+    }
+
+    pub(crate) fn service(&self, id: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.id == id)
+    }
+
+    pub(crate) fn tasks_of(&self, service: &str) -> impl Iterator<Item = &Task> + Clone {
+        self.tasks.iter().filter(move |task| task.service_id == service)
+    }
+
+    /// `None` if the task's node was removed.
+    pub(crate) fn node_of(&self, task: &Task) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.id == task.node_id)
+    }
+
+    /// The hostname of a task's node. `None` if the node was removed.
+    pub(crate) fn host(&self, task: &Task) -> Option<&str> {
+        self.node_of(task).map(|node| node.description.hostname.as_str())
+    }
+
+    /// With a `version`, only tasks that have it count as running or settled.
+    pub(crate) fn task_counts(&self, service: &str, version: Option<&str>) -> TaskCounts {
+        let spec = self.service(service).map(|service| &service.spec);
+        let wanted = self.tasks_of(service).filter(|task| task.should_run());
+        let has_version = |task: &Task| version.is_none_or(|version| task.has_version(version));
+        let running = wanted.clone().filter(|task| task.status.state == "running" && has_version(task));
+        let monitor_ms = match spec.and_then(|spec| spec.update_config.as_ref()).map(|config| config.monitor.as_ms()) {
+            None | Some(0) => DEFAULT_MONITOR_MS,
+            Some(monitor_ms) => i64::try_from(monitor_ms).unwrap_or(i64::MAX),
+        };
+        let settled = running.clone().filter(|task| self.now_ms - task.status.timestamp.unix_ms >= monitor_ms);
+        TaskCounts {
+            wanted: spec.and_then(|spec| spec.mode.replicas()).unwrap_or_else(|| count(wanted)),
+            running: count(running),
+            settled: count(settled),
+        }
+    }
+
+    /// When the rotation's journal was last written.
+    pub(crate) fn last_heartbeat_ms(&self, rotation: &str) -> Option<i64> {
+        let has_journal = |version: &&Secret| Journal::of(&version.spec.labels).is_some_and(|own| own.id == rotation);
+        self.versions().find(has_journal).map(|version| version.updated_at.unix_ms)
+    }
+
+    /// Whether another program has shown lately that it runs the rotation.
+    pub(crate) fn is_run_elsewhere(&self, rotation: &str) -> bool {
+        self.last_heartbeat_ms(rotation)
+            .is_some_and(|last_ms| self.now_ms.saturating_sub(last_ms) < HEARTBEAT_TIMEOUT_MS)
+    }
+}
+
+pub(super) fn count(items: impl Iterator) -> u32 {
+    u32::try_from(items.count()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::rotation_journal::{LABEL, Phase};
+    use crate::tests::list;
+
+    #[test]
+    fn a_rotation_is_run_elsewhere_while_its_journal_is_written() {
+        let journal = crate::tests::journal(Phase::Rolling);
+        let at = |now_ms| EngineObjects {
+            secrets: list(&[json!({
+                "ID": "new", "UpdatedAt": "2020-01-01T00:00:00.5Z", "Spec": { "Labels": { LABEL: journal.text() } },
+            })]),
+            now_ms,
+            ..EngineObjects::default()
+        };
+        let written_ms = 1_577_836_800_500;
+        assert!(at(written_ms - 3_000).is_run_elsewhere("r1"), "the clocks may differ");
+        assert!(at(written_ms + 10_000).is_run_elsewhere("r1"));
+        assert!(!at(written_ms + 10_000).is_run_elsewhere("r2"));
+        assert!(!at(written_ms + 20_000).is_run_elsewhere("r1"));
+    }
+}

@@ -1,0 +1,25 @@
+//! The client of a Docker Engine, and the settings of a service in Docker's JSON. Workers, the command line and the
+//! adapter of Docker Swarm share it.
+//!
+//! - `address` finds an engine as Docker's own client does, `client` sends requests to it, and `api_version` chooses
+//!   their version.
+//! - [`json`] reads Docker's JSON into structs, and [`objects`] has those that several crates read.
+//! - `program_output` reads the output of a container.
+//! - [`settings`] lists each setting of a service, for options, stack files and Docker's JSON.
+
+mod address;
+mod api_version;
+mod client;
+mod error;
+pub mod json;
+#[cfg(test)]
+mod mock_engine;
+pub mod objects;
+mod program_output;
+pub mod settings;
+
+pub use address::AddressError;
+pub use client::{Editable, Engine, Headers, UNLOCK_KEY, escaped, filters, upgrade};
+pub use error::{EngineError, OUTDATED};
+pub use hyper::Method;
+pub use program_output::{FRAME_HEADER_BYTES, ProgramOutput};

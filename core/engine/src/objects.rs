@@ -1,0 +1,55 @@
+//! The answers of an engine that more than one crate reads. See [`crate::json`] for the rules of these structs.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+pub type Labels = BTreeMap<String, String>;
+
+/// The answer to `GET /info`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Info {
+    #[serde(rename = "ID")]
+    pub id: Option<String>,
+    /// Each as `NAME=VALUE`.
+    pub labels: Vec<String>,
+    /// Each as `name=NAME`, with more settings after commas.
+    pub security_options: Vec<String>,
+    pub docker_root_dir: String,
+    pub swarm: SwarmInfo,
+}
+
+/// The engine's place in a Docker Swarm.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct SwarmInfo {
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    pub local_node_state: String,
+    /// Whether the node is a manager.
+    pub control_available: bool,
+}
+
+/// A container, image or network in a list. Only a network has a name.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Summary {
+    pub id: String,
+    pub name: String,
+    pub labels: Labels,
+}
+
+/// The answer to the creation of a container, an image or an `exec`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Created {
+    pub id: String,
+}
+
+/// The version of an object of a swarm, which a change has to name.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ObjectVersion {
+    pub index: u64,
+}

@@ -1,0 +1,216 @@
+//! The settings that only a container has: its log driver, limits, privileges and namespaces.
+
+use super::{options, tuning};
+use crate::settings::{Form, Setting};
+
+pub(super) const ROWS: &[Setting] = &[
+    Setting {
+        key: "logging.driver",
+        option: "log-driver",
+        value: "DRIVER",
+        help: "Set the engine's log driver, e.g. json-file",
+        field: "/TaskTemplate/LogDriver/Name",
+        container: "/HostConfig/LogConfig/Type",
+        ..Setting::new(Form::Text(|it| &mut options(it).log_driver))
+    },
+    Setting {
+        key: "logging.options",
+        option: "log-opt",
+        value: "NAME=VALUE",
+        help: "Set a log driver option",
+        field: "/TaskTemplate/LogDriver/Options",
+        container: "/HostConfig/LogConfig/Config",
+        ..Setting::new(Form::LogOptions(|it| &mut options(it).log_options))
+    },
+    Setting {
+        key: "cpus",
+        option: "limit-cpu",
+        value: "N",
+        help: "Limit the CPUs of a task, e.g. 0.5",
+        field: "/TaskTemplate/Resources/Limits/NanoCPUs",
+        container: "/HostConfig/NanoCpus",
+        ..Setting::new(Form::Cpus(|it| &mut options(it).nano_cpus))
+    },
+    Setting {
+        key: "mem_limit",
+        option: "limit-memory",
+        value: "SIZE",
+        help: "Limit the memory of a task, e.g. 512M",
+        field: "/TaskTemplate/Resources/Limits/MemoryBytes",
+        container: "/HostConfig/Memory",
+        ..Setting::new(Form::Bytes(|it| &mut options(it).memory_bytes))
+    },
+    Setting {
+        key: "pids_limit",
+        option: "limit-pids",
+        value: "N",
+        help: "Limit the number of processes of a task",
+        field: "/TaskTemplate/Resources/Limits/Pids",
+        container: "/HostConfig/PidsLimit",
+        ..Setting::new(Form::Number(|it| &mut options(it).pids, &(-1..=i64::MAX)))
+    },
+    Setting {
+        key: "mem_reservation",
+        option: "reserve-memory",
+        value: "SIZE",
+        help: "Memory that is reserved for a task",
+        field: "/TaskTemplate/Resources/Reservations/MemoryBytes",
+        container: "/HostConfig/MemoryReservation",
+        ..Setting::new(Form::Bytes(|it| &mut options(it).memory_reserved_bytes))
+    },
+    Setting {
+        key: "oom_score_adj",
+        option: "oom-score-adj",
+        value: "N",
+        help: "Prefer (1000) or spare (-1000) a task when memory runs out",
+        field: container_spec!("OomScoreAdj"),
+        container: "/HostConfig/OomScoreAdj",
+        ..Setting::new(Form::Number(|it| tuning(it, "oom_score_adj"), &(-1000..=1000)))
+    },
+    Setting {
+        key: "cpu_shares",
+        option: "cpu-shares",
+        value: "N",
+        help: "Set the share of a task when processors are scarce (default 1024)",
+        container: "/HostConfig/CpuShares",
+        ..Setting::new(Form::Number(|it| tuning(it, "cpu_shares"), &(0..=262_144)))
+    },
+    Setting {
+        key: "cap_add",
+        option: "cap-add",
+        value: "CAP",
+        help: "Add a Linux capability",
+        field: container_spec!("CapabilityAdd"),
+        container: "/HostConfig/CapAdd",
+        ..Setting::new(Form::Either(|it| &mut options(it).cap_add, |it| &mut options(it).cap_drop))
+    },
+    Setting {
+        key: "cap_drop",
+        option: "cap-drop",
+        value: "CAP",
+        help: "Drop a Linux capability",
+        field: container_spec!("CapabilityDrop"),
+        container: "/HostConfig/CapDrop",
+        ..Setting::new(Form::Either(|it| &mut options(it).cap_drop, |it| &mut options(it).cap_add))
+    },
+    Setting {
+        key: "dns",
+        option: "dns",
+        value: "ADDRESS",
+        help: "DNS server of the containers",
+        field: container_spec!("DNSConfig/Nameservers"),
+        container: "/HostConfig/Dns",
+        ..Setting::new(Form::Texts(|it| &mut options(it).dns))
+    },
+    Setting {
+        key: "dns_opt",
+        option: "dns-option",
+        value: "OPTION",
+        help: "Set a DNS option",
+        field: container_spec!("DNSConfig/Options"),
+        container: "/HostConfig/DnsOptions",
+        ..Setting::new(Form::Texts(|it| &mut options(it).dns_options))
+    },
+    Setting {
+        key: "dns_search",
+        option: "dns-search",
+        value: "DOMAIN",
+        help: "DNS search domain",
+        field: container_spec!("DNSConfig/Search"),
+        container: "/HostConfig/DnsSearch",
+        ..Setting::new(Form::Texts(|it| &mut options(it).dns_search))
+    },
+    Setting {
+        key: "extra_hosts",
+        option: "host-add",
+        value: "NAME:ADDRESS",
+        help: "Add an entry to /etc/hosts",
+        field: container_spec!("Hosts"),
+        container: "/HostConfig/ExtraHosts",
+        ..Setting::new(Form::Hosts(|it| &mut options(it).hosts))
+    },
+    Setting {
+        key: "sysctls",
+        option: "sysctl",
+        value: "NAME=VALUE",
+        help: "Set a kernel parameter (sysctl)",
+        field: container_spec!("Sysctls"),
+        container: "/HostConfig/Sysctls",
+        ..Setting::new(Form::Pairs(|it| &mut options(it).sysctls))
+    },
+    Setting {
+        key: "ulimits",
+        option: "ulimit",
+        value: "NAME=SOFT[:HARD]",
+        help: "Set a ulimit, e.g. nofile=1024:4096",
+        field: container_spec!("Ulimits"),
+        container: "/HostConfig/Ulimits",
+        ..Setting::new(Form::Ulimits(|it| &mut options(it).ulimits))
+    },
+    Setting {
+        key: "tty",
+        option: "tty",
+        value: "BOOL",
+        help: "Allocate a terminal",
+        field: container_spec!("TTY"),
+        container: "/Tty",
+        ..Setting::new(Form::Switch(|it| &mut options(it).tty))
+    },
+    Setting {
+        key: "stdin_open",
+        field: container_spec!("OpenStdin"),
+        container: "/OpenStdin",
+        ..Setting::new(Form::Switch(|it| &mut options(it).stdin))
+    },
+    Setting {
+        key: "cgroup_parent",
+        container: "/HostConfig/CgroupParent",
+        ..Setting::new(Form::Text(|it| &mut options(it).cgroup_parent))
+    },
+    Setting {
+        key: "devices",
+        container: "/HostConfig/Devices",
+        ..Setting::new(Form::Devices(|it| &mut options(it).devices))
+    },
+    Setting {
+        key: "domainname",
+        container: "/Domainname",
+        ..Setting::new(Form::Text(|it| &mut options(it).domainname))
+    },
+    Setting {
+        key: "ipc",
+        container: "/HostConfig/IpcMode",
+        ..Setting::new(Form::Text(|it| &mut options(it).ipc_mode))
+    },
+    Setting {
+        key: "pid",
+        container: "/HostConfig/PidMode",
+        ..Setting::new(Form::Text(|it| &mut options(it).pid_mode))
+    },
+    Setting { key: "platform", ..Setting::new(Form::Text(|it| &mut options(it).platform)) },
+    Setting {
+        key: "privileged",
+        container: "/HostConfig/Privileged",
+        ..Setting::new(Form::Switch(|it| &mut options(it).privileged))
+    },
+    Setting {
+        key: "runtime",
+        container: "/HostConfig/Runtime",
+        ..Setting::new(Form::Text(|it| &mut options(it).runtime))
+    },
+    Setting {
+        key: "security_opt",
+        container: "/HostConfig/SecurityOpt",
+        ..Setting::new(Form::Texts(|it| &mut options(it).security))
+    },
+    Setting {
+        key: "shm_size",
+        container: "/HostConfig/ShmSize",
+        ..Setting::new(Form::Bytes(|it| &mut options(it).shm_bytes))
+    },
+    Setting {
+        key: "userns_mode",
+        container: "/HostConfig/UsernsMode",
+        ..Setting::new(Form::Text(|it| &mut options(it).userns_mode))
+    },
+];

@@ -1,0 +1,183 @@
+//! The settings below `deploy` in a stack file: the number and placement of tasks, restarts, updates and rollbacks.
+
+use wardroom_api::v1::{FailureAction, RestartCondition, RollOrder};
+use wardroom_api::{Word, Words};
+
+use super::{restart, rollback, update};
+use crate::settings::{Form, Setting};
+
+/// A failed rollback is not rolled back itself. It pauses, as in Docker.
+const AFTER_ROLLBACK: Words = &[
+    ("pause", FailureAction::Pause as i32),
+    ("continue", FailureAction::Continue as i32),
+    ("rollback", FailureAction::Pause as i32),
+];
+
+pub(super) const ROWS: &[Setting] = &[
+    Setting {
+        key: "deploy.mode",
+        option: "mode",
+        value: "MODE",
+        help: "Run tasks on all workers (global), or to completion (job)",
+        ..Setting::new(Form::Mode(|it| it))
+    },
+    Setting {
+        key: "deploy.replicas",
+        option: "replicas",
+        value: "R",
+        help: "Set the number of tasks",
+        ..Setting::new(Form::Count(|it| &mut it.replicas))
+    },
+    Setting {
+        key: "deploy.labels",
+        option: "label",
+        value: "k=v",
+        help: "Set a label",
+        field: "/Labels",
+        ..Setting::new(Form::Labels(|it| &mut it.labels))
+    },
+    Setting {
+        key: "deploy.placement.constraints",
+        option: "constraint",
+        value: "KEY==VALUE",
+        help: "Limit the nodes, e.g. node.role==worker",
+        field: "/TaskTemplate/Placement/Constraints",
+        ..Setting::new(Form::Constraints(|it| &mut it.constraints))
+    },
+    Setting {
+        key: "deploy.placement.max_replicas_per_node",
+        option: "replicas-max-per-node",
+        value: "N",
+        help: "Limit the number of tasks on one node; 0 for no limit",
+        field: "/TaskTemplate/Placement/MaxReplicas",
+        ..Setting::new(Form::Count(|it| &mut it.max_per_node))
+    },
+    Setting {
+        key: "deploy.restart_policy.condition",
+        option: "restart-condition",
+        value: "WHEN",
+        help: "Set when an ended task is restarted (default any)",
+        field: "/TaskTemplate/RestartPolicy/Condition",
+        ..Setting::new(Form::Choice(|it| &mut restart(it).condition, RestartCondition::WORDS))
+    },
+    Setting {
+        key: "deploy.restart_policy.delay",
+        option: "restart-delay",
+        value: "DURATION",
+        help: "Set the delay before a restart; doubles on failures (default 5s)",
+        field: "/TaskTemplate/RestartPolicy/Delay",
+        ..Setting::new(Form::Span(|it| &mut restart(it).delay_ms))
+    },
+    Setting {
+        key: "deploy.restart_policy.max_attempts",
+        option: "restart-max-attempts",
+        value: "N",
+        help: "Limit the restarts of a task within the window; 0 for no limit",
+        field: "/TaskTemplate/RestartPolicy/MaxAttempts",
+        ..Setting::new(Form::Attempts(|it| &mut restart(it).max_attempts))
+    },
+    Setting {
+        key: "deploy.restart_policy.window",
+        option: "restart-window",
+        value: "DURATION",
+        help: "Set the time in which restarts are counted",
+        field: "/TaskTemplate/RestartPolicy/Window",
+        ..Setting::new(Form::Span(|it| &mut restart(it).window_ms))
+    },
+    Setting {
+        key: "deploy.update_config.parallelism",
+        option: "update-parallelism",
+        value: "N",
+        help: "Set how many tasks are updated at once; 0 for all (default 1)",
+        field: "/UpdateConfig/Parallelism",
+        ..Setting::new(Form::Count(|it| &mut update(it).parallelism))
+    },
+    Setting {
+        key: "deploy.update_config.delay",
+        option: "update-delay",
+        value: "DURATION",
+        help: "Set the delay between two batches of an update",
+        field: "/UpdateConfig/Delay",
+        ..Setting::new(Form::Span(|it| &mut update(it).delay_ms))
+    },
+    Setting {
+        key: "deploy.update_config.failure_action",
+        option: "update-failure-action",
+        value: "ACTION",
+        help: "Set what a failed update does (default pause)",
+        field: "/UpdateConfig/FailureAction",
+        ..Setting::new(Form::Choice(|it| &mut update(it).on_failure, FailureAction::WORDS))
+    },
+    Setting {
+        key: "deploy.update_config.monitor",
+        option: "update-monitor",
+        value: "DURATION",
+        help: "Set how long an updated task is monitored (default 5s)",
+        field: "/UpdateConfig/Monitor",
+        ..Setting::new(Form::Span(|it| &mut update(it).monitor_ms))
+    },
+    Setting {
+        key: "deploy.update_config.max_failure_ratio",
+        option: "update-max-failure-ratio",
+        value: "RATIO",
+        help: "Set the ratio of updated tasks that may fail, e.g. 0.2",
+        field: "/UpdateConfig/MaxFailureRatio",
+        ..Setting::new(Form::Ratio(|it| &mut update(it).max_failure_ppm))
+    },
+    Setting {
+        key: "deploy.update_config.order",
+        option: "update-order",
+        value: "ORDER",
+        help: "Set which task changes first in an update (default stop-first)",
+        field: "/UpdateConfig/Order",
+        ..Setting::new(Form::Choice(|it| &mut update(it).order, RollOrder::WORDS))
+    },
+    Setting {
+        key: "deploy.rollback_config.parallelism",
+        option: "rollback-parallelism",
+        value: "N",
+        help: "Set how many tasks are rolled back at once; 0 for all (default 1)",
+        field: "/RollbackConfig/Parallelism",
+        ..Setting::new(Form::Count(|it| &mut rollback(it).parallelism))
+    },
+    Setting {
+        key: "deploy.rollback_config.delay",
+        option: "rollback-delay",
+        value: "DURATION",
+        help: "Set the delay between two batches of a rollback",
+        field: "/RollbackConfig/Delay",
+        ..Setting::new(Form::Span(|it| &mut rollback(it).delay_ms))
+    },
+    Setting {
+        key: "deploy.rollback_config.failure_action",
+        option: "rollback-failure-action",
+        value: "ACTION",
+        help: "Set what a failed rollback does (default pause)",
+        field: "/RollbackConfig/FailureAction",
+        ..Setting::new(Form::Choice(|it| &mut rollback(it).on_failure, AFTER_ROLLBACK))
+    },
+    Setting {
+        key: "deploy.rollback_config.monitor",
+        option: "rollback-monitor",
+        value: "DURATION",
+        help: "Set how long a rolled-back task is monitored (default 5s)",
+        field: "/RollbackConfig/Monitor",
+        ..Setting::new(Form::Span(|it| &mut rollback(it).monitor_ms))
+    },
+    Setting {
+        key: "deploy.rollback_config.max_failure_ratio",
+        option: "rollback-max-failure-ratio",
+        value: "RATIO",
+        help: "Set the ratio of rolled-back tasks that may fail, e.g. 0.2",
+        field: "/RollbackConfig/MaxFailureRatio",
+        ..Setting::new(Form::Ratio(|it| &mut rollback(it).max_failure_ppm))
+    },
+    Setting {
+        key: "deploy.rollback_config.order",
+        option: "rollback-order",
+        value: "ORDER",
+        help: "Set which task changes first in a rollback (default stop-first)",
+        field: "/RollbackConfig/Order",
+        ..Setting::new(Form::Choice(|it| &mut rollback(it).order, RollOrder::WORDS))
+    },
+];

@@ -1,0 +1,212 @@
+//! The settings of a task's program: its command, files, user and health check.
+
+use super::{health, run};
+use crate::settings::{Form, Part, Setting};
+
+pub(super) const ROWS: &[Setting] = &[
+    Setting {
+        key: "image",
+        field: container_spec!("Image"),
+        container: "/Image",
+        ..Setting::new(Form::Text(|it| &mut run(it).image))
+    },
+    Setting {
+        key: "entrypoint",
+        option: "entrypoint",
+        value: "COMMAND",
+        help: "Replace the entrypoint of the image",
+        field: container_spec!("Command"),
+        container: "/Entrypoint",
+        ..Setting::new(Form::Command(|it| &mut run(it).entrypoint))
+    },
+    Setting {
+        key: "command",
+        field: container_spec!("Args"),
+        container: "/Cmd",
+        ..Setting::new(Form::Command(|it| &mut run(it).command))
+    },
+    Setting {
+        key: "secrets",
+        option: "secret",
+        value: "SPEC",
+        help: "Grant a secret: NAME or source=,target=,mode=,on-change=",
+        ..Setting::new(Form::Part(Part::Secrets))
+    },
+    Setting {
+        key: "configs",
+        option: "config",
+        value: "SPEC",
+        help: "Grant a config, as --secret does, with a target below /",
+        ..Setting::new(Form::Part(Part::Configs))
+    },
+    Setting {
+        key: "environment",
+        option: "env",
+        value: "NAME=VALUE",
+        help: "Set a variable; NAME alone copies its value from here",
+        field: container_spec!("Env"),
+        container: "/Env",
+        ..Setting::new(Form::Environment(|it| &mut run(it).env))
+    },
+    Setting {
+        key: "networks",
+        option: "network",
+        value: "NAME",
+        help: "Attach a network: NAME or name=NAME,alias=OTHER",
+        ..Setting::new(Form::Part(Part::Networks))
+    },
+    Setting {
+        key: "volumes",
+        option: "mount",
+        value: "MOUNT",
+        help: "Mount type=bind|volume|tmpfs,source=,target=,readonly",
+        ..Setting::new(Form::Part(Part::Mounts))
+    },
+    Setting {
+        key: "ports",
+        option: "publish",
+        value: "PORT",
+        help: "Publish a port: TARGET or PUBLISHED:TARGET, e.g. 8080:80",
+        ..Setting::new(Form::Part(Part::Ports))
+    },
+    Setting {
+        key: "user",
+        option: "user",
+        value: "USER",
+        help: "Set the user and group, by name or number: user or user:group",
+        field: container_spec!("User"),
+        container: "/User",
+        ..Setting::new(Form::Text(|it| &mut run(it).user))
+    },
+    Setting {
+        key: "group_add",
+        option: "group",
+        value: "GROUP",
+        help: "Add a group to the user, by name or number",
+        field: container_spec!("Groups"),
+        container: "/HostConfig/GroupAdd",
+        ..Setting::new(Form::Texts(|it| &mut run(it).groups))
+    },
+    Setting {
+        key: "working_dir",
+        option: "workdir",
+        value: "DIR",
+        help: "Set the working directory",
+        field: container_spec!("Dir"),
+        container: "/WorkingDir",
+        ..Setting::new(Form::Text(|it| &mut run(it).dir))
+    },
+    Setting {
+        key: "hostname",
+        option: "hostname",
+        value: "NAME",
+        help: "Set the hostname of the containers",
+        field: container_spec!("Hostname"),
+        container: "/Hostname",
+        ..Setting::new(Form::Text(|it| &mut run(it).hostname))
+    },
+    Setting {
+        key: "init",
+        option: "init",
+        value: "BOOL",
+        help: "Run an init process that forwards signals and reaps processes",
+        field: container_spec!("Init"),
+        container: "/HostConfig/Init",
+        ..Setting::new(Form::Switch(|it| &mut run(it).init))
+    },
+    Setting {
+        key: "read_only",
+        option: "read-only",
+        value: "BOOL",
+        help: "Mount the container's root file system as read-only",
+        field: container_spec!("ReadOnly"),
+        container: "/HostConfig/ReadonlyRootfs",
+        ..Setting::new(Form::Switch(|it| &mut run(it).read_only))
+    },
+    Setting {
+        key: "labels",
+        option: "container-label",
+        value: "k=v",
+        help: "Set a container label",
+        field: container_spec!("Labels"),
+        ..Setting::new(Form::Labels(|it| &mut run(it).container_labels))
+    },
+    Setting {
+        key: "stop_signal",
+        option: "stop-signal",
+        value: "SIGNAL",
+        help: "Set the signal that stops a task, e.g. SIGINT",
+        field: container_spec!("StopSignal"),
+        container: "/StopSignal",
+        ..Setting::new(Form::Signal(|it| &mut run(it).stop_signal))
+    },
+    Setting {
+        key: "stop_grace_period",
+        option: "stop-grace-period",
+        value: "DURATION",
+        help: "Set the time to wait before a task is killed (default 10s)",
+        field: container_spec!("StopGracePeriod"),
+        ..Setting::new(Form::OptionalSpan(|it| &mut run(it).stop_grace_ms))
+    },
+    Setting {
+        key: "healthcheck.disable",
+        option: "no-healthcheck",
+        value: "BOOL",
+        help: "Disable health checks, including the image's own",
+        ..Setting::new(Form::NoHealthCheck(|it| &mut run(it).health))
+    },
+    Setting {
+        key: "healthcheck.test",
+        option: "health-cmd",
+        value: "COMMAND",
+        help: "Set the command that checks the health of a task",
+        field: container_spec!("Healthcheck/Test"),
+        container: "/Healthcheck/Test",
+        ..Setting::new(Form::Test(|it| &mut health(it).test))
+    },
+    Setting {
+        key: "healthcheck.interval",
+        option: "health-interval",
+        value: "DURATION",
+        help: "Set the time between health checks (default 30s)",
+        field: container_spec!("Healthcheck/Interval"),
+        container: "/Healthcheck/Interval",
+        ..Setting::new(Form::Span(|it| &mut health(it).interval_ms))
+    },
+    Setting {
+        key: "healthcheck.timeout",
+        option: "health-timeout",
+        value: "DURATION",
+        help: "Set the timeout of a health check (default 30s)",
+        field: container_spec!("Healthcheck/Timeout"),
+        container: "/Healthcheck/Timeout",
+        ..Setting::new(Form::Span(|it| &mut health(it).timeout_ms))
+    },
+    Setting {
+        key: "healthcheck.start_period",
+        option: "health-start-period",
+        value: "DURATION",
+        help: "Ignore failed checks for this time after the start",
+        field: container_spec!("Healthcheck/StartPeriod"),
+        container: "/Healthcheck/StartPeriod",
+        ..Setting::new(Form::Span(|it| &mut health(it).start_period_ms))
+    },
+    Setting {
+        key: "healthcheck.start_interval",
+        option: "health-start-interval",
+        value: "DURATION",
+        help: "Set the time between checks in the start period",
+        field: container_spec!("Healthcheck/StartInterval"),
+        container: "/Healthcheck/StartInterval",
+        ..Setting::new(Form::Span(|it| &mut health(it).start_interval_ms))
+    },
+    Setting {
+        key: "healthcheck.retries",
+        option: "health-retries",
+        value: "N",
+        help: "Set the failed checks before a task is unhealthy (default 3)",
+        field: container_spec!("Healthcheck/Retries"),
+        container: "/Healthcheck/Retries",
+        ..Setting::new(Form::Count(|it| &mut health(it).retries))
+    },
+];

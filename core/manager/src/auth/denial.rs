@@ -1,0 +1,36 @@
+//! Defines why the access rules refuse a call.
+
+/// Why a caller may not make a call. The caller gets the text, and the audit chain records it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Denial {
+    #[error("Permission denied: no rule allows {method}")]
+    NoRule { method: String },
+    #[error("Permission denied: {caller} may not {action}; {requirement}")]
+    WrongRole { caller: String, action: String, requirement: &'static str },
+    /// An operator would run a program on a manager, which only administrators may.
+    #[error("{0}; or an admin allows it with `wardroom swarm update --operators-on-managers`")]
+    OperatorOnManager(#[source] Box<Denial>),
+    #[error("Permission denied: {member} may not {action}: {reason}")]
+    OutsideTeam { member: String, action: String, reason: String },
+    #[error(
+        "Permission denied: Unix user {user} has no role in this cluster; an admin gives one with `wardroom operator \
+         add NAME --role viewer --unix-user USER`"
+    )]
+    UnixUserWithoutRole { user: String },
+    #[error("Permission denied: manager {id} is not listed here and may not forward calls")]
+    UnlistedForwarder { id: String },
+    #[error("Permission denied: operator {name} was removed or renewed")]
+    OperatorRemoved { name: String },
+    #[error("Permission denied: node {id} was removed from swarm")]
+    NodeRemoved { id: String },
+}
+
+impl Denial {
+    /// Adds a remark to the reason for which a team's member is denied.
+    pub(crate) fn and(mut self, remark: &str) -> Self {
+        if let Self::OutsideTeam { reason, .. } = &mut self {
+            *reason = format!("{reason}; {remark}");
+        }
+        self
+    }
+}

@@ -1,0 +1,119 @@
+//! Groups the handles and the tables that the parts of a manager share. All of them are cheap to clone.
+//!
+//! A table belongs here if more than one part uses it. This folder imports none of those parts.
+
+pub(crate) mod denied_calls;
+pub(crate) mod logs;
+pub(crate) mod sessions;
+pub(crate) mod source_statuses;
+pub(crate) mod wakeups;
+
+use std::sync::Arc;
+
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use wardroom_ca::{Clock, NodeTls};
+use wardroom_keys::{Random, SharedKeyring};
+use wardroom_state::model::ids::id_from_entropy;
+
+use crate::cluster_time::ClusterTime;
+use crate::config::ManagerConfig;
+use crate::context::denied_calls::DeniedCalls;
+use crate::context::logs::Logs;
+use crate::context::sessions::Sessions;
+use crate::context::source_statuses::SourceStatuses;
+use crate::context::wakeups::Wakeups;
+use crate::hooks::Hooks;
+use crate::net::channel_pool::ChannelPool;
+use crate::net::connections::Connections;
+use crate::net::machine_limits::WrongTokens;
+use crate::propose::forwarding::Proposer;
+use crate::raft::{Consensus, Leadership, NewClusterMarker};
+use crate::replica::Replica;
+use crate::status_table::ManagerStatuses;
+
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) config: Arc<ManagerConfig>,
+    /// Encrypts values that enter the state, and decrypts them for workers.
+    pub(crate) keyring: Arc<SharedKeyring>,
+    /// This manager's certificate, the trusted roots and the refused subjects.
+    pub(crate) tls: NodeTls,
+    /// This machine's clock, for certificates and for dates that people set. Whatever waits or expires uses `time`.
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) time: ClusterTime,
+    pub(crate) random: Arc<dyn Random>,
+    /// Generates the next values of secrets that are due.
+    pub(crate) hooks: Arc<dyn Hooks>,
+    pub(crate) replica: Replica,
+    pub(crate) proposer: Proposer,
+    /// Raft: its members, its log and its proposals.
+    pub(crate) consensus: Consensus,
+    /// Set after a forced new cluster, until the state has removed the old managers.
+    pub(crate) new_cluster_marker: NewClusterMarker,
+    /// The current leader, and whether this manager may make decisions as the leader.
+    pub(crate) leadership: watch::Receiver<Leadership>,
+    /// Channels to the other managers, e.g. to forward a write to the leader.
+    pub(crate) channels: ChannelPool,
+    pub(crate) managers: ManagerStatuses,
+    /// Tables that control, watch, dispatcher and reconcile share.
+    pub(crate) tables: SharedTables,
+    /// Cancelled when the manager stops. Every loop ends then.
+    pub(crate) stop: CancellationToken,
+}
+
+impl Context {
+    pub(crate) fn new_id(&self) -> String {
+        let mut entropy = [0; 17];
+        self.random.fill(&mut entropy);
+        id_from_entropy(entropy)
+    }
+
+    /// The cluster's time, in Unix milliseconds.
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.replica.read(|state| self.time.now_ms(state))
+    }
+}
+
+const LOG_READERS_MAX: usize = 64;
+
+/// Cheap to clone. All clones share the same tables.
+#[derive(Clone)]
+pub(crate) struct SharedTables {
+    /// Wakes the streams of the workers that a change concerns.
+    pub(crate) wakeups: Wakeups,
+    /// Sessions of the workers, while this manager leads.
+    pub(crate) sessions: Sessions,
+    /// Open connections by the subject of their certificate.
+    pub(crate) connections: Connections,
+    /// Machines that have recently tried wrong join tokens.
+    pub(crate) attempts: WrongTokens,
+    /// Allows one backup at a time, because each needs memory for a copy of the state.
+    pub(crate) backup_permit: Arc<Semaphore>,
+    /// Allows one search for leaked values at a time.
+    pub(crate) scan_permit: Arc<Semaphore>,
+    /// Denied calls that are not in the audit chain yet.
+    pub(crate) refusals: DeniedCalls,
+    /// Log readers, and the workers that send the lines.
+    pub(crate) logs: Logs,
+    pub(crate) log_reader_permits: Arc<Semaphore>,
+    /// How the sources have answered this manager.
+    pub(crate) sources: SourceStatuses,
+}
+
+impl SharedTables {
+    pub(crate) fn open() -> Self {
+        Self {
+            wakeups: Wakeups::default(),
+            sessions: Sessions::default(),
+            connections: Connections::default(),
+            attempts: WrongTokens::default(),
+            backup_permit: Arc::new(Semaphore::new(1)),
+            scan_permit: Arc::new(Semaphore::new(1)),
+            refusals: DeniedCalls::default(),
+            logs: Logs::default(),
+            log_reader_permits: Arc::new(Semaphore::new(LOG_READERS_MAX)),
+            sources: SourceStatuses::default(),
+        }
+    }
+}

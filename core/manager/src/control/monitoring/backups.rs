@@ -1,0 +1,58 @@
+//! Sets the schedule of backups, and records the backups that admins have stored or opened.
+
+use std::ops::RangeInclusive;
+
+use wardroom_api::v1;
+use wardroom_state::command::MonitoringChange;
+use wardroom_state::model::monitoring::{Backup, BackupFile, BackupSchedule};
+
+use super::{change, check_text};
+use crate::backup::BackupEncryption;
+use crate::control::call::{Call, CallResult};
+use crate::wire::error::Failure;
+
+const INTERVALS_MS: RangeInclusive<u64> = 60_000..=366 * 86_400_000;
+const KEPT: RangeInclusive<u32> = 1..=400;
+
+pub(crate) async fn schedule(
+    call: Call,
+    request: v1::ScheduleBackupsRequest,
+) -> CallResult<v1::ScheduleBackupsResponse> {
+    let schedule = request.schedule.map(checked).transpose()?;
+    Ok(v1::ScheduleBackupsResponse { index: change(&call, MonitoringChange::ScheduleBackups(schedule)).await? })
+}
+
+fn checked(given: v1::BackupSchedule) -> Result<BackupSchedule, Failure> {
+    let v1::BackupSchedule { every_ms, recipients, folder, keep, .. } = given;
+    BackupEncryption::to_recipients(&recipients).map_err(|error| Failure::invalid(error.to_string()))?;
+    check_text("the folder", &folder)?;
+    if !folder.starts_with('/') {
+        return Err(Failure::invalid("the folder is on the managers, so its path must begin with /"));
+    }
+    if !INTERVALS_MS.contains(&every_ms) {
+        return Err(Failure::invalid("the interval of backups must be between a minute and a year"));
+    }
+    if !KEPT.contains(&keep) {
+        return Err(Failure::invalid(format!("keep between {} and {} backups", KEPT.start(), KEPT.end())));
+    }
+    Ok(BackupSchedule { every_ms, recipients, folder, keep, since_ms: 0, index: 0, failure: None })
+}
+
+pub(crate) async fn record(call: Call, request: v1::RecordBackupRequest) -> CallResult<v1::RecordBackupResponse> {
+    let v1::BackupRecord { index, hostname, file, bytes, .. } = request.backup.unwrap_or_default();
+    let new = if request.verified_cluster.is_empty() {
+        check_text("the hostname", &hostname)?;
+        check_text("the path of the file", &file)?;
+        let file = BackupFile { hostname, path: file };
+        let backup =
+            Backup { index, file, bytes, is_scheduled: false, at_ms: 0, by: String::new(), verified_at_ms: None };
+        MonitoringChange::RecordBackup(backup)
+    } else if request.verified_cluster == call.config.cluster_id {
+        MonitoringChange::NoteBackupVerified { index }
+    } else {
+        return Err(Failure::precondition(
+            "the backup is of another cluster; select that one with --context or --host",
+        ));
+    };
+    Ok(v1::RecordBackupResponse { index: change(&call, new).await? })
+}

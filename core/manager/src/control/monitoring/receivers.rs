@@ -1,0 +1,129 @@
+//! Adds, tests and removes the receivers of alerts. The leader handles the first two, because it sends the alerts.
+
+use std::ops::RangeInclusive;
+
+use http::Uri;
+use wardroom_api::v1;
+use wardroom_keys::SecretBytes;
+use wardroom_state::command::MonitoringChange;
+use wardroom_state::model::monitoring::{Delivery, Destination, ReceiverKind};
+use wardroom_state::refusal::{Noun, Refusal};
+use wardroom_state::validate;
+
+use super::{change, check_format, check_text};
+use crate::control::call::{Call, CallResult};
+use crate::monitoring::delivery;
+use crate::wire::SameNames;
+use crate::wire::error::Failure;
+
+const MINUTE_MS: u64 = 60_000;
+const DAY_MS: u64 = 86_400_000;
+const HEARTBEATS_MS: RangeInclusive<u64> = 1_000..=31 * DAY_MS;
+/// Alertmanager gets the open findings again with each heartbeat, and resolves them without that.
+const ALERTMANAGER_HEARTBEATS_MS: RangeInclusive<u64> = 1_000..=15 * MINUTE_MS;
+const ADDRESS_MAX: usize = 2_048;
+const CA_MAX: usize = 16 * 1024;
+const ALERTS_PATH: &str = "/api/v2/alerts";
+
+pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> CallResult<v1::AddReceiverResponse> {
+    check_format(&call)?;
+    validate::secret_name(&request.name)?;
+    let before = call.replica.read(|state| Some(state.monitoring().receivers.get(&request.name)?.destination.clone()));
+    let destination = destination(&call, &mut request, before)?;
+    let v1::AddReceiverRequest { name, replace, .. } = request;
+    if !replace && call.replica.read(|state| state.monitoring().receivers.contains_key(&name)) {
+        return Err(Refusal::NameTaken { noun: Noun::Receiver, name }.into());
+    }
+    let tested = delivery::test(&call, &destination).await;
+    tested
+        .map_err(|error| Failure::precondition(format!("{}; nothing was stored", unreached(&call, &name, &error))))?;
+    Ok(v1::AddReceiverResponse {
+        index: change(&call, MonitoringChange::AddReceiver { name, destination, replace }).await?,
+    })
+}
+
+fn unreached(call: &Call, name: &str, error: &std::io::Error) -> String {
+    format!("the test message of {} did not reach {name}: {error}", call.config.hostname)
+}
+
+/// Settings that the request leaves out stay as `before`.
+fn destination(
+    call: &Call,
+    request: &mut v1::AddReceiverRequest,
+    before: Option<Destination>,
+) -> Result<Destination, Failure> {
+    let kind =
+        ReceiverKind::from_wire(request.kind()).ok_or_else(|| Failure::invalid("name the kind of the receiver"))?;
+    let address = SecretBytes::new(request.address.take().map(|mut it| it.take()).unwrap_or_default());
+    let key = request.key.take().map(|mut key| SecretBytes::new(key.take()));
+    if address.len() > ADDRESS_MAX || key.as_ref().is_some_and(|key| key.len() > ADDRESS_MAX) {
+        return Err(Failure::invalid(format!("an address and a key have at most {ADDRESS_MAX} bytes each")));
+    }
+    if request.ca_pem.len() > CA_MAX || request.ca_pem.contains("PRIVATE KEY") {
+        return Err(Failure::invalid("the CA file must have no private key, and at most 16 KiB"));
+    }
+    let (target, address) = if kind == ReceiverKind::Hook {
+        (String::from_utf8_lossy(address.expose()).into_owned(), SecretBytes::default())
+    } else {
+        web_address(kind, address)?
+    };
+    check_text("the name of a hook", &target)?;
+    let seal =
+        |plain: &SecretBytes| call.keyring.sealing_root().seal_forwarded(&*call.random, &call.config.cluster_id, plain);
+    let before = before.filter(|before| before.kind == kind);
+    let ca_pem = Some(std::mem::take(&mut request.ca_pem)).filter(|pem| !pem.is_empty());
+    Ok(Destination {
+        kind,
+        target,
+        sealed_address: seal(&address),
+        sealed_key: key.as_ref().map(seal).or_else(|| before.as_ref()?.sealed_key.clone()),
+        ca_pem: ca_pem.or_else(|| Some(before.as_ref()?.ca_pem.clone())).unwrap_or_default(),
+        heartbeat_ms: heartbeat_ms(kind, request.heartbeat_ms.or(before.map(|before| before.heartbeat_ms)))?,
+    })
+}
+
+/// The host, and the whole address to post to. No error repeats the address, because its path may be a secret.
+fn web_address(kind: ReceiverKind, address: SecretBytes) -> Result<(String, SecretBytes), Failure> {
+    let uri = Uri::try_from(address.expose()).ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    let Some((host, uri)) = uri.as_ref().and_then(|uri| Some((uri.host()?.to_owned(), uri))) else {
+        return Err(Failure::invalid("this is not an address; give one line that begins with https:// or http://"));
+    };
+    let host = uri.port().map_or_else(|| host.clone(), |port| format!("{host}:{port}"));
+    if kind != ReceiverKind::Alertmanager || uri.path().ends_with(ALERTS_PATH) {
+        return Ok((host, address));
+    }
+    let base = address.expose().strip_suffix(b"/").unwrap_or(address.expose());
+    Ok((host, SecretBytes::new([base, ALERTS_PATH.as_bytes()].concat())))
+}
+
+fn heartbeat_ms(kind: ReceiverKind, given: Option<u64>) -> Result<u64, Failure> {
+    match (kind, given) {
+        (ReceiverKind::Alertmanager, None) => Ok(MINUTE_MS),
+        (ReceiverKind::Slack, None) => Ok(DAY_MS),
+        (ReceiverKind::Webhook | ReceiverKind::Hook, None) => Ok(5 * MINUTE_MS),
+        (ReceiverKind::Alertmanager, Some(given)) if !ALERTMANAGER_HEARTBEATS_MS.contains(&given) => {
+            Err(Failure::invalid(
+                "Alertmanager needs a heartbeat at least every 15 minutes, because it resolves what is not repeated",
+            ))
+        }
+        (_, Some(given)) if given == 0 || HEARTBEATS_MS.contains(&given) => Ok(given),
+        _ => Err(Failure::invalid("the heartbeat must be between a second and 31 days, or 0 for none")),
+    }
+}
+
+pub(crate) async fn test(call: Call, request: v1::TestReceiverRequest) -> CallResult<v1::TestReceiverResponse> {
+    let name = request.name;
+    let known = call.replica.read(|state| state.monitoring().receivers.get(&name).map(|it| it.destination.clone()));
+    let destination = known.ok_or_else(|| Refusal::NotFound { noun: Noun::Receiver, reference: name.clone() })?;
+    let tested = delivery::test(&call, &destination).await;
+    let delivery = tested.as_ref().map_or_else(|error| Delivery::Failed(error.to_string()), |()| Delivery::Test);
+    let index = change(&call, MonitoringChange::NoteDelivery { receiver: name.clone(), delivery }).await?;
+    tested.map_err(|error| Failure::precondition(unreached(&call, &name, &error)))?;
+    Ok(v1::TestReceiverResponse { index })
+}
+
+pub(crate) async fn remove(call: Call, request: v1::RemoveReceiverRequest) -> CallResult<v1::RemoveReceiverResponse> {
+    Ok(v1::RemoveReceiverResponse {
+        index: change(&call, MonitoringChange::RemoveReceiver { name: request.name }).await?,
+    })
+}

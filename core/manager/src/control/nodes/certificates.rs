@@ -1,0 +1,89 @@
+//! Renews the certificates of nodes, and records when a node leaves.
+//!
+//! A renewed certificate has the role that the state lists for the node.
+
+use tonic::{Request, Response, Status};
+use wardroom_api::v1;
+use wardroom_api::v1::ca_server::Ca;
+use wardroom_state::command::Command;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{LEFT, Node, NodeState};
+
+use crate::context::Context;
+use crate::control::call::{Call, CallResult};
+use crate::control::forward;
+use crate::control::issuer::{Issuer, address, certified_role, managers, node_certificate_role};
+use crate::wire::SameNames;
+use crate::wire::error::Failure;
+
+pub(crate) struct CaHandler(pub(crate) Context);
+
+#[tonic::async_trait]
+impl Ca for CaHandler {
+    async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::RenewResponse>, Status> {
+        forward::write(&self.0, request, renew).await
+    }
+
+    async fn depart(&self, request: Request<v1::DepartRequest>) -> Result<Response<v1::DepartResponse>, Status> {
+        // Runs on the leader, because only its sessions know when the node last responded.
+        forward::write_on_leader(&self.0, request, forward::LATE_ANSWER_TIMEOUT, depart).await
+    }
+}
+
+async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewResponse> {
+    let node = calling_node(&call)?;
+    if call.replica.read(|state| state.is_runner(&node.id)) {
+        return Err(Failure::precondition("a runner's certificate ends with its token; start the command again"));
+    }
+    let role = certified_role(&node);
+    let issuer = Issuer::of(&call)?;
+    let (certificate_pem, certificate) =
+        issuer.issue(&request.csr_pem, node.id.as_str(), node_certificate_role(role), None)?;
+    let address = match request.address.as_str() {
+        "" => node.address.clone(),
+        given => address(given, call.caller.host())?,
+    };
+    if address != node.address {
+        let command = Command::SetNodeAddress { node: node.id.clone(), address: address.clone() };
+        call.propose(command).await?;
+    }
+    let command = Command::SetCertificate { node: node.id.clone(), certificate };
+    let committed = call.propose(command).await?;
+    Ok(v1::RenewResponse {
+        role: role.wire().into(),
+        raft_id: node.raft_id,
+        certificate_pem,
+        roots_pem: issuer.roots_pem(),
+        managers: managers(&call, node.id.as_str()),
+        address,
+        index: committed.index,
+    })
+}
+
+async fn depart(call: Call, _: v1::DepartRequest) -> CallResult<v1::DepartResponse> {
+    let node = calling_node(&call)?.id;
+    // End the session, so that the node's recent heartbeat does not mark it as ready again.
+    call.tables.sessions.drop_node(&node);
+    let command = Command::SetNodeState { node, state: NodeState::Down, message: LEFT.into() };
+    let committed = call.propose(command).await?;
+    Ok(v1::DepartResponse { index: committed.index })
+}
+
+fn calling_node(call: &Call) -> Result<Node, Failure> {
+    let found = call.caller.identity.node_id().and_then(|id| {
+        let id = NodeId::new(id);
+        call.replica.read(|state| state.nodes().get(&id).cloned())
+    });
+    found.ok_or_else(|| {
+        let name = call.caller.identity.actor_name();
+        Failure::precondition(format!("{name} is not a node of this cluster; join it again"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn clients_and_managers_use_the_same_text_for_a_node_that_left() {
+        assert_eq!(wardroom_api::LEFT, super::LEFT);
+    }
+}

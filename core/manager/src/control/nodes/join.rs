@@ -1,0 +1,292 @@
+//! Admits machines that show a valid join token, and recognizes known nodes by their key.
+//!
+//! A new node gets the role of its token.
+
+use std::collections::BTreeMap;
+
+use tonic::{Request, Response, Status};
+use wardroom_api::v1;
+use wardroom_api::v1::join_server::Join;
+use wardroom_ca::{JoinToken, key_fingerprint_of};
+use wardroom_keys::SecretBytes;
+use wardroom_state::command::Command;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{Availability, Node, NodeState, Role, newest_format};
+use wardroom_state::model::operator::Operator;
+use wardroom_state::model::runner::Runner;
+use wardroom_state::refusal::Refusal;
+use wardroom_state::{State, validate};
+
+use crate::context::Context;
+use crate::control::call::{Call, CallResult};
+use crate::control::forward;
+use crate::control::issuer::{Issuer, address, certified_role, managers, node_certificate_role};
+use crate::control::operators::runners;
+use crate::raft::ProposeError;
+use crate::wire::error::Failure;
+use crate::wire::{self, SameNames};
+
+/// The DNS limit for one label. Dots are allowed too.
+const HOSTNAME_MAX: usize = 63;
+const VERSION_MAX: usize = 64;
+
+pub(crate) struct JoinHandler(pub(crate) Context);
+
+#[tonic::async_trait]
+impl Join for JoinHandler {
+    async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
+        forward::write(&self.0, request, admit).await
+    }
+
+    async fn lend_secrets(
+        &self,
+        request: Request<v1::LendSecretsRequest>,
+    ) -> Result<Response<v1::LendSecretsResponse>, Status> {
+        forward::write(&self.0, request, runners::lend).await
+    }
+}
+
+async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::AdmitResponse> {
+    if !call.tables.attempts.admits(call.caller.host()) {
+        return Err(Failure::Unavailable(
+            "too many wrong join tokens from this machine at once; wait a moment, then try again".into(),
+        ));
+    }
+    let text = SecretBytes::new(request.token.take().map(|mut token| token.take()).unwrap_or_default());
+    let key_fingerprint = key_fingerprint_of(&request.csr_pem)
+        .map_err(|error| Failure::invalid(format!("the certificate request is invalid: {error}")))?;
+    let now_ms = call.clock.now_ms();
+    let cluster_ms = call.now_ms();
+    let checked = call.replica.read(|state| check_token(state, &text, &key_fingerprint, now_ms, cluster_ms));
+    drop(text);
+    let admission = match checked {
+        Ok(admission) => admission,
+        Err(failure) => return Err(record_wrong_token(&call, failure).await),
+    };
+    let proof = SecretBytes::new(request.identity.take().map(|mut token| token.take()).unwrap_or_default());
+    if let Some((operator, Runner { identity: Some(identity), .. })) = &admission.runner {
+        match runners::check_job(&call, operator, identity, &proof).await {
+            Err(failure @ Failure::Denied(_)) => return Err(record_wrong_token(&call, failure).await),
+            checked => checked?,
+        }
+    }
+    call.replica.read(|state| check_program(state, admission.role, &request.version))?;
+    let Candidate { node, certificate_pem, roots_pem } = prepare(&call, &request, &admission)?;
+    let id = node.id.clone();
+    let command = Command::AdmitNode { node, token_digest: admission.digest };
+    match call.propose(command).await {
+        Ok(committed) => admitted(&call, &id, certificate_pem, roots_pem, committed.index),
+        // The token was valid at the first check, but is not any more.
+        Err(ProposeError::Refused(refusal)) if is_about_the_token(&refusal) => {
+            Err(record_wrong_token(&call, refusal.into()).await)
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn record_wrong_token(call: &Call, failure: Failure) -> Failure {
+    call.record_refusal(&failure.to_string());
+    call.tables.attempts.delay(call.caller.host()).await;
+    failure
+}
+
+fn is_about_the_token(refusal: &Refusal) -> bool {
+    matches!(
+        refusal,
+        Refusal::TokenUnknown
+            | Refusal::TokenExpired { .. }
+            | Refusal::TokenUsedUp { .. }
+            | Refusal::TokenOfOtherRole { .. }
+            | Refusal::RunnersRefused
+            | Refusal::RunnerEnded { .. }
+            | Refusal::RunnersTooMany { .. }
+    )
+}
+
+struct Admission {
+    digest: [u8; 32],
+    role: Role,
+    /// The existing node with this key, if there is one.
+    known: Option<Node>,
+    /// For the token of a runner: its operator, and what it allows.
+    runner: Option<(Operator, Runner)>,
+}
+
+/// Checks the token as the state will do later, so that wrong tokens do not enter the Raft log. `now_ms` is the time of
+/// this machine, and `cluster_ms` that of the cluster.
+fn check_token(
+    state: &State,
+    text: &SecretBytes,
+    key_fingerprint: &str,
+    now_ms: i64,
+    cluster_ms: i64,
+) -> Result<Admission, Failure> {
+    let token = JoinToken::parse(text.expose()).map_err(|error| Failure::invalid(error.to_string()))?;
+    let digest = token.digest();
+    if let Some((operator, _)) = state.runner_by_token(&digest) {
+        let runner = state.check_new_runner(operator, cluster_ms)?.clone();
+        // It was admitted, but got no answer.
+        let is_its_own = |node: &&Node| state.operator_of_runner(&node.id).is_some_and(|(by, _)| by.id == operator.id);
+        let known = state.node_by_key(key_fingerprint).filter(is_its_own).cloned();
+        return Ok(Admission { digest, role: Role::Worker, known, runner: Some((operator.clone(), runner)) });
+    }
+    let pin = token.pin().to_string();
+    let is_of_this_root = state.cluster().is_some_and(|cluster| cluster.root_fingerprint == pin);
+    let found = state.token_by_digest(&digest).filter(|_| is_of_this_root);
+    let (role, kept) = found.ok_or(Refusal::TokenUnknown)?;
+    let known = state.node_by_key(key_fingerprint).cloned();
+    if kept.is_expired(now_ms) {
+        return Err(Refusal::TokenExpired { role }.into());
+    }
+    match &known {
+        None if kept.is_used_up() => {
+            let max_uses = kept.max_uses;
+            Err(Refusal::TokenUsedUp { role, max_uses }.into())
+        }
+        Some(node) if node.desired_role != role => {
+            Err(Refusal::TokenOfOtherRole { hostname: node.hostname.clone(), node: node.desired_role, token: role }
+                .into())
+        }
+        _ => Ok(Admission { digest, role, known, runner: None }),
+    }
+}
+
+/// A node that is not proposed yet, and what it gets once it is admitted.
+struct Candidate {
+    node: Node,
+    certificate_pem: String,
+    /// The roots to trust.
+    roots_pem: String,
+}
+
+fn prepare(call: &Call, request: &v1::AdmitRequest, admission: &Admission) -> Result<Candidate, Failure> {
+    check_hostname_and_version(request)?;
+    let address = match request.address.as_str() {
+        "" => String::new(),
+        given => address(given, call.caller.host())?,
+    };
+    let (id, raft_id) = match &admission.known {
+        Some(known) => (known.id.clone(), known.raft_id),
+        None => (NodeId::new(call.new_id()), raft_id(call, admission.role)),
+    };
+    let role = admission.known.as_ref().map_or(admission.role, certified_role);
+    let issuer = Issuer::of(call)?;
+    let life = admission.runner.as_ref().map(|(_, runner)| runners::life(runner, call.now_ms()));
+    let (certificate_pem, certificate) =
+        issuer.issue(&request.csr_pem, id.as_str(), node_certificate_role(role), life)?;
+    let node = Node {
+        id,
+        hostname: request.hostname.clone(),
+        role: admission.role,
+        desired_role: admission.role,
+        availability: wire::requested_availability(request.availability)?.unwrap_or(Availability::Active),
+        state: NodeState::Unknown,
+        message: String::new(),
+        state_since_ms: 0,
+        address,
+        raft_id,
+        // The cluster expects heartbeats only from nodes that run tasks, and must notice the end of a runner.
+        runs_tasks: request.runs_tasks || admission.runner.is_some(),
+        version: request.version.clone(),
+        labels: BTreeMap::new(),
+        certificate,
+        created_at_ms: 0,
+        version_index: 0,
+    };
+    Ok(Candidate { node, certificate_pem, roots_pem: issuer.roots_pem() })
+}
+
+/// Refuses new managers whose version cannot read the cluster's log. Workers of any version can join.
+fn check_program(state: &State, role: Role, version: &str) -> Result<(), Failure> {
+    if role == Role::Manager && state.format() > newest_format(version) {
+        return Err(Failure::precondition(format!(
+            "this machine runs wardroom {version}, which is older than this cluster's managers; upgrade it, then join \
+             again"
+        )));
+    }
+    Ok(())
+}
+
+/// Restricts the hostname and version to simple characters, because they are shown on terminals and stored in the audit
+/// chain.
+fn check_hostname_and_version(request: &v1::AdmitRequest) -> Result<(), Failure> {
+    let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.+".contains(&byte));
+    validate::hostname(&request.hostname)?;
+    if request.hostname.len() > HOSTNAME_MAX || !plain(&request.hostname) {
+        return Err(Failure::invalid(format!(
+            "a node's hostname has at most {HOSTNAME_MAX} letters, digits, `-`, `_` and `.`; rename this machine"
+        )));
+    }
+    if request.version.len() > VERSION_MAX || !plain(&request.version) {
+        return Err(Failure::invalid(
+            "the node's version has invalid characters; install the version that this cluster runs",
+        ));
+    }
+    Ok(())
+}
+
+/// A random Raft id that no manager has or had. Workers get 0.
+pub(crate) fn raft_id(context: &Context, role: Role) -> u64 {
+    if role == Role::Worker {
+        return 0;
+    }
+    loop {
+        let drawn = context.random.next_u64();
+        if drawn != 0 && !context.replica.read(|state| state.raft_id_used(drawn)) {
+            return drawn;
+        }
+    }
+}
+
+/// Builds the answer from the state, because a known node keeps some settings that differ from its request.
+fn admitted(
+    context: &Context,
+    id: &NodeId,
+    certificate_pem: String,
+    roots_pem: String,
+    index: u64,
+) -> Result<v1::AdmitResponse, Failure> {
+    let node = context.replica.read(|state| state.nodes().get(id).cloned());
+    let node = node.ok_or_else(|| Failure::conflict("this node was removed while it joined; join again"))?;
+    Ok(v1::AdmitResponse {
+        node_id: id.to_string(),
+        cluster_id: context.config.cluster_id.clone(),
+        role: certified_role(&node).wire().into(),
+        raft_id: node.raft_id,
+        certificate_pem,
+        roots_pem,
+        managers: managers(context, id.as_str()),
+        address: node.address,
+        index,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reconcile::cluster_fixture::TestCluster;
+
+    #[test]
+    fn only_managers_that_can_read_the_log_may_join() {
+        let cluster = TestCluster::with_workers(1);
+        let may_join = |role, version| check_program(&cluster.state, role, version).is_ok();
+        assert!(["0.1.0", "0.2.0", "0.3.0"].iter().all(|version| !may_join(Role::Manager, version)));
+        assert!(may_join(Role::Worker, "0.1.0") && may_join(Role::Manager, env!("CARGO_PKG_VERSION")));
+    }
+
+    #[test]
+    fn hostname_and_version_allow_only_simple_characters() {
+        let check = |hostname: &str, version: &str| {
+            check_hostname_and_version(&v1::AdmitRequest {
+                hostname: hostname.into(),
+                version: version.into(),
+                ..Default::default()
+            })
+        };
+        assert!(check("ember-1.example", "0.3.0+abc").is_ok() && check("ember", "").is_ok());
+        for bad in ["", "a b", "\u{1b}[2J", "é", &"x".repeat(64)] {
+            assert!(check(bad, "").is_err(), "{bad:?}");
+        }
+        assert!(check("ember", "1.0\n").is_err() && check("ember", &"x".repeat(65)).is_err());
+    }
+}

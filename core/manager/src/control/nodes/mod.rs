@@ -1,0 +1,150 @@
+//! Handles the calls about nodes.
+//!
+//! This file changes a node's role, availability and labels, removes nodes, and makes the leader step down.
+
+pub(crate) mod certificates;
+pub(crate) mod join;
+pub(crate) mod join_tokens;
+
+use std::collections::BTreeMap;
+
+use wardroom_api::v1;
+use wardroom_state::command::Command;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::{Availability, Node, Role};
+
+use crate::context::Context;
+use crate::control::call::{Call, CallResult};
+use crate::control::nodes::join::raft_id;
+use crate::control::plan;
+use crate::control::teams;
+use crate::membership::{self, StepDownError};
+use crate::wire;
+use crate::wire::error::Failure;
+
+#[derive(Debug)]
+pub(crate) struct NodeChange {
+    pub(crate) availability: Option<Availability>,
+    pub(crate) role: Option<Role>,
+    /// All labels after the change.
+    pub(crate) labels: Option<BTreeMap<String, String>>,
+}
+
+impl NodeChange {
+    fn of(node: &Node, request: &v1::UpdateNodeRequest) -> Result<Self, Failure> {
+        let labels = labels("node", &node.labels, &request.label_add, &request.label_rm)?;
+        let availability = wire::requested_availability(request.availability)?;
+        let role = wire::requested_role_if_any(request.role)?;
+        Ok(Self {
+            availability: availability.filter(|wanted| *wanted != node.availability),
+            role: role.filter(|wanted| *wanted != node.desired_role),
+            labels: (labels != node.labels).then_some(labels),
+        })
+    }
+
+    /// The commands, the one with the smallest effect first. An older manager gets them one by one, so that a later
+    /// failure leaves the least changed.
+    fn commands(self, context: &Context, node: &NodeId) -> Vec<Command> {
+        let labels = self.labels.map(|labels| Command::SetLabels { node: node.clone(), labels });
+        let availability =
+            self.availability.map(|availability| Command::SetAvailability { node: node.clone(), availability });
+        let role =
+            self.role.map(|role| Command::SetDesiredRole { node: node.clone(), role, raft_id: raft_id(context, role) });
+        [labels, availability, role].into_iter().flatten().collect()
+    }
+}
+
+/// The labels after a change. Removing a missing label is an error, as in Docker.
+pub(super) fn labels(
+    owner: &str,
+    before: &BTreeMap<String, String>,
+    add: &BTreeMap<String, String>,
+    remove: &[String],
+) -> Result<BTreeMap<String, String>, Failure> {
+    let mut labels = before.clone();
+    for key in remove {
+        if labels.remove(key).is_none() {
+            return Err(Failure::invalid(format!("key {key} doesn't exist in {owner}'s labels")));
+        }
+    }
+    labels.extend(add.iter().map(|(key, value)| (key.clone(), value.clone())));
+    wire::limits::labels(&labels)?;
+    Ok(labels)
+}
+
+pub(super) async fn update(call: Call, request: v1::UpdateNodeRequest) -> CallResult<v1::UpdateNodeResponse> {
+    let (Node { id, hostname, .. }, change) = call.replica.read(|state| {
+        let node = state.find_node(&request.reference)?;
+        let change = NodeChange::of(node, &request)?;
+        teams::nodes::check_change(state, node, change.labels.as_ref().unwrap_or(&node.labels), change.role)?;
+        Ok::<_, Failure>((node.clone(), change))
+    })?;
+    let is_demoted = change.role == Some(Role::Worker);
+    let risk = if is_demoted { membership::quorum_without(&call, &id).await.err() } else { None };
+    let plan = call.plan(&request.plan_basis, |state, health| {
+        Ok(plan::node_update(state, state.find_node(id.as_str())?, &change, risk.as_ref(), health))
+    })?;
+    let index = call.carry_out(&plan, request.plan_only, change.commands(&call, &id)).await?;
+    Ok(v1::UpdateNodeResponse { id: id.to_string(), hostname, index, plan: Some(plan.0) })
+}
+
+pub(super) async fn remove(call: Call, request: v1::RemoveNodeRequest) -> CallResult<v1::RemoveNodeResponse> {
+    let id = call.replica.read(|state| state.find_node(&request.reference).map(|node| node.id.clone()))?;
+    let plan = call.plan(&request.plan_basis, |state, health| {
+        Ok(plan::node_removal(state, state.find_node(id.as_str())?, request.force, health))
+    })?;
+    let command = Command::RemoveNode { node: id.clone(), force: request.force };
+    let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
+    Ok(v1::RemoveNodeResponse { id: id.to_string(), index, plan: Some(plan.0) })
+}
+
+pub(super) async fn step_down(call: Call, request: v1::StepDownRequest) -> CallResult<v1::StepDownResponse> {
+    let to = match request.to.as_str() {
+        "" => None,
+        to => Some(call.replica.read(|state| state.find_node(to).map(|node| node.id.clone()))?),
+    };
+    let handover = membership::step_down(&call, to).await.map_err(|error| match error {
+        StepDownError::NotLeader { leader } => Failure::NotLeader { leader: leader.map(|peer| peer.address) },
+        StepDownError::NotInTime { .. } => Failure::Unavailable(error.to_string()),
+        _ => Failure::precondition(error.to_string()),
+    })?;
+    let gap_ms = u64::try_from(handover.gap.as_millis()).unwrap_or(u64::MAX);
+    let leader = NodeId::new(handover.leader.node_id.as_str());
+    let note = call.replica.read(|state| Command::NoteAccess {
+        action: "leader.step-down".to_owned(),
+        object: state.nodes().get(&leader).map_or_else(|| leader.to_string(), |node| node.hostname.clone()),
+        detail: format!("leads now; changes waited {gap_ms} ms"),
+    });
+    // The leader has already changed, so a failure to record it is not an error.
+    let noted = call.proposer.routed().propose(call.caller.actor(), note).await;
+    if let Err(error) = &noted {
+        tracing::warn!(%error, "could not record the change of leader in the audit chain");
+    }
+    Ok(v1::StepDownResponse {
+        leader: handover.leader.node_id,
+        gap_ms,
+        index: noted.map_or_else(|_| call.replica.index(), |noted| noted.index),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+    use super::*;
+
+    fn map(entries: &[(&str, &str)]) -> BTreeMap<String, String> {
+        let owned = entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+        owned.collect()
+    }
+
+    #[test]
+    fn labels_are_added_and_removed() {
+        let before = map(&[("zone", "eu"), ("disk", "ssd")]);
+        let after = labels("node", &before, &map(&[("zone", "us"), ("rack", "7")]), &["disk".into()]).unwrap();
+        assert_eq!(after, map(&[("zone", "us"), ("rack", "7")]));
+        let text = labels("node", &before, &map(&[]), &["tier".into()]).unwrap_err().to_string();
+        assert_eq!(text, "key tier doesn't exist in node's labels");
+        assert!(labels("node", &before, &map(&[("a", &"x".repeat(70_000))]), &[]).is_err());
+    }
+}

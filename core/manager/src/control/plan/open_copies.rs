@@ -1,0 +1,52 @@
+//! Plans the write-off of copies whose erasure no worker will confirm, and warns of them in other plans.
+
+use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck};
+use wardroom_state::State;
+use wardroom_state::model::holding::HoldingKey;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::open_copy::OpenCopy;
+use wardroom_state::model::task::Task;
+
+use super::{Health, Plan, check};
+
+/// More places than this are counted.
+const PLACES_NAMED: usize = 3;
+
+/// Warns if copies of these versions will stay after their erasure.
+pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> Option<PlanCheck> {
+    let is_running = |key: &HoldingKey| state.tasks().get(&key.task).is_some_and(Task::is_live);
+    let keys = state.holdings_of_secret(secret).map(|(key, _)| key);
+    let mut lost =
+        keys.filter(|key| is_affected(key.version) && !is_running(key)).filter_map(|key| state.open_copy(key));
+    let named: Vec<String> = lost.by_ref().take(PLACES_NAMED).map(OpenCopy::place).collect();
+    if named.is_empty() {
+        return None;
+    }
+    let others = match lost.count() {
+        0 => String::new(),
+        others => format!(", and {others} more"),
+    };
+    let text = format!("out of reach, and not erased: {}{others}", named.join(", "));
+    Some(check(CheckLevel::Warn, text))
+}
+
+pub(crate) fn write_off(state: &State, copies: &[HoldingKey], health: &Health) -> Plan {
+    let mut plan = Plan::new(state, health);
+    let mut in_use = None;
+    for key in copies {
+        let Some(copy) = state.open_copy(key) else { continue };
+        let version = format!("{} v{}", copy.secret_name, key.version);
+        plan.step(PlanAction::WriteOff, &version, copy.place());
+        if state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version)) {
+            in_use = Some(version);
+        }
+    }
+    if let Some(version) = in_use {
+        plan.check(
+            CheckLevel::Warn,
+            format!("{version} is still the current value, and a later revoke will not name these copies"),
+        );
+    }
+    plan.check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
+    plan.on_basis("write off", copies.iter().map(|key| format!("{key:?}")))
+}

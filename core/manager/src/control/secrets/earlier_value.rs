@@ -1,0 +1,67 @@
+//! Finds the value to which a rollback returns. The rollback is then an ordinary rotation to a new version.
+
+use wardroom_api::v1::{self, PlanAction};
+use wardroom_keys::SecretBytes;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::{Secret, Version};
+use wardroom_state::refusal::Refusal;
+
+use crate::context::Context;
+use crate::control::plan::Plan;
+use crate::secret_values;
+use crate::wire::error::Failure;
+use crate::wire::value_origin::ValueOrigin;
+
+pub(super) struct KeptValue {
+    pub(super) value: SecretBytes,
+    pub(super) origin: ValueOrigin,
+}
+
+/// The version whose value a request asks for.
+pub(super) fn number(value: &v1::Value) -> Option<u32> {
+    match value.source {
+        Some(v1::value::Source::Earlier(number)) => Some(number),
+        _ => None,
+    }
+}
+
+pub(super) fn open(context: &Context, secret: &SecretId, number: u32) -> Result<KeptValue, Failure> {
+    let version = context.replica.read(|state| kept(state.find_secret(secret.as_str())?, number).cloned())?;
+    let sealed = version.sealed.as_ref().expect("a kept version has its value");
+    let value = secret_values::open(context, secret, &version.id, sealed)?;
+    Ok(KeptValue { value, origin: ValueOrigin::of_version(&version.id) })
+}
+
+/// The version, if its value may become current again.
+fn kept(secret: &Secret, number: u32) -> Result<&Version, Failure> {
+    let name = &secret.name;
+    let missing = || Refusal::VersionNotFound { secret: name.to_string(), version: number };
+    let version = secret.versions.get(&number).ok_or_else(missing)?;
+    let refuse = |why: String| {
+        Err(Failure::precondition(format!("{why}; `wardroom secret versions {name}` shows which versions are kept")))
+    };
+    if version.sealed.is_none() {
+        return refuse(format!("version {number} of {name} was revoked or destroyed, and its value cannot come back"));
+    }
+    let same = || secret.versions.values().filter(|other| other.fingerprint == version.fingerprint);
+    if let Some(current) = same().find(|other| secret.current == Some(other.number)) {
+        return refuse(match current.number {
+            current if current == number => format!("version {number} of {name} is the current one already"),
+            current => format!("the current version {current} of {name} has the value of version {number} already"),
+        });
+    }
+    // Retention destroys the oldest versions first, so somebody has destroyed a later one on purpose.
+    match same().find(|other| other.number > number && other.sealed.is_none()) {
+        Some(Version { number: later, .. }) => refuse(format!(
+            "version {number} of {name} has the value of version {later}, which was revoked or destroyed"
+        )),
+        None => Ok(version),
+    }
+}
+
+/// Says in the plan of a rotation which value the new version gets.
+pub(super) fn name_in_plan(mut plan: Plan, number: u32) -> Plan {
+    let creations = plan.0.steps.iter_mut().filter(|step| step.action() == PlanAction::Create);
+    creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
+    plan
+}

@@ -1,0 +1,347 @@
+//! Handles the calls about services.
+//!
+//! This file creates, changes and removes services, and resolves their grants. The reconcile loops manage the tasks.
+
+pub(crate) mod deployments;
+pub(crate) mod logs;
+
+use std::collections::BTreeMap;
+
+use wardroom_api::v1;
+use wardroom_keys::SecretBytes;
+use wardroom_state::State;
+use wardroom_state::command::{Command, ServiceUpdate};
+use wardroom_state::model::ids::{ServiceId, TaskId};
+use wardroom_state::model::service::{Mode, Service, ServiceSpec};
+use wardroom_state::refusal::Refusal;
+
+use crate::context::Context;
+use crate::control::call::{Call, CallResult};
+use crate::control::{operator_limits, plan};
+use crate::wire;
+use crate::wire::error::Failure;
+
+pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> CallResult<v1::CreateServiceResponse> {
+    let mut given = request.spec.ok_or_else(|| Failure::invalid("invalid argument: the service has no spec"))?;
+    set_login(&mut given, sealed_login(&call, request.registry_login).unwrap_or_default());
+    if request.exposes_env {
+        check_env_allowed(&call)?;
+    }
+    let spec = call.replica.read(|state| {
+        if let Some(run) = &mut given.run {
+            wire::complete_networks(state, run);
+        }
+        wire::service_spec(state, given, &[])
+    })?;
+    let spec = operator_limits::check(&call, spec, None)?;
+    let id = ServiceId::new(call.new_id());
+    let committed = call.propose(Command::CreateService { id: id.clone(), spec }).await?;
+    Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })
+}
+
+/// Records in the audit chain that a program will run in a task's container, because it can read the task's secrets.
+pub(crate) async fn enter(call: Call, request: v1::EnterTaskRequest) -> CallResult<v1::EnterTaskResponse> {
+    let id = TaskId::new(request.task_id);
+    let name = call.replica.read(|state| state.tasks().get(&id).map(|task| task.name.clone()));
+    let name = name.ok_or_else(|| Failure::not_found(format!("task not found: {id}")))?;
+    let index = call.note_access("task.enter", name, request.program).await?;
+    Ok(v1::EnterTaskResponse { index })
+}
+
+/// Refuses secrets in environment variables if the cluster forbids them. Environments leak into child processes,
+/// `inspect` and crash reports.
+pub(super) fn check_env_allowed(call: &Call) -> Result<(), Failure> {
+    const REFUSED: &str = "this cluster does not allow secrets in environment variables; use a file, or let an admin \
+        allow them with `wardroom swarm update --refuse-env=false`";
+    if call.replica.read(|state| state.cluster().is_some_and(|cluster| cluster.refuse_env)) {
+        call.record_refusal(REFUSED);
+        return Err(Failure::precondition(REFUSED));
+    }
+    Ok(())
+}
+
+/// Encrypts the login to an image registry before it is proposed, as with secret values.
+fn sealed_login(context: &Context, login: Option<v1::Confidential>) -> Option<Vec<u8>> {
+    let login = SecretBytes::new(login?.take());
+    let root = context.keyring.sealing_root();
+    let cluster = &context.config.cluster_id;
+    Some(root.seal_forwarded(&*context.random, cluster, &login))
+}
+
+/// Sets the encrypted login, and overwrites whatever the client sent in its place.
+fn set_login(spec: &mut v1::ServiceSpec, login: Vec<u8>) {
+    let options = spec.run.as_mut().and_then(|run| run.options.as_mut());
+    match options {
+        Some(options) => options.login = login,
+        None if login.is_empty() => {}
+        None => spec.run.get_or_insert_default().options.get_or_insert_default().login = login,
+    }
+}
+
+/// The present and the next spec of a service, read from one state.
+struct SpecChange {
+    id: ServiceId,
+    spec: ServiceSpec,
+    /// The version index of the service in that state.
+    expected: u64,
+    before: ServiceSpec,
+}
+
+pub(crate) async fn update(call: Call, mut request: v1::UpdateServiceRequest) -> CallResult<v1::UpdateServiceResponse> {
+    let login = sealed_login(&call, request.registry_login.take());
+    let SpecChange { id, spec, expected, before } = call.replica.read(|state| {
+        let service = state.find_service(&request.reference)?;
+        if request.expected.is_some_and(|expected| expected != service.version_index) {
+            return Err(Refusal::OutOfSequence.into());
+        }
+        if let Some(spec) = &mut request.spec {
+            let login = login.unwrap_or_else(|| wire::registry_login(&service.spec.run));
+            set_login(spec, login);
+        }
+        let before = service.spec.clone();
+        Ok::<_, Failure>(SpecChange {
+            id: service.id.clone(),
+            spec: changed(state, service, &request)?,
+            expected: service.version_index,
+            before,
+        })
+    })?;
+    let spec = operator_limits::check(&call, spec, Some(&before))?;
+    let plan = call.plan(&request.plan_basis, |state, health| {
+        plan::update(state, state.find_service(id.as_str())?, &spec, health)
+    })?;
+    // The new spec is based on the one that was read, so another change in between must cause a conflict.
+    let command = Command::UpdateService { id: id.clone(), spec, expected: Some(expected) };
+    let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
+    Ok(v1::UpdateServiceResponse { id: id.to_string(), index, plan: Some(plan.0) })
+}
+
+/// Returns the service to its previous spec. A second rollback undoes the first.
+pub(crate) async fn roll_back(
+    call: Call,
+    request: v1::RollbackServiceRequest,
+) -> CallResult<v1::RollbackServiceResponse> {
+    let SpecChange { id, spec, expected, before } = call.replica.read(|state| {
+        let service = state.find_service(&request.reference)?;
+        let missing = || Refusal::NoPreviousSpec { service: service.spec.name.clone() };
+        let previous = service.previous.clone().ok_or_else(missing)?;
+        Ok::<_, Failure>(SpecChange {
+            id: service.id.clone(),
+            spec: previous,
+            expected: service.version_index,
+            before: service.spec.clone(),
+        })
+    })?;
+    operator_limits::check_rollback(&call, &spec, &before)?;
+    let plan = call.plan(&request.plan_basis, |state, health| {
+        plan::update(state, state.find_service(id.as_str())?, &spec, health)
+    })?;
+    let command = Command::RollbackService { id: id.clone(), expected: Some(expected) };
+    let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
+    Ok(v1::RollbackServiceResponse { id: id.to_string(), index, plan: Some(plan.0) })
+}
+
+pub(crate) async fn remove(call: Call, request: v1::RemoveServiceRequest) -> CallResult<v1::RemoveServiceResponse> {
+    let id = call.replica.read(|state| state.find_service(&request.reference).map(|service| service.id.clone()))?;
+    let committed = call.propose(Command::RemoveService { id: id.clone() }).await?;
+    Ok(v1::RemoveServiceResponse { id: id.to_string(), index: committed.index })
+}
+
+/// The spec after the request: the whole spec that it contains, or the current one with changed grants and replicas.
+fn changed(state: &State, service: &Service, request: &v1::UpdateServiceRequest) -> Result<ServiceSpec, Failure> {
+    if let Some(mut spec) = request.spec.clone() {
+        if !request.add.is_empty() || !request.remove.is_empty() || request.replicas.is_some() {
+            return Err(Failure::invalid("give the whole new spec, or the grants and replicas to change; not both"));
+        }
+        if spec.name.is_empty() {
+            spec.name.clone_from(&service.spec.name);
+        }
+        if let Some(run) = &mut spec.run {
+            wire::complete_networks(state, run);
+        }
+        return wire::service_spec(state, spec, &service.spec.grants);
+    }
+    let mut spec = regranted(state, &service.spec, &request.add, &request.remove)?;
+    if let Some(replicas) = request.replicas {
+        spec.mode = match spec.mode {
+            Mode::Replicated(_) => Mode::Replicated(replicas),
+            Mode::Global => {
+                return Err(Failure::invalid(
+                    "replicas can only be used with replicated mode; a global service has one task on every node",
+                ));
+            }
+        };
+    }
+    wire::checked(state, spec)
+}
+
+/// Maximum number of services in one call.
+const SERVICES: usize = 1_000;
+
+/// Changes all services or none, with one plan and one proposal.
+pub(crate) async fn update_grants(
+    call: Call,
+    request: v1::UpdateGrantsRequest,
+) -> CallResult<v1::UpdateGrantsResponse> {
+    if request.changes.is_empty() {
+        return Err(Failure::invalid("name at least one service to change"));
+    }
+    if request.changes.len() > SERVICES {
+        return Err(Failure::invalid(format!("at most {SERVICES} services can be changed at once; send fewer")));
+    }
+    let mut updates = call.replica.read(|state| updates(state, &request.changes))?;
+    for update in &mut updates {
+        let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
+        update.spec = operator_limits::check(&call, update.spec.clone(), before.as_ref())?;
+    }
+    let plan = call.plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
+    let index = call.carry_out(&plan, request.plan_only, vec![Command::UpdateServices { updates }]).await?;
+    Ok(v1::UpdateGrantsResponse { plan: Some(plan.0), index })
+}
+
+/// Returns one new spec for each named service, even if a service is named several times.
+fn updates(state: &State, changes: &[v1::GrantChange]) -> Result<Vec<ServiceUpdate>, Failure> {
+    let mut specs: BTreeMap<ServiceId, ServiceUpdate> = BTreeMap::new();
+    for change in changes {
+        let service = state.find_service(&change.service)?;
+        let update = specs.entry(service.id.clone()).or_insert_with(|| ServiceUpdate {
+            id: service.id.clone(),
+            spec: service.spec.clone(),
+            expected: Some(service.version_index),
+        });
+        update.spec = regranted(state, &update.spec, &change.add, &change.remove)?;
+    }
+    let checked = specs.into_values().map(|update| {
+        let spec = wire::checked(state, update.spec)?;
+        Ok(ServiceUpdate { spec, ..update })
+    });
+    checked.collect()
+}
+
+/// Applies the removals first, so that one request can replace the secret at a target.
+fn regranted(state: &State, spec: &ServiceSpec, add: &[v1::Grant], remove: &[String]) -> Result<ServiceSpec, Failure> {
+    let before = &spec.grants;
+    let mut spec = spec.clone();
+    for reference in remove {
+        remove_grants(state, &mut spec, reference)?;
+    }
+    wire::limits::grants(spec.grants.len() + add.len())?;
+    for grant in add {
+        let granted = wire::grant(state, grant, before)?;
+        spec.grants.push(granted);
+    }
+    Ok(spec)
+}
+
+/// Removes grants by secret. Grants that are pinned to a version are also found by that version's name.
+fn remove_grants(state: &State, spec: &mut ServiceSpec, reference: &str) -> Result<(), Failure> {
+    let secret = state.find_secret(reference)?;
+    let version = wire::version_named(secret, reference);
+    let before = spec.grants.len();
+    spec.grants.retain(|grant| grant.secret != secret.id || (version.is_some() && grant.pinned != version));
+    if spec.grants.len() == before {
+        return Err(Failure::invalid(format!(
+            "secret {reference} is not granted to service {}; `service inspect {}` shows its grants",
+            spec.name, spec.name
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+    use wardroom_state::model::service::OnChange;
+
+    use super::*;
+    use crate::reconcile::cluster_fixture::TestCluster;
+
+    fn cluster() -> TestCluster {
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.secret("alpha");
+        cluster.secret("beta");
+        cluster.service("web", Mode::Replicated(1), vec![TestCluster::grant("alpha", OnChange::Swap)]);
+        cluster
+    }
+
+    fn update(cluster: &TestCluster, remove: &[&str], add: &[(&str, &str)]) -> Result<Vec<String>, String> {
+        let request = v1::UpdateServiceRequest {
+            reference: "web".into(),
+            remove: remove.iter().map(ToString::to_string).collect(),
+            add: add
+                .iter()
+                .map(|(secret, target)| v1::Grant {
+                    secret_name: (*secret).into(),
+                    target: (*target).into(),
+                    ..Default::default()
+                })
+                .collect(),
+            ..Default::default()
+        };
+        let service = cluster.state.find_service("web").unwrap();
+        let spec = changed(&cluster.state, service, &request).map_err(|failure| failure.to_string())?;
+        Ok(spec.grants.iter().map(|grant| format!("{}={}", grant.target, grant.secret)).collect())
+    }
+
+    #[test]
+    fn grants_are_added_and_removed_by_name() {
+        let cluster = cluster();
+        assert_eq!(update(&cluster, &[], &[("BETA", "")]), Ok(vec!["alpha=alpha".into(), "beta=beta".into()]));
+        assert_eq!(update(&cluster, &["Alpha"], &[]), Ok(vec![]));
+    }
+
+    #[test]
+    fn one_request_can_replace_the_secret_at_a_target() {
+        assert_eq!(update(&cluster(), &["alpha"], &[("beta", "alpha")]), Ok(vec!["alpha=beta".into()]));
+    }
+
+    #[test]
+    fn two_secrets_cannot_share_a_target() {
+        let text = update(&cluster(), &[], &[("beta", "alpha")]).unwrap_err();
+        assert_eq!(text, "secret references 'alpha' and 'beta' have a conflicting target: 'alpha'");
+    }
+
+    #[test]
+    fn removing_a_missing_grant_is_an_error() {
+        let text = update(&cluster(), &["beta"], &[]).unwrap_err();
+        assert!(text.starts_with("secret beta is not granted to service web;"), "{text}");
+        assert_eq!(update(&cluster(), &["gamma"], &[]), Err("secret gamma not found".into()));
+    }
+
+    #[test]
+    fn a_grant_without_on_change_keeps_its_setting_or_defaults_to_auto() {
+        let cluster = cluster();
+        let service = cluster.state.find_service("web").unwrap();
+        let silent = |secret: &str| v1::Grant { secret_name: secret.into(), ..Default::default() };
+        let on_changes = |request: v1::UpdateServiceRequest| {
+            let spec = changed(&cluster.state, service, &request).unwrap();
+            spec.grants.into_iter().map(|grant| grant.on_change).collect::<Vec<_>>()
+        };
+        let whole = v1::UpdateServiceRequest {
+            spec: Some(v1::ServiceSpec {
+                run: Some(v1::RunSpec { command: vec!["sleep".into()], ..Default::default() }),
+                replicas: 1,
+                grants: vec![silent("alpha"), silent("beta")],
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        assert_eq!(on_changes(whole), [OnChange::Swap, OnChange::Auto]);
+        let again = v1::UpdateServiceRequest {
+            remove: vec!["alpha".into()],
+            add: vec![silent("alpha"), silent("beta")],
+            ..Default::default()
+        };
+        assert_eq!(on_changes(again), [OnChange::Swap, OnChange::Auto]);
+    }
+
+    #[test]
+    fn a_grant_by_version_name_pins_that_version() {
+        let mut cluster = cluster();
+        cluster.rotate("beta");
+        let grant = v1::Grant { secret_name: "beta_v2".into(), ..Default::default() };
+        let grant = wire::grant(&cluster.state, &grant, &[]).unwrap();
+        assert_eq!((grant.pinned, grant.target.as_str()), (Some(2), "beta_v2"));
+    }
+}

@@ -1,0 +1,49 @@
+//! Handles the calls about teams, and keeps the services and the nodes of teams apart.
+//!
+//! This file creates, changes and removes teams. `crate::auth::team_rules` decides on the requests of their members.
+
+pub(crate) mod hidden;
+pub(super) mod nodes;
+pub(super) mod service_limits;
+
+use wardroom_api::v1;
+use wardroom_state::State;
+use wardroom_state::command::{Command, TeamChange};
+use wardroom_state::validate;
+
+use crate::control::call::{Call, CallResult};
+use crate::wire::error::Failure;
+
+/// Earlier managers would ignore teams and the roles of Unix users.
+pub(super) fn check_format(call: &Call) -> Result<(), Failure> {
+    if call.replica.read(State::format) < 6 {
+        let text = "not all managers support teams and Unix users yet; upgrade the older ones first";
+        return Err(Failure::precondition(text));
+    }
+    Ok(())
+}
+
+async fn change(call: &Call, change: TeamChange) -> CallResult<u64> {
+    check_format(call)?;
+    Ok(call.propose(Command::Team(change)).await?.index)
+}
+
+pub(super) async fn create(call: Call, request: v1::CreateTeamRequest) -> CallResult<v1::CreateTeamResponse> {
+    let v1::CreateTeamRequest { name, patterns } = request;
+    validate::new_team(&name, 0)?;
+    validate::team_patterns(&patterns)?;
+    Ok(v1::CreateTeamResponse { index: change(&call, TeamChange::Create { name, patterns }).await? })
+}
+
+pub(super) async fn update(call: Call, request: v1::UpdateTeamRequest) -> CallResult<v1::UpdateTeamResponse> {
+    let v1::UpdateTeamRequest { name, add, remove } = request;
+    validate::new_team(&name, 0)?;
+    [&add, &remove].into_iter().filter(|it| !it.is_empty()).try_for_each(|it| validate::team_patterns(it))?;
+    Ok(v1::UpdateTeamResponse { index: change(&call, TeamChange::Update { name, add, remove }).await? })
+}
+
+pub(super) async fn remove(call: Call, request: v1::RemoveTeamRequest) -> CallResult<v1::RemoveTeamResponse> {
+    validate::new_team(&request.name, 0)?;
+    call.replica.read(|state| nodes::check_has_none(state, &request.name))?;
+    Ok(v1::RemoveTeamResponse { index: change(&call, TeamChange::Remove { name: request.name }).await? })
+}

@@ -1,0 +1,339 @@
+//! Starts and stops a manager: builds the context, and runs every service and loop on it.
+//!
+//! This folder only connects the other parts, and none of them imports it.
+
+mod access_check;
+mod background_tasks;
+mod routes;
+mod status;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::Stream;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch as channel;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use wardroom_api::v1;
+use wardroom_ca::{NodeTls, Root};
+use wardroom_keys::{SharedKeyring, UnlockKey};
+use wardroom_state::command::{Actor, Command};
+use wardroom_state::model::cluster::Cluster;
+
+use self::background_tasks::BackgroundTasks;
+use crate::cluster_time::ClusterTime;
+use crate::config::{ManagerConfig, Seams};
+use crate::context::{Context, SharedTables, denied_calls};
+use crate::failure::ManagerFailure;
+use crate::maintenance::{clock_check, disk_space, upgrade};
+use crate::net::channel_pool::ChannelPool;
+use crate::net::local_socket::LocalConnection;
+use crate::net::trust::{self, TrustKeeper};
+use crate::net::{Peer, server};
+use crate::peer::lock_audit::{self, LockEvent};
+use crate::propose::forwarding::Proposer;
+use crate::propose::local::{Committed, LocalProposer};
+use crate::raft::{self, InitializeError, Leadership, NewClusterMarker, OpenError, Opening, ProposeError, StopReason};
+use crate::replica::Replica;
+use crate::root_ca::{self, RootError};
+use crate::status_table::ManagerStatuses;
+use crate::{disk_keys, dispatcher, membership, monitoring, peer, reconcile, sources};
+
+/// How long the first members may take to elect a leader.
+const FIRST_ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("the keyring is for node {found_node} of cluster {found_cluster}; give the data directory of this manager")]
+    OtherKeyring { found_cluster: String, found_node: String },
+    #[error("cannot listen at {address}; choose another address, or stop the program that uses it")]
+    Bind { address: String, source: io::Error },
+    #[error("cannot read the manager's directory; check its disk and its permissions")]
+    Disk(#[source] io::Error),
+    #[error(transparent)]
+    Open(#[from] OpenError),
+}
+
+/// A running manager. Cheap to clone; all clones are the same manager.
+#[derive(Clone)]
+pub struct Manager(Arc<Inner>);
+
+struct Inner {
+    context: Context,
+    reports: status::Reports,
+    problems: channel::Sender<Vec<String>>,
+    address: String,
+    tasks: BackgroundTasks,
+}
+
+impl Manager {
+    /// Recovers the state from disk, starts Raft and serves the TLS port. A manager with an empty disk waits until a
+    /// leader contacts it, or until [`Self::initialize`] is called.
+    pub fn start(
+        mut config: ManagerConfig,
+        keyring: Arc<SharedKeyring>,
+        tls: NodeTls,
+        seams: Seams,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            if keyring.cluster() != config.cluster_id || keyring.node() != config.node_id {
+                let found_cluster = keyring.cluster().to_owned();
+                let found_node = keyring.node().to_owned();
+                return Err(StartError::OtherKeyring { found_cluster, found_node });
+            }
+            let bound = seams.net.bind(&config.listen).await;
+            let listener = bound.map_err(|source| StartError::Bind { address: config.listen.clone(), source })?;
+            let address = listener.address();
+            if config.advertise.is_empty() {
+                config.advertise.clone_from(&address);
+            }
+
+            let config = Arc::new(config);
+            let replica = Replica::new();
+            let managers = ManagerStatuses::new();
+            let channels = ChannelPool::new(Arc::clone(&seams.net), tls.clone());
+            let failure = ManagerFailure::default();
+            let opening = Opening {
+                config: Arc::clone(&config),
+                keyring: Arc::clone(&keyring),
+                channels: channels.clone(),
+                replica: replica.clone(),
+                managers: managers.clone(),
+                failure: failure.clone(),
+                seams: seams.clone(),
+            };
+            let new_cluster_marker = NewClusterMarker::read(Arc::clone(&seams.disk)).map_err(StartError::Disk)?;
+            let consensus = raft::open(opening).await?;
+            let (progress, key_progress) = channel::channel(disk_keys::KeyProgress::default());
+            let (problems, problem_receiver) = channel::channel(Vec::new());
+            let (clock_problem_sender, clock_problem) = channel::channel(None);
+            let time = ClusterTime::new(Arc::clone(&seams.clock), managers.clone());
+            let (leadership_sender, leadership) = channel::channel(Leadership::default());
+            let local = LocalProposer::new(
+                consensus.clone(),
+                replica.clone(),
+                time.clone(),
+                managers.clone(),
+                Arc::clone(&config),
+            );
+            let context = Context {
+                config,
+                keyring,
+                proposer: Proposer::new(local, channels.clone(), leadership.clone()),
+                consensus,
+                new_cluster_marker,
+                tls,
+                clock: seams.clock,
+                time,
+                random: seams.random,
+                hooks: seams.hooks,
+                tables: SharedTables::open(),
+                replica,
+                leadership,
+                channels,
+                managers,
+                stop: CancellationToken::new(),
+            };
+            let reporter = status::Reporter {
+                context: context.clone(),
+                key_progress,
+                problems: problem_receiver,
+                clock_problem,
+                leadership: leadership_sender,
+            };
+            let tasks = BackgroundTasks::new(context.stop.clone(), failure);
+            let reports = reporter.start(&tasks);
+            let manager = Self(Arc::new(Inner { context, reports, problems, address, tasks }));
+            manager.run_tasks(listener, progress, clock_problem_sender);
+            Ok(manager)
+        })
+    }
+
+    /// Creates a cluster of `members` with `bootstrap` as its first change. Call this on exactly one manager. A
+    /// repeated call finishes an initialization that a crash interrupted.
+    pub fn initialize(
+        &self,
+        members: BTreeMap<u64, Peer>,
+        actor: Actor,
+        bootstrap: Command,
+    ) -> BoxFuture<'_, Result<Committed, InitializeError>> {
+        Box::pin(async move {
+            let context = &self.0.context;
+            let begun = || context.replica.read(|state| state.cluster().is_some());
+            if begun() {
+                return Err(InitializeError::NotPristine);
+            }
+            match context.consensus.initialize(members).await {
+                // The log has the members but not the first change, because a crash interrupted the initialization.
+                Err(InitializeError::NotPristine) if !begun() => {}
+                initialized => initialized?,
+            }
+            let mut leadership = context.leadership.clone();
+            let elected = leadership.wait_for(|leadership| leadership.mine);
+            match tokio::time::timeout(FIRST_ELECTION_TIMEOUT, elected).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(_)) => return Err(InitializeError::Stopped(StopReason::ShuttingDown)),
+                Err(_elapsed) => return Err(InitializeError::NoQuorum),
+            }
+            let committed = context.proposer.propose(actor, bootstrap).await?;
+            // The first members run this version, so the format can be raised at once. If this fails, the leader raises
+            // it later.
+            upgrade::propose(context).await?;
+            Ok(committed)
+        })
+    }
+
+    /// Serves the Control service to local connections, until the stream ends or the manager stops.
+    pub fn serve_local(&self, incoming: impl Stream<Item = LocalConnection> + Send + 'static) {
+        let stop = self.0.context.stop.clone();
+        self.0.tasks.start(server::serve_local(incoming, self.local_routes(), stop));
+    }
+
+    /// The routes of the Control service for local connections, for a server that outlives this manager. That server
+    /// must get its connections from [`crate::serve_local`], which identifies the callers.
+    pub fn local_routes(&self) -> Routes {
+        routes::local(&self.0.context)
+    }
+
+    /// Checks the role of a local user for a call that this machine's daemon answers, and records a refusal.
+    pub fn admit<B>(&self, request: &mut http::Request<B>) -> Result<(), tonic::Status> {
+        access_check::AccessCheck::of(&self.0.context).admit(request)
+    }
+
+    /// The bound address of the TLS port.
+    pub fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    pub fn replica(&self) -> &Replica {
+        &self.0.context.replica
+    }
+
+    pub fn proposer(&self) -> &Proposer {
+        &self.0.context.proposer
+    }
+
+    /// The latest status of every manager, this one included.
+    pub fn managers(&self) -> &ManagerStatuses {
+        &self.0.context.managers
+    }
+
+    /// This manager's own status, updated with every change.
+    pub fn status(&self) -> channel::Receiver<v1::ManagerStatus> {
+        self.0.reports.status.clone()
+    }
+
+    /// Receives the problems that the surrounding process has found, in whole sentences. They are published with this
+    /// manager's status. The channel is closed once the manager has stopped.
+    pub fn problems(&self) -> channel::Sender<Vec<String>> {
+        self.0.problems.clone()
+    }
+
+    pub fn leadership(&self) -> channel::Receiver<Leadership> {
+        self.0.context.leadership.clone()
+    }
+
+    /// Why this manager cannot go on: its disk has failed, its log is inconsistent, or a task has panicked. `None`
+    /// while it runs. After a failure, the process must exit.
+    pub fn failure(&self) -> channel::Receiver<Option<String>> {
+        self.0.context.consensus.failure.subscribe()
+    }
+
+    /// Records a lock event in the audit chain, in the background. Retries until a leader has recorded it or this
+    /// manager stops.
+    pub fn note(&self, note: LockEvent) {
+        let context = self.0.context.clone();
+        self.0.tasks.run(async move { lock_audit::write(&context, &note).await });
+    }
+
+    /// As [`Self::note`], but returns once the record is in the chain. That may never happen, so call it with a
+    /// deadline.
+    pub fn noted<'a>(&'a self, note: &'a LockEvent) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            lock_audit::write(&self.0.context, note).await;
+        })
+    }
+
+    /// Decrypts the root CA of `cluster`. Before the cluster's first change is applied, `cluster` comes from that
+    /// change.
+    pub fn root(&self, cluster: &Cluster) -> Result<Root, RootError> {
+        root_ca::open(&self.0.context.keyring.sealing_root(), cluster)
+    }
+
+    /// Decrypts the unlock key of an epoch. `None` if the state does not have it.
+    pub fn stored_unlock_key(&self, epoch: u32) -> Option<UnlockKey> {
+        let context = &self.0.context;
+        let sealed = context.replica.read(|state| state.keys().sealed_unlock_key(epoch).cloned())?;
+        context.keyring.sealing_root().open_unlock_key(&context.config.cluster_id, epoch, &sealed).ok()
+    }
+
+    /// Starts a snapshot of the applied state in the background.
+    pub fn take_snapshot(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
+        Box::pin(async move { self.0.context.consensus.snapshot().await })
+    }
+
+    /// Stops serving, flushes the disk and gives open connections a moment to finish.
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.0.context.stop.cancel();
+            self.0.tasks.end().await;
+            self.0.context.consensus.shutdown().await;
+        })
+    }
+
+    fn run_tasks(
+        &self,
+        listener: Box<dyn wardroom_api::net::Listener>,
+        progress: channel::Sender<disk_keys::KeyProgress>,
+        clock_problem: channel::Sender<Option<String>>,
+    ) {
+        let Inner { context, reports, tasks, .. } = &*self.0;
+        let own = || context.clone();
+        // Applies the current state before the first caller is accepted.
+        tasks.run(trust::keep(TrustKeeper {
+            replica: context.replica.clone(),
+            tls: context.tls.clone(),
+            connections: context.tables.connections.clone(),
+        }));
+        let peers = peer::service(self.status(), context);
+        let routes = routes::tls(context, context.consensus.service(context.stop.clone()), peers);
+        let acceptor = server::ConnectionAcceptor {
+            tls: context.tls.clone(),
+            replica: context.replica.clone(),
+            connections: context.tables.connections.clone(),
+            clock: Arc::clone(&context.clock),
+        };
+        tasks.start(server::serve_tls(listener, acceptor, routes, context.stop.clone()));
+        let managers = context.managers.clone();
+        let channels = context.channels.clone();
+        tasks.run(peer::follow_all(managers.clone(), self.status(), reports.members.clone(), channels.clone()));
+        tasks.run(raft::check_quorum(context.consensus.clone(), channels.clone()));
+        tasks.run(raft::run_elections(context.consensus.clone(), managers, channels, Arc::clone(&context.random)));
+        tasks.run(raft::run_snapshots(context.consensus.clone(), context.replica.clone()));
+        tasks.run(disk_space::run(own()));
+        tasks.run(disk_keys::run(own(), progress));
+        tasks.run(clock_check::run(own(), clock_problem));
+        tasks.run(denied_calls::run(context.tables.refusals.clone(), context.proposer.clone()));
+        tasks.while_leading(context, reconcile::lead);
+        tasks.while_leading(context, dispatcher::wakeups::run);
+        tasks.while_leading(context, sources::scheduled_rotations::lead);
+        tasks.while_leading(context, membership::lead);
+        tasks.while_leading(context, disk_keys::record);
+        tasks.while_leading(context, upgrade::lead);
+        tasks.while_leading(context, monitoring::lead);
+    }
+}
+
+#[cfg(test)]
+impl Manager {
+    pub(crate) fn context(&self) -> &Context {
+        &self.0.context
+    }
+
+    pub(crate) fn tasks(&self) -> &BackgroundTasks {
+        &self.0.tasks
+    }
+}

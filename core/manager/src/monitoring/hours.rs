@@ -1,0 +1,99 @@
+//! Reads the hours in which people are expected: `mon-fri 07:00-19:00 Europe/Berlin`.
+
+use jiff::Timestamp;
+use jiff::civil::Time;
+use jiff::tz::TimeZone;
+
+const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HoursError {
+    #[error("write the hours as 'mon-fri 07:00-19:00 Europe/Berlin'; the days and the time zone may be left out")]
+    Form,
+    #[error("this manager does not know the time zone {0}; name one such as Europe/Berlin, or install tzdata there")]
+    Zone(String),
+}
+
+#[derive(Debug)]
+pub(crate) struct Hours {
+    /// From Monday on: whether the hours begin on that day.
+    days: [bool; 7],
+    from: Time,
+    until: Time,
+    zone: TimeZone,
+}
+
+impl Hours {
+    pub(crate) fn parse(text: &str) -> Result<Self, HoursError> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let (days, times, zone) = match words[..] {
+            [times] => ("mon-sun", times, "UTC"),
+            [times, zone] if times.contains(':') => ("mon-sun", times, zone),
+            [days, times] => (days, times, "UTC"),
+            [days, times, zone] => (days, times, zone),
+            _ => return Err(HoursError::Form),
+        };
+        let time = |text: &str| Time::strptime("%H:%M", if text == "24:00" { "00:00" } else { text }).ok();
+        let (from, until) =
+            times.split_once('-').and_then(|(from, until)| time(from).zip(time(until))).ok_or(HoursError::Form)?;
+        let zone = TimeZone::get(zone).map_err(|_| HoursError::Zone(zone.escape_default().take(64).collect()))?;
+        Ok(Self { days: parse_days(&days.to_lowercase()).ok_or(HoursError::Form)?, from, until, zone })
+    }
+
+    /// Hours that end no later than they begin go on into the next day.
+    pub(crate) fn contain(&self, at_ms: i64) -> bool {
+        let Ok(at) = Timestamp::from_millisecond(at_ms) else { return true };
+        let at = self.zone.to_datetime(at);
+        let today = usize::from(at.weekday().to_monday_zero_offset().unsigned_abs());
+        let has_begun = self.days[today] && at.time() >= self.from;
+        if self.from < self.until {
+            return has_begun && at.time() < self.until;
+        }
+        has_begun || (self.days[(today + 6) % 7] && at.time() < self.until)
+    }
+}
+
+/// Reads `mon-fri` or `mon,wed-fri`.
+fn parse_days(text: &str) -> Option<[bool; 7]> {
+    let number = |day: &str| DAYS.iter().position(|known| *known == day);
+    let mut days = [false; 7];
+    for range in text.split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let first = number(first)?;
+        let further = (number(last)? + 7 - first) % 7;
+        (first..=first + further).for_each(|day| days[day % 7] = true);
+    }
+    Some(days)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+    use super::*;
+
+    #[test]
+    fn hours_have_days_and_may_go_on_into_the_next_one() {
+        // 25 December 2026 is a Friday.
+        for (hours, at, is_inside) in [
+            ("mon-fri 07:00-19:00", "25T07:00", true),
+            ("Mon-Fri 7:00-19:00 UTC", "25T19:00", false),
+            ("mon-fri 07:00-19:00", "26T12:00", false),
+            ("sat-tue,thu 00:00-24:00", "27T23:59", true),
+            ("sat-tue,thu 00:00-24:00", "25T00:00", false),
+            ("fri 22:00-06:00", "26T05:59", true),
+            ("fri 22:00-06:00", "25T05:59", false),
+        ] {
+            let at_ms = format!("2026-12-{at}Z").parse::<Timestamp>().unwrap().as_millisecond();
+            assert_eq!(Hours::parse(hours).unwrap().contain(at_ms), is_inside, "{hours} at {at}");
+        }
+    }
+
+    #[test]
+    fn a_mistake_is_named() {
+        for text in ["", "9-17", "weekdays 09:00-17:00", "mon 09:00-25:00"] {
+            assert_eq!(Hours::parse(text).unwrap_err(), HoursError::Form, "{text}");
+        }
+        assert_eq!(Hours::parse("09:00-17:00 Berlin").unwrap_err(), HoursError::Zone("Berlin".to_owned()));
+    }
+}

@@ -1,0 +1,158 @@
+//! Sends log entries and heartbeats to another manager in calls that stay open, because a new call costs more than its
+//! message.
+
+use std::mem;
+
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Status, Streaming};
+use wardroom_api::{channel, v1};
+
+/// The open calls on one connection. Each carries one message at a time.
+#[derive(Default)]
+pub(crate) struct AppendCalls(Mutex<Idle>);
+
+#[derive(Default)]
+struct Idle {
+    /// Whether the manager takes several messages in one call. Earlier releases do not.
+    are_kept: bool,
+    calls: Vec<AppendCall>,
+}
+
+struct AppendCall {
+    messages: mpsc::Sender<v1::AppendRequest>,
+    answers: Streaming<v1::AppendResponse>,
+}
+
+impl AppendCalls {
+    /// Sends a message and returns its answer. If this future is dropped before, its call ends.
+    pub(crate) async fn send(
+        &self,
+        connection: Channel,
+        message: v1::AppendRequest,
+    ) -> Result<v1::AppendResponse, Status> {
+        let (open, is_kept) = self.take();
+        let (messages, mut answers) = if let Some(call) = open {
+            // There is room, because the last message was answered. If the call has just ended, so have its answers.
+            let _ = call.messages.try_send(message);
+            (Some(call.messages), call.answers)
+        } else {
+            let (messages, sent) = mpsc::channel(1);
+            let _ = messages.try_send(message);
+            // Earlier releases answer only once no message can follow.
+            let messages = is_kept.then_some(messages);
+            let answers = channel::raft(connection).append(ReceiverStream::new(sent)).await?;
+            (messages, answers.into_inner())
+        };
+        let answer = answers.message().await?;
+        let answer = answer.ok_or_else(|| Status::unavailable("the manager has ended the call"))?;
+        let mut idle = self.0.lock();
+        idle.are_kept = answer.takes_more;
+        idle.calls.extend(messages.map(|messages| AppendCall { messages, answers }));
+        Ok(answer)
+    }
+
+    /// Takes an open call, if there is one. Also returns whether a new one may be kept open.
+    fn take(&self) -> (Option<AppendCall>, bool) {
+        let mut idle = self.0.lock();
+        idle.calls.retain(|call| !call.messages.is_closed());
+        let open = idle.calls.pop();
+        // The manager may run an earlier release again, so the next answer has to confirm it.
+        let is_kept = open.is_none() && mem::take(&mut idle.are_kept);
+        (open, is_kept)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::time::Duration;
+
+    use futures_util::StreamExt;
+    use futures_util::stream::{self, BoxStream};
+    use tokio::time::timeout;
+    use tonic::transport::Server;
+    use tonic::{Request, Response};
+    use wardroom_api::v1::raft_server::{Raft, RaftServer};
+
+    use super::*;
+
+    struct Manager {
+        takes_more: bool,
+        calls: Arc<AtomicU32>,
+    }
+
+    #[tonic::async_trait]
+    impl Raft for Manager {
+        type AppendStream = BoxStream<'static, Result<v1::AppendResponse, Status>>;
+
+        async fn append(
+            &self,
+            request: Request<Streaming<v1::AppendRequest>>,
+        ) -> Result<Response<Self::AppendStream>, Status> {
+            self.calls.fetch_add(1, Ordering::SeqCst);
+            let takes_more = self.takes_more;
+            let mut messages = request.into_inner().boxed();
+            if !takes_more {
+                messages = stream::iter(messages.collect::<Vec<_>>().await).boxed();
+            }
+            let answer = move |_| v1::AppendResponse { takes_more, ..v1::AppendResponse::default() };
+            Ok(Response::new(messages.map(move |message| message.map(answer)).boxed()))
+        }
+
+        async fn vote(&self, _: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
+            Err(Status::unimplemented("not needed here"))
+        }
+
+        async fn install_snapshot(
+            &self,
+            _: Request<Streaming<v1::SnapshotChunk>>,
+        ) -> Result<Response<v1::SnapshotResponse>, Status> {
+            Err(Status::unimplemented("not needed here"))
+        }
+    }
+
+    /// A connection to a manager, and the number of calls that it has received.
+    fn connect(takes_more: bool) -> (Channel, Arc<AtomicU32>) {
+        let calls = Arc::new(AtomicU32::new(0));
+        let counter = Arc::clone(&calls);
+        let connection = channel::lazy(move || {
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let manager = RaftServer::new(Manager { takes_more, calls: Arc::clone(&counter) });
+            let incoming = stream::iter([Ok::<_, std::io::Error>(far)]).chain(stream::pending());
+            tokio::spawn(Server::builder().add_service(manager).serve_with_incoming(incoming));
+            async move { Ok::<_, std::io::Error>(near) }
+        });
+        (connection, calls)
+    }
+
+    /// The number of calls in which a manager receives four messages.
+    async fn calls(takes_more: bool) -> u32 {
+        let (connection, calls) = connect(takes_more);
+        let appends = AppendCalls::default();
+        for _ in 0..4 {
+            appends.send(connection.clone(), v1::AppendRequest::default()).await.unwrap();
+        }
+        calls.load(Ordering::SeqCst)
+    }
+
+    #[tokio::test]
+    async fn a_call_stays_open_if_the_manager_takes_more_than_one_message() {
+        assert_eq!(calls(true).await, 2, "only the first answer tells it");
+        assert_eq!(calls(false).await, 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_manager_that_runs_an_earlier_release_again_misses_one_message() {
+        let (connection, _) = connect(false);
+        let appends = AppendCalls(Mutex::new(Idle { are_kept: true, calls: Vec::new() }));
+        let send = || timeout(Duration::from_secs(1), appends.send(connection.clone(), v1::AppendRequest::default()));
+        assert!(send().await.is_err());
+        send().await.unwrap().unwrap();
+    }
+}

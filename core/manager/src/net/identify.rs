@@ -1,0 +1,173 @@
+//! Identifies the caller behind a certificate, by what the state says of its holder now.
+
+use std::time::Duration;
+
+use wardroom_ca::{Identity as Certified, Role};
+use wardroom_state::State;
+use wardroom_state::model::ids::{NodeId, OperatorId};
+use wardroom_state::model::operator::OperatorRole;
+
+use crate::auth::caller::{Caller, Identity};
+use crate::replica::Replica;
+
+/// How long a connection waits until the state lists its operator, who may have just been added on another manager.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Whether a manager's certificate still identifies a manager. After a demotion its holder counts as a worker, even
+/// while the certificate is valid. A node that the state does not list is trusted, because a new manager's state is
+/// still empty.
+pub(crate) fn counts_as_manager(state: &State, id: &str) -> bool {
+    let node = state.nodes().get(&NodeId::new(id));
+    !state.subject_removed(id) && node.is_none_or(wardroom_state::model::node::Node::is_in_raft)
+}
+
+/// Whether a manager's certificate was issued at a later index than that of this state, which may be from before the
+/// node's promotion. If it refused the node, which may lead by now, it would never get the newer entries. The state
+/// that lists a node's demotion is newer than all its certificates as a manager.
+fn was_promoted_since(state: &State, id: &str, issued_at: u64) -> bool {
+    !state.subject_removed(id) && state.index() < issued_at
+}
+
+/// Returns the caller that a certificate identifies, which was issued at the index `issued_at` of the state. For a
+/// manager's certificate, also returns whether its holder counts as a manager.
+pub(crate) async fn identify_caller(
+    replica: &Replica,
+    certified: Certified,
+    issued_at: u64,
+    from: String,
+) -> (Caller, Option<bool>) {
+    let id = certified.node_id;
+    let role = match certified.role {
+        Role::Worker => return (Caller::new(Identity::Worker(id), from), None),
+        Role::Manager => {
+            let as_manager =
+                replica.read(|state| counts_as_manager(state, &id) || was_promoted_since(state, &id, issued_at));
+            let identity = if as_manager { Identity::Manager(id) } else { Identity::Worker(id) };
+            return (Caller::new(identity, from), Some(as_manager));
+        }
+        Role::Viewer => OperatorRole::Viewer,
+        Role::Operator => OperatorRole::Operator,
+        Role::Admin => OperatorRole::Admin,
+    };
+    let listed = tokio::time::timeout(LISTING_TIMEOUT, operator_name(replica, &id)).await;
+    let identity = match listed {
+        Ok(name) => Identity::Operator(role, name),
+        Err(_elapsed) => Identity::Unlisted(id.clone()),
+    };
+    (Caller::certified(identity, id, from), None)
+}
+
+/// Returns the operator's current or last name. Waits until the state has one.
+async fn operator_name(replica: &Replica, id: &str) -> String {
+    let named = |state: &State| {
+        let listed = state.operators().get(&OperatorId::new(id)).map(|operator| &operator.name);
+        let removed = || state.removed().get(id).map(|tombstone| &tombstone.name);
+        listed.or_else(removed).cloned()
+    };
+    let mut indices = replica.indices();
+    loop {
+        indices.mark_unchanged();
+        if let Some(name) = replica.read(named) {
+            return name;
+        }
+        if indices.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+    use wardroom_state::command::{Actor, Command, Proposal};
+    use wardroom_state::model::node::{Certificate, Role as NodeRole};
+    use wardroom_state::model::operator::Operator;
+
+    use super::*;
+    use crate::reconcile::cluster_fixture::TestCluster;
+
+    fn certified(id: &str, role: Role) -> Certified {
+        Certified { node_id: id.into(), role, cluster_id: "c1".into() }
+    }
+
+    fn replica(cluster: &TestCluster) -> Replica {
+        let replica = Replica::new();
+        replica.replace(cluster.state.index(), cluster.state.clone());
+        replica
+    }
+
+    async fn recognized(replica: &Replica, id: &str, role: Role) -> (Identity, Option<bool>) {
+        recognized_with(replica, id, role, 0).await
+    }
+
+    async fn recognized_with(replica: &Replica, id: &str, role: Role, issued_at: u64) -> (Identity, Option<bool>) {
+        let (caller, as_manager) = identify_caller(replica, certified(id, role), issued_at, "10.0.0.7:1".into()).await;
+        assert_eq!(caller.subject.as_deref(), Some(id));
+        (caller.identity, as_manager)
+    }
+
+    fn add_operator(id: &str, name: &str) -> Command {
+        let operator = Operator {
+            id: OperatorId::new(id),
+            name: name.into(),
+            role: OperatorRole::Viewer,
+            certificate: Certificate::default(),
+            created_at_ms: 0,
+            created_by: String::new(),
+            version_index: 0,
+        };
+        Command::AddOperator { operator }
+    }
+
+    #[tokio::test]
+    async fn a_manager_s_certificate_identifies_a_manager_until_its_demotion() {
+        let mut cluster = TestCluster::with_workers(1);
+        let taken = |role| match role {
+            Role::Manager => (Identity::Manager("w1".into()), Some(true)),
+            _ => (Identity::Worker("w1".into()), Some(false)),
+        };
+        assert_eq!(recognized(&replica(&cluster), "w1", Role::Manager).await, taken(Role::Worker));
+        cluster.apply(Command::SetDesiredRole { node: NodeId::new("w1"), role: NodeRole::Manager, raft_id: 7 });
+        assert_eq!(recognized(&replica(&cluster), "w1", Role::Manager).await, taken(Role::Manager));
+        let worker = (Identity::Worker("w1".into()), None);
+        assert_eq!(recognized(&replica(&cluster), "w1", Role::Worker).await, worker);
+        let unknown = (Identity::Manager("m9".into()), Some(true));
+        assert_eq!(recognized(&replica(&cluster), "m9", Role::Manager).await, unknown);
+    }
+
+    #[tokio::test]
+    async fn an_outdated_state_accepts_a_manager_that_was_promoted_since() {
+        let cluster = TestCluster::with_workers(1);
+        let replica = replica(&cluster);
+        let demoted = (Identity::Worker("w1".into()), Some(false));
+        let index = cluster.state.index();
+        for issued_at in [0, index] {
+            assert_eq!(recognized_with(&replica, "w1", Role::Manager, issued_at).await, demoted);
+        }
+        let promoted = (Identity::Manager("w1".into()), Some(true));
+        assert_eq!(recognized_with(&replica, "w1", Role::Manager, index + 1).await, promoted);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn operators_are_identified_by_their_name_in_the_state() {
+        let mut cluster = TestCluster::with_workers(0);
+        cluster.apply(add_operator("o1", "ada"));
+        let replica = replica(&cluster);
+        let ada = (Identity::Operator(OperatorRole::Viewer, "ada".into()), None);
+        assert_eq!(recognized(&replica, "o1", Role::Viewer).await, ada);
+        let unlisted = (Identity::Unlisted("o2".into()), None);
+        assert_eq!(recognized(&replica, "o2", Role::Admin).await, unlisted);
+        // The state lists this operator only after a moment.
+        let (came, ()) = tokio::join!(recognized(&replica, "o2", Role::Operator), async {
+            tokio::time::sleep(LISTING_TIMEOUT / 2).await;
+            let actor = Actor { name: "test".into(), from: "local".into() };
+            let proposal = Proposal { at_ms: 1_000, actor, command: add_operator("o2", "bob") };
+            replica.apply(cluster.state.index() + 1, &proposal).unwrap();
+        });
+        assert_eq!(came, (Identity::Operator(OperatorRole::Operator, "bob".into()), None));
+        cluster.apply(Command::RemoveOperator { id: OperatorId::new("o1") });
+        let gone = self::replica(&cluster);
+        assert_eq!(recognized(&gone, "o1", Role::Viewer).await, ada, "a removed operator keeps its name");
+    }
+}

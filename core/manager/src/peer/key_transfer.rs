@@ -1,0 +1,216 @@
+//! Transfers the cluster's keys from the leader to a new manager, over mutual TLS.
+//!
+//! The leader sends the keys only to nodes that the state lists as managers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+use tonic::{Code, Request, Status};
+use wardroom_api::channel;
+use wardroom_api::v1;
+use wardroom_ca::{ExpectPeer, HandshakeError, NodeTls};
+use wardroom_keys::{Keyring, SealingRoot, SecretBytes, UnlockKey};
+use wardroom_state::State;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::Role;
+
+use crate::auth::caller::{Caller, Identity};
+use crate::config::Seams;
+use crate::context::Context;
+use crate::wire::error::{Failure, LEADER};
+
+/// How long a new manager keeps asking all known managers.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long each manager may take to answer.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause before asking all managers again.
+const PAUSE: Duration = Duration::from_millis(250);
+
+const PATH: &str = "/wardroom.v1.Peer/Keys";
+
+/// Why a new manager did not get the keys.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    #[error("no manager's address is known; give one")]
+    NobodyToAsk,
+    /// The leader refused, for this reason.
+    #[error("{0}")]
+    Denied(String),
+    /// No manager sent the keys. `reason` is the last error.
+    #[error(
+        "no manager sent the keys within {} s: {reason}. Make sure that more than half of the managers run, \
+         then try again",
+        FETCH_TIMEOUT.as_secs()
+    )]
+    Unanswered { reason: String },
+    #[error("a manager sent malformed keys; it may run another version of wardroom. Run the same version everywhere")]
+    Malformed,
+}
+
+/// Why the leader does not send the keys to a caller.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum KeysDenial {
+    #[error("keys are sent to managers only")]
+    NoManagerCertificate,
+    #[error("node {id} was removed from swarm")]
+    Removed { id: String },
+    #[error("node {id} is not a node of this cluster; join it first")]
+    UnknownNode { id: String },
+    #[error("node {hostname} is not a manager; promote it first")]
+    NotPromoted { hostname: String },
+    #[error(
+        "node {hostname} already votes, so its data directory has the keys; restore that directory, or demote the \
+         node and promote it again"
+    )]
+    AlreadyVotes { hostname: String },
+}
+
+/// Answers a caller that is connected directly. Forwarded calls are refused, because the keys would pass through
+/// another manager.
+pub(crate) async fn answer(context: &Context, request: &Request<v1::KeysRequest>) -> Result<v1::KeysResponse, Status> {
+    let caller = request.extensions().get::<Caller>();
+    let Some(caller) = caller.filter(|caller| !caller.forwarded) else {
+        return Err(Status::permission_denied("Permission denied: keys are sent only over a direct connection"));
+    };
+    // A quorum has to confirm the leader, so that the state includes the latest promotion and removal.
+    context.proposer.confirm().await.map_err(|error| Status::from(Failure::from(error)))?;
+    let votes = |raft_id| context.consensus.votes(raft_id);
+    if let Err(reason) = context.replica.read(|state| check_may_have_keys(state, &caller.identity, votes)) {
+        let reason = format!("Permission denied: {reason}");
+        context.tables.refusals.note(caller, PATH, &reason, 1);
+        return Err(Status::permission_denied(reason));
+    }
+    let keyring = &context.keyring;
+    let status = context.keyring.status();
+    let confidential = |secret: SecretBytes| Some(v1::Confidential::new(secret.expose().to_vec()));
+    tracing::info!(to = %caller.identity.actor_name(), "sending the cluster's keys to a manager");
+    Ok(v1::KeysResponse {
+        sealing_root: confidential(keyring.sealing_root().danger_expose()),
+        unlock_key: confidential(keyring.unlock_key().text()),
+        kek_epoch: status.kek_epoch,
+        autolock: status.autolock,
+    })
+}
+
+/// Refuses voters, because a voter already has the keys. A voter that asks again has lost its store. It must not return
+/// with an empty one under the Raft id with which it confirmed writes.
+fn check_may_have_keys(state: &State, caller: &Identity, votes: impl Fn(u64) -> bool) -> Result<(), KeysDenial> {
+    let Identity::Manager(id) = caller else {
+        return Err(KeysDenial::NoManagerCertificate);
+    };
+    if state.subject_removed(id) {
+        return Err(KeysDenial::Removed { id: id.clone() });
+    }
+    match state.nodes().get(&NodeId::new(id.as_str())) {
+        None => Err(KeysDenial::UnknownNode { id: id.clone() }),
+        Some(node) if node.desired_role != Role::Manager => {
+            Err(KeysDenial::NotPromoted { hostname: node.hostname.clone() })
+        }
+        Some(node) if votes(node.raft_id) => Err(KeysDenial::AlreadyVotes { hostname: node.hostname.clone() }),
+        Some(_) => Ok(()),
+    }
+}
+
+/// Asks the managers at these addresses (`host:port`) for the keys of `cluster`. Returns a keyring for `node` with the
+/// cluster's sealing root and unlock key, and a new key for the node's own disk.
+pub fn fetch_keys<'a>(
+    seams: &'a Seams,
+    tls: &'a NodeTls,
+    cluster: &'a str,
+    node: &'a str,
+    managers: &'a [String],
+) -> BoxFuture<'a, Result<Keyring, FetchError>> {
+    Box::pin(async move {
+        let deadline = Instant::now() + FETCH_TIMEOUT;
+        let mut addresses = managers.to_vec();
+        let mut last = FetchError::NobodyToAsk;
+        loop {
+            let mut place = 0;
+            while let Some(address) = addresses.get(place).cloned() {
+                place += 1;
+                match tokio::time::timeout(CALL_TIMEOUT, ask(seams, tls, &address)).await {
+                    Err(_elapsed) => last = unanswered(format!("no answer from {address}")),
+                    Ok(Ok(keys)) => return keyring(seams, cluster, node, keys),
+                    Ok(Err(status)) if status.code() == Code::PermissionDenied => {
+                        return Err(FetchError::Denied(status.message().to_owned()));
+                    }
+                    Ok(Err(status)) => {
+                        let leader = status.metadata().get(LEADER).and_then(|at| at.to_str().ok());
+                        if let Some(leader) = leader.filter(|leader| !addresses.iter().any(|known| known == leader)) {
+                            addresses.push(leader.to_owned());
+                        }
+                        last = unanswered(format!("{address}: {}", status.message()));
+                    }
+                }
+            }
+            if addresses.is_empty() || Instant::now() + PAUSE > deadline {
+                return Err(last);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    })
+}
+
+fn unanswered(reason: String) -> FetchError {
+    FetchError::Unanswered { reason }
+}
+
+async fn ask(seams: &Seams, tls: &NodeTls, address: &str) -> Result<v1::KeysResponse, Status> {
+    let net = Arc::clone(&seams.net);
+    let tls = tls.clone();
+    let to = address.to_owned();
+    let connection = channel::lazy(move || {
+        let net = Arc::clone(&net);
+        let tls = tls.clone();
+        let to = to.clone();
+        async move {
+            let stream = net.connect(&to).await.map_err(HandshakeError::Stream)?;
+            tls.connect(stream, ExpectPeer::AnyManager).await
+        }
+    });
+    let answer = channel::peer(connection).keys(channel::request(v1::KeysRequest {}, CALL_TIMEOUT)).await;
+    answer.map(tonic::Response::into_inner)
+}
+
+fn keyring(seams: &Seams, cluster: &str, node: &str, keys: v1::KeysResponse) -> Result<Keyring, FetchError> {
+    let secret = |part: Option<v1::Confidential>| {
+        let mut part = part.ok_or(FetchError::Malformed)?;
+        Ok(SecretBytes::new(part.take()))
+    };
+    let root = SealingRoot::from_bytes(&secret(keys.sealing_root)?).ok_or(FetchError::Malformed)?;
+    let unlock = secret(keys.unlock_key)?;
+    let unlock = std::str::from_utf8(unlock.expose()).map_err(|_| FetchError::Malformed)?;
+    let unlock = UnlockKey::parse(unlock).map_err(|_| FetchError::Malformed)?;
+    let now_ms = seams.clock.now_ms();
+    let mut keyring = Keyring::join(&*seams.random, cluster, node, &root, &unlock, keys.kek_epoch, now_ms);
+    keyring.set_autolock(keys.autolock);
+    Ok(keyring)
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_state::command::Command;
+
+    use super::*;
+    use crate::reconcile::cluster_fixture::{TestCluster, node_id};
+
+    #[test]
+    fn a_new_manager_gets_the_keys_and_a_voter_that_lost_its_store_does_not() {
+        let mut cluster = TestCluster::with_managers(2);
+        let promote = |raft_id| Command::SetDesiredRole { node: node_id("w1"), role: Role::Manager, raft_id };
+        let ask = |cluster: &TestCluster, node: &str, voters: &[u64]| {
+            let caller = Identity::Manager(node.to_owned());
+            check_may_have_keys(&cluster.state, &caller, |id| voters.contains(&id)).map_err(|denial| denial.to_string())
+        };
+        let refused = ask(&cluster, "w1", &[1, 2]).expect_err("w1 is a worker");
+        assert_eq!(refused, "node host-w1 is not a manager; promote it first");
+        cluster.apply(promote(9));
+        assert_eq!(ask(&cluster, "w1", &[1, 2]), Ok(()));
+        let refused = ask(&cluster, "w1", &[1, 2, 9]).expect_err("the node votes already");
+        assert!(refused.starts_with("node host-w1 already votes"), "{refused}");
+        assert!(ask(&cluster, "m2", &[1, 2]).is_err());
+        assert_eq!(ask(&cluster, "m2", &[1]), Ok(()), "it lost its vote");
+    }
+}

@@ -1,0 +1,109 @@
+//! Defines why a proposal was not confirmed.
+
+use std::time::Duration;
+
+pub use wardroom_api::NO_LEADER;
+use wardroom_state::refusal::Refusal;
+
+use crate::entry_limits::PROPOSAL_BYTES_MAX;
+use crate::net::Peer;
+use crate::raft::stop_reason::StopReason;
+use crate::wire::error::Failure;
+
+/// How long a proposal may wait for a quorum.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
+
+/// Why a proposal was not confirmed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ProposeError {
+    /// Every manager refused the change for the same reason. Nothing changed.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// This manager is not the leader. Nothing changed. `leader` is `None` if no leader is known.
+    #[error("{}", not_leader(leader.as_ref()))]
+    NotLeader { leader: Option<Peer> },
+    /// The change is in the leader's log, but no quorum confirmed it in time. It may still be applied.
+    #[error(
+        "no quorum of managers confirmed the change within {} s; it may still be made. \
+         Make sure more than half of the managers are online, then check before you repeat it.",
+        DEADLINE.as_secs()
+    )]
+    NoQuorum,
+    /// A snapshot has replaced the log on this manager, and the leader did not report what happened to the change.
+    #[error(
+        "the change may have been made, but this manager cannot tell; check before you repeat it, or ask another \
+         manager"
+    )]
+    Unseen,
+    /// Nothing was proposed.
+    #[error(
+        "the change takes {bytes} bytes, more than the {PROPOSAL_BYTES_MAX} that managers replicate at once; make it \
+         smaller"
+    )]
+    TooLarge { bytes: usize },
+    /// Nothing was proposed.
+    #[error(
+        "a manager runs an older version of wardroom without this feature; `wardroom status` shows which one. Upgrade \
+         it, then repeat"
+    )]
+    NotUnderstood,
+    /// Nothing was proposed. `manager` names all managers with a full disk.
+    #[error(
+        "the disk is full on {manager}, and too few other managers have room: free space there, then repeat. \
+         Secrets, versions and services can still be removed"
+    )]
+    DiskFull { manager: String },
+    #[error("this manager has stopped ({0}); ask another one, and see its log for the reason")]
+    Stopped(StopReason),
+}
+
+fn not_leader(leader: Option<&Peer>) -> String {
+    match leader {
+        Some(peer) => format!("this manager does not lead; ask the one at {}", peer.address),
+        None => NO_LEADER.to_owned(),
+    }
+}
+
+impl From<ProposeError> for Failure {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Refused(refusal) => refusal.into(),
+            ProposeError::NotLeader { leader } => Self::NotLeader { leader: leader.map(|peer| peer.address) },
+            ProposeError::TooLarge { .. } => Self::invalid(error.to_string()),
+            ProposeError::DiskFull { .. } | ProposeError::NotUnderstood => Self::precondition(error.to_string()),
+            ProposeError::NoQuorum | ProposeError::Unseen | ProposeError::Stopped(_) => {
+                Self::Unavailable(error.to_string())
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_error_says_what_to_do() {
+        let leader = Peer { address: "10.0.0.1:2377".into(), node_id: "ada".into() };
+        let text = |error: ProposeError| error.to_string();
+        assert!(text(ProposeError::NotLeader { leader: Some(leader) }).contains("ask the one at 10.0.0.1:2377"));
+        assert_eq!(text(ProposeError::NotLeader { leader: None }), NO_LEADER);
+        assert!(text(ProposeError::NoQuorum).contains("check before you repeat it"));
+        assert!(text(ProposeError::TooLarge { bytes: 2_000_000 }).contains("2000000 bytes, more than the 1048576"));
+        let full = ProposeError::DiskFull { manager: "ada".into() };
+        assert!(text(full).starts_with("the disk is full on ada, and too few other managers have room: free space"));
+        assert!(text(ProposeError::Stopped(StopReason::Ended)).contains("ask another one"));
+    }
+
+    #[test]
+    fn a_client_knows_after_which_errors_the_change_may_be_made() {
+        let is_unknown = |failure: Failure| {
+            let error = wardroom_api::CallError::from(tonic::Status::from(failure)).of_change();
+            matches!(error, wardroom_api::CallError::OutcomeUnknown(_))
+        };
+        for error in [ProposeError::NoQuorum, ProposeError::Unseen, ProposeError::Stopped(StopReason::Ended)] {
+            assert!(is_unknown(error.clone().into()), "{error}");
+        }
+        assert!(is_unknown(Failure::Unconfirmed) && !is_unknown(Failure::NoLeader));
+    }
+}

@@ -1,0 +1,72 @@
+//! Marks a manager's disk after a forced new cluster, until the state has removed the old managers.
+//!
+//! Until then the state still lists them, so a manager that returned too early would be added to the cluster again. The
+//! marker is a file beside the log.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use wardroom_log::{Disk, write_file};
+
+const FILE: &str = "refounded";
+
+/// The marker on one manager's disk. All clones share it.
+#[derive(Clone)]
+pub(crate) struct NewClusterMarker(Arc<Inner>);
+
+struct Inner {
+    disk: Arc<dyn Disk>,
+    is_set: AtomicBool,
+}
+
+impl NewClusterMarker {
+    /// Reads the marker from the disk.
+    pub(crate) fn read(disk: Arc<dyn Disk>) -> io::Result<Self> {
+        let is_set = disk.list("")?.iter().any(|name| name == FILE);
+        Ok(Self(Arc::new(Inner { disk, is_set: AtomicBool::new(is_set) })))
+    }
+
+    /// Writes the marker. It is durable when this function returns.
+    pub(crate) fn set(disk: &dyn Disk) -> io::Result<()> {
+        write_file(disk, FILE, b"")
+    }
+
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.is_set.load(Ordering::Relaxed)
+    }
+
+    /// Removes the marker. If the file cannot be deleted, the next start tries again.
+    pub(crate) fn remove(&self) {
+        let disk = &self.0.disk;
+        if let Err(error) = disk.unlink(FILE).and_then(|()| disk.sync_dir("")) {
+            tracing::warn!(%error, "could not remove the marker of a forced new cluster");
+        }
+        self.0.is_set.store(false, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
+
+    use wardroom_log_testing::MemDisk;
+
+    use super::*;
+
+    #[test]
+    fn the_marker_survives_a_power_cut_until_it_is_removed() {
+        let disk = MemDisk::new();
+        let read = || NewClusterMarker::read(Arc::new(disk.clone())).unwrap();
+        assert!(!read().is_set());
+        NewClusterMarker::set(&disk).unwrap();
+        NewClusterMarker::set(&disk).unwrap();
+        disk.crash(1);
+        let mark = read();
+        assert!(mark.is_set());
+        mark.remove();
+        assert!(!mark.is_set());
+        disk.crash(2);
+        assert!(!read().is_set());
+    }
+}

@@ -1,0 +1,10 @@
+//! Keeps Raft's data on this manager's disk: the log and the snapshots, and the state machine that they rebuild.
+
+pub(crate) mod compaction;
+pub(crate) mod disk_reserve;
+pub(crate) mod encode;
+pub(crate) mod log_store;
+pub(crate) mod snapshot_store;
+pub(crate) mod state_machine;
+#[cfg(test)]
+mod suite_tests;

@@ -1,0 +1,88 @@
+//! Checks, encrypts and decrypts the values of secrets, whether an operator, a hook or a source has given them.
+
+use wardroom_ca::ForeignCertificate;
+use wardroom_keys::{SealContext, SecretBytes};
+use wardroom_state::State;
+use wardroom_state::command::{Command, NewVersion};
+use wardroom_state::model::ids::{SecretId, VersionId};
+use wardroom_state::model::secret::{SealedValue, Template, ValueEnd};
+
+use crate::context::Context;
+use crate::wire::error::Failure;
+use crate::wire::value_origin::ValueOrigin;
+
+/// Encrypts a value as a new version of the secret.
+pub(crate) fn seal(context: &Context, secret: &SecretId, value: &SecretBytes, origin: ValueOrigin) -> NewVersion {
+    let id = origin.version_id(context.new_id());
+    let names = SealContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: id.as_str() };
+    let sealed = context.keyring.sealing_root().seal(&*context.random, &names, value);
+    NewVersion {
+        size: u32::try_from(value.len()).expect("validated sizes are below 512000"),
+        sealed: SealedValue::new(&sealed.wrapped_key, &sealed.ciphertext, sealed.key_check),
+        receipt_digest: sealed.receipt_digest,
+        fingerprint: sealed.fingerprint,
+        id,
+    }
+}
+
+/// The most names of a certificate that are kept, and the most characters of each.
+const NAMES_MAX: usize = 8;
+const NAME_MAX: usize = 253;
+
+/// The command that records when a new value ends: at the given time, or else as its first certificate says. Before
+/// format 6 no end can be recorded, and a given one is refused.
+pub(crate) fn end_of(
+    context: &Context,
+    secret: &SecretId,
+    version: &NewVersion,
+    value: &SecretBytes,
+    given_ms: Option<i64>,
+) -> Result<Option<Command>, Failure> {
+    given_ms.map_or(Ok(()), |at_ms| check_end(value, at_ms))?;
+    let certificate = ForeignCertificate::first_in(value.expose());
+    let read_ms = certificate.as_ref().map(|certificate| certificate.not_after_ms);
+    let Some(at_ms) = given_ms.or_else(|| read_ms.filter(|_| context.replica.read(State::format) >= 6)) else {
+        return Ok(None);
+    };
+    let names = certificate.into_iter().flat_map(|certificate| certificate.names).take(NAMES_MAX);
+    let names = names.map(|name| name.chars().take(NAME_MAX).collect()).collect();
+    let end = Some(ValueEnd { at_ms, names });
+    Ok(Some(Command::SetValueEnd { secret: secret.clone(), version: version.id.clone(), end }))
+}
+
+/// Refuses a date that would hide the end of a certificate. 0 stands for never.
+pub(crate) fn check_end(value: &SecretBytes, at_ms: i64) -> Result<(), Failure> {
+    match ForeignCertificate::first_in(value.expose()).map(|certificate| certificate.not_after_ms) {
+        Some(end_ms) if at_ms == 0 || at_ms > end_ms => Err(Failure::invalid(format!(
+            "the value is a certificate that ends on {} UTC; give no later date, or mute its finding instead",
+            wardroom_view::time::date(end_ms)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Decrypts a value, for a config's reader or for a request to a source.
+pub(super) fn open(
+    context: &Context,
+    secret: &SecretId,
+    version: &VersionId,
+    sealed: &SealedValue,
+) -> Result<SecretBytes, Failure> {
+    let names = SealContext { cluster: &context.config.cluster_id, secret: secret.as_str(), version: version.as_str() };
+    let root = context.keyring.sealing_root();
+    let opened = root.open(&names, sealed.wrapped_key(), sealed.ciphertext());
+    let opened = opened.map_err(|error| Failure::precondition(error.to_string()))?;
+    Ok(opened.value)
+}
+
+/// Checks that a template is UTF-8 text, because workers expand it.
+pub(crate) fn check_template(template: Template, value: &SecretBytes) -> Result<(), Failure> {
+    check_is_text(template, || std::str::from_utf8(value.expose()).is_ok())
+}
+
+pub(super) fn check_is_text(template: Template, is_text: impl FnOnce() -> bool) -> Result<(), Failure> {
+    if template == Template::Golang && !is_text() {
+        return Err(Failure::invalid("a secret with a template driver needs text in UTF-8 as its value"));
+    }
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! Decides which running programs still use an old value, by what they last read. With `on-change=auto` their tasks are
+//! replaced, after they had the service's monitor time to read the new value.
+//!
+//! All decisions follow from the reads that workers report for each version, so a new leader decides the same.
+
+use wardroom_state::State;
+use wardroom_state::model::holding::{HoldingKey, HoldingState, Reading};
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::VersionState;
+use wardroom_state::model::service::{Executor, OnChange, Service};
+use wardroom_state::model::task::{SecretFile, Task, TaskState};
+
+/// The version of a file that a task's program uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum VersionInUse {
+    /// The program has read no version of the file.
+    None,
+    /// The present version; read at this time (Unix milliseconds).
+    Present(i64),
+    /// An earlier version; read at this time.
+    Earlier(HoldingKey, i64),
+    /// Unknown, because the worker cannot see which programs read files.
+    Unknown,
+}
+
+/// Since when the task has a receipt that matches the version of the file.
+pub(crate) fn proven_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
+    let (_, holding) = state.holdings_of_task(&task.id).find(|(key, _)| key.is_of(file))?;
+    (holding.state == HoldingState::Present && holding.proven).then_some(holding.since_ms)
+}
+
+pub(crate) fn uses(state: &State, task: &Task, file: &SecretFile) -> VersionInUse {
+    let is_present = |key: &HoldingKey| key.secret == file.secret && key.version == file.version;
+    uses_at(state, task, &file.target, is_present)
+}
+
+/// Does the same for the time after another version has replaced the file.
+pub(crate) fn will_use(state: &State, task: &Task, target: &str) -> VersionInUse {
+    uses_at(state, task, target, |_| false)
+}
+
+fn uses_at(state: &State, task: &Task, target: &str, is_present: impl Fn(&HoldingKey) -> bool) -> VersionInUse {
+    let versions = state.holdings_of_task(&task.id).filter(|(key, _)| key.target == target);
+    let versions: Vec<(&HoldingKey, Option<Reading>)> = versions.map(|(key, _)| (key, state.reading(key))).collect();
+    let reads = versions.iter().filter_map(|(key, reading)| match reading {
+        Some(Reading::Read(at_ms)) => Some((*at_ms, is_present(key), *key)),
+        _ => None,
+    });
+    match reads.max() {
+        Some((at_ms, true, _)) => return VersionInUse::Present(at_ms),
+        Some((at_ms, false, key)) => return VersionInUse::Earlier(key.clone(), at_ms),
+        None => {}
+    }
+    // Reads stay recorded for as long as the task runs, even if the version is destroyed.
+    let mut earlier = versions.iter().filter(|(key, _)| !is_present(key));
+    if earlier.all(|(_, reading)| *reading == Some(Reading::Watched)) {
+        VersionInUse::None
+    } else {
+        VersionInUse::Unknown
+    }
+}
+
+/// Whether a program with `on-change=auto` uses an old value of the file, or may do so. Its task is replaced unless the
+/// program reads the new value.
+pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
+    let is_replaceable = !service.spec.one_off && service.spec.run.executor != Executor::Files;
+    let uses_old = || matches!(uses(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown);
+    file.on_change == OnChange::Auto && is_replaceable && uses_old()
+}
+
+/// When a running task that may use an old value is to be replaced: after the monitor time.
+pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file: &SecretFile) -> Option<i64> {
+    if task.status.state != TaskState::Running || !may_use_old_value(state, service, task, file) {
+        return None;
+    }
+    let since_ms = proven_since_ms(state, task, file)?.max(task.status.running_since_ms);
+    Some(since_ms.saturating_add_unsigned(service.spec.update.monitor_ms))
+}
+
+/// A task whose program uses a value of the secret other than the current one, or may do so.
+pub(crate) fn user_of_earlier<'a>(state: &'a State, secret: &SecretId) -> Option<&'a Task> {
+    let current = state.secrets().get(secret)?.current;
+    let mut live = state.tasks_with(secret).filter(|task| task.is_placed_and_live());
+    live.find(|task| {
+        let mut files = task.files.iter().filter(|file| file.secret == *secret);
+        files.any(|file| {
+            let uses_old = matches!(uses(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown);
+            uses_old || Some(file.version) != current
+        })
+    })
+}
+
+/// Whether the program uses a version whose rotation was rolled back.
+pub(crate) fn uses_failed_version(state: &State, task: &Task) -> bool {
+    let failed = |key: &HoldingKey| {
+        let version = state.version(&key.secret, key.version);
+        version.is_some_and(|version| version.state == VersionState::Failed)
+    };
+    let mut files = task.files.iter();
+    files.any(|file| matches!(uses(state, task, file), VersionInUse::Earlier(key, _) if failed(&key)))
+}

@@ -1,0 +1,76 @@
+//! Converts findings, receivers and backups for clients, never the address or the key of a receiver.
+
+use wardroom_api::{MONITORING_FORMAT, v1};
+use wardroom_state::State;
+use wardroom_state::model::monitoring::{Backup, BackupSchedule, Finding, FormerOperator, Forwarder, Mute, Receiver};
+
+use super::enums::SameNames;
+
+pub(crate) fn monitoring(state: &State) -> Option<v1::Monitoring> {
+    let monitoring = state.monitoring();
+    let shown = v1::Monitoring {
+        delay_ms: monitoring.delay_ms(),
+        hours: monitoring.settings.hours.clone().unwrap_or_default(),
+        networks: monitoring.settings.networks.clone().unwrap_or_default(),
+        findings: monitoring.findings.values().map(finding).collect(),
+        mutes: monitoring.mutes.iter().map(mute).collect(),
+        receivers: monitoring.receivers.iter().map(receiver).collect(),
+        forwarders: monitoring.forwarders.iter().map(forwarder).collect(),
+        backup_schedule: monitoring.backup_schedule.as_ref().map(schedule),
+        backups: monitoring.backups.iter().map(backup).collect(),
+        former_operators: monitoring.former_operators.iter().map(former_operator).collect(),
+    };
+    (u32::from(state.format()) >= MONITORING_FORMAT).then_some(shown)
+}
+
+fn finding(finding: &Finding) -> v1::Finding {
+    copied!(finding => v1::Finding [name since_ms what why command] {
+        severity: finding.severity.wire().into(),
+        secret_ids: finding.secrets.iter().map(ToString::to_string).collect(),
+    })
+}
+
+fn mute((name, mute): (&String, &Mute)) -> v1::Mute {
+    copied!(mute => v1::Mute [reason by until_ms] { name: name.clone(), })
+}
+
+fn receiver((name, receiver): (&String, &Receiver)) -> v1::Receiver {
+    let (delivered_at_ms, delivered) = receiver.delivered.clone().unwrap_or_default();
+    let (failing_since_ms, error) = receiver.failure.clone().unwrap_or_default();
+    let destination = &receiver.destination;
+    copied!(destination => v1::Receiver [target heartbeat_ms] {
+        name: name.clone(),
+        kind: destination.kind.wire().into(),
+        waiting: u32::try_from(receiver.waiting.len()).unwrap_or(u32::MAX),
+        dropped: receiver.dropped,
+        signs: destination.sealed_key.is_some(),
+        delivered_at_ms,
+        delivered,
+        failing_since_ms,
+        error,
+    })
+}
+
+fn forwarder((name, forwarder): (&String, &Forwarder)) -> v1::Forwarder {
+    copied!(forwarder => v1::Forwarder [sequence at_ms] { name: name.clone(), })
+}
+
+fn schedule(schedule: &BackupSchedule) -> v1::BackupSchedule {
+    let (failed_at_ms, error) = schedule.failure.clone().unwrap_or_default();
+    copied!(schedule => v1::BackupSchedule [every_ms recipients folder keep since_ms] { failed_at_ms, error, })
+}
+
+fn backup(backup: &Backup) -> v1::BackupRecord {
+    copied!(backup => v1::BackupRecord [index bytes at_ms by] {
+        hostname: backup.file.hostname.clone(),
+        file: backup.file.path.clone(),
+        scheduled: backup.is_scheduled,
+        verified_at_ms: backup.verified_at_ms.unwrap_or(0),
+    })
+}
+
+pub(crate) fn former_operator(former: &FormerOperator) -> v1::FormerOperator {
+    copied!(former => v1::FormerOperator [name actor removed_at_ms patterns] {
+        shared_ids: former.shared.iter().map(ToString::to_string).collect(),
+    })
+}

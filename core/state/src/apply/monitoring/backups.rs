@@ -1,0 +1,71 @@
+//! Stores the schedule of backups, and the record of each backup.
+
+use crate::apply::audit::{Outcome, counted, duration, shorten};
+use crate::apply::transaction::Transaction;
+use crate::model::monitoring::{Backup, BackupFile, BackupSchedule, Monitoring};
+use crate::refusal::{Noun, Refusal};
+
+/// The most records of backups that people have made, and of scheduled ones. Those on a manager that no longer leads
+/// stay beyond the number to keep.
+const MANUAL_KEPT: usize = 50;
+const SCHEDULED_KEPT: usize = 500;
+
+pub(super) fn schedule(step: &mut Transaction<'_>, new: Option<&BackupSchedule>) {
+    let new = new.map(|new| BackupSchedule { since_ms: step.now_ms, index: step.index, failure: None, ..new.clone() });
+    let detail = new.as_ref().map_or_else(
+        || "off".to_owned(),
+        |BackupSchedule { every_ms, recipients, folder, keep, .. }| {
+            let recipients = counted(recipients.len(), "recipient");
+            format!("every {} into {folder}, for {recipients}, {keep} kept", duration(*every_ms))
+        },
+    );
+    step.edit_monitoring(|monitoring| monitoring.backup_schedule = new);
+    step.audit("backup.schedule", step.cluster_name(), &detail);
+    // Whoever names the recipients can read all later backups.
+    step.alert("backups-changed", &format!("the schedule of backups is now: {detail}"));
+}
+
+pub(super) fn record(step: &mut Transaction<'_>, backup: &Backup) {
+    let backup = Backup { at_ms: step.now_ms, by: step.actor.name.clone(), verified_at_ms: None, ..backup.clone() };
+    let is_scheduled = backup.is_scheduled;
+    // A person's backup has its record since it was read.
+    let written = is_scheduled.then(|| format!("{} on {}", backup.file.path, backup.file.hostname));
+    step.edit_monitoring(|Monitoring { backups, backup_schedule, .. }| {
+        backups.push(backup);
+        let mut alike = backups.iter().enumerate().filter(|(_, other)| other.is_scheduled == is_scheduled);
+        if let Some((oldest, _)) = alike.nth_back(if is_scheduled { SCHEDULED_KEPT } else { MANUAL_KEPT }) {
+            backups.remove(oldest);
+        }
+        if let Some(schedule) = backup_schedule.as_mut().filter(|_| is_scheduled) {
+            schedule.failure = None;
+        }
+    });
+    if let Some(detail) = written {
+        step.audit("backup.write", step.cluster_name(), detail);
+    }
+}
+
+pub(super) fn forget(step: &mut Transaction<'_>, files: &[BackupFile]) {
+    step.edit_monitoring(|it| it.backups.retain(|backup| !backup.is_scheduled || !files.contains(&backup.file)));
+}
+
+/// Only the first of several equal failures gets an audit record.
+pub(super) fn note_failure(step: &mut Transaction<'_>, reason: &str) {
+    let Some(schedule) = &step.state.monitoring().backup_schedule else { return };
+    let reason = shorten(reason, 500);
+    let is_repeated = schedule.failure.as_ref().is_some_and(|(_, before)| *before == reason);
+    let schedule = BackupSchedule { failure: Some((step.now_ms, reason.clone())), ..schedule.clone() };
+    step.edit_monitoring(|monitoring| monitoring.backup_schedule = Some(schedule));
+    if !is_repeated {
+        step.audit_outcome("backup.write", step.cluster_name(), Outcome::Failed, reason);
+    }
+}
+
+pub(super) fn note_verified(step: &mut Transaction<'_>, index: u64) -> Result<(), Refusal> {
+    let found = step.state.monitoring().backups.iter().position(|backup| backup.index == index);
+    let at = found.ok_or_else(|| Refusal::NotFound { noun: Noun::Backup, reference: format!("of index {index}") })?;
+    let now_ms = step.now_ms;
+    step.edit_monitoring(|monitoring| monitoring.backups[at].verified_at_ms = Some(now_ms));
+    step.audit("backup.verify", step.cluster_name(), format!("the backup of index {index}"));
+    Ok(())
+}

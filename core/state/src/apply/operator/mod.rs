@@ -1,0 +1,142 @@
+//! Changes who has access. This file adds and removes operators.
+
+pub(super) mod team;
+
+use super::audit::duration;
+use super::node::learn_root;
+use super::runner;
+use super::transaction::Transaction;
+use crate::model::ids::{NodeId, OperatorId};
+use crate::model::operator::{Operator, OperatorRole};
+use crate::model::runner::Runner;
+use crate::refusal::{Noun, Refusal};
+use crate::validate;
+
+/// `runner` is what an operator with the role runner may do.
+pub(super) fn add(step: &mut Transaction<'_>, operator: &Operator, runner: Option<&Runner>) -> Result<(), Refusal> {
+    validate::operator_name(&operator.name)?;
+    runner.map_or(Ok(()), |runner| validate::secret_patterns(&runner.secrets))?;
+    let noun = Noun::Operator;
+    let id = operator.id.to_string();
+    if step.state.subject_removed(&id) {
+        return Err(Refusal::IdRetired { noun, id });
+    }
+    // A certificate contains only the id, so a node and an operator cannot have the same one.
+    let is_a_node = step.state.nodes().contains_key(&NodeId::new(id.as_str()));
+    if is_a_node || step.state.operators().contains_key(&operator.id) {
+        return Err(Refusal::IdTaken { noun, id });
+    }
+    let ended = match step.state.operator_named(&operator.name, step.now_ms) {
+        Some((_, false)) => return Err(Refusal::NameTaken { noun, name: operator.name.clone() }),
+        ended => ended.map(|(operator, _)| operator.id.clone()),
+    };
+    if let Some(ended) = ended {
+        remove(step, &ended, ", whose token had ended")?;
+    }
+    let new = Operator { created_at_ms: step.now_ms, created_by: step.actor.name.clone(), ..operator.clone() };
+    step.insert(operator.id.clone(), new);
+    learn_root(step, &operator.certificate);
+    let mut detail = operator.role.as_str().to_owned();
+    if let Some(runner) = runner {
+        runner::put(step, &operator.id, Some(runner.clone()));
+        let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(step.now_ms)).unwrap_or(0);
+        let limit = match &runner.identity {
+            Some(identity) => format!("with an identity of {}", identity.issuer),
+            None => format!("ends in {}", duration(left_ms)),
+        };
+        detail = format!("{detail}, for {}, {limit}", runner.secrets.join(" "));
+    }
+    step.audit("operator.add", &operator.name, detail);
+    match operator.role {
+        OperatorRole::Admin => step.alert("new-admin", &format!("{} was added as an admin", operator.name)),
+        OperatorRole::Runner => step.alert("new-runner", &format!("{} was added as a runner", operator.name)),
+        OperatorRole::Viewer | OperatorRole::Operator => {}
+    }
+    Ok(())
+}
+
+pub(super) fn remove(step: &mut Transaction<'_>, id: &OperatorId, why: &str) -> Result<(), Refusal> {
+    let operator = step.state.known(id)?;
+    let name = operator.name.clone();
+    let role = operator.role;
+    runner::put(step, id, None);
+    step.edit_teams(|teams| _ = teams.members.remove(id));
+    step.remove_operator(id);
+    step.audit("operator.rm", name, format!("{}{why}", role.as_str()));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::command::Command;
+    use crate::model::ids::OperatorId;
+    use crate::model::node::Certificate;
+    use crate::model::operator::{Operator, OperatorRole};
+    use crate::testing::{Script, admit, expect, joiner};
+
+    fn add(id: &str, name: &str) -> Command {
+        Command::AddOperator {
+            operator: Operator {
+                id: OperatorId::new(id),
+                name: name.into(),
+                role: OperatorRole::Viewer,
+                certificate: Certificate::default(),
+                created_at_ms: 0,
+                created_by: String::new(),
+                version_index: 0,
+            },
+        }
+    }
+
+    fn remove(id: &str) -> Command {
+        Command::RemoveOperator { id: OperatorId::new(id) }
+    }
+
+    #[test]
+    fn a_removed_operators_id_cannot_be_reused() {
+        let mut script = Script::new();
+        expect(&script.play(add("o1", "ada")), "operator o1\noperator.add ada [ok] viewer");
+        let ada = script.state.find_operator("ADA").unwrap();
+        assert_eq!((ada.created_by.as_str(), ada.created_at_ms), ("admin:root", 1_002));
+        expect(&script.play(add("o2", "Ada")), "AlreadyExists: operator Ada already exists");
+        expect(&script.play(remove("o1")), "-operator o1\noperator.rm ada [ok] viewer");
+        assert!(script.state.subject_removed("o1"));
+        assert_eq!(script.state.removed()["o1"].name, "ada");
+        expect(&script.play(remove("o1")), "NotFound: operator o1 not found");
+        expect(
+            &script.play(add("o1", "ada")),
+            "AlreadyExists: operator id o1 was removed and cannot be reused; propose again with a new id",
+        );
+        // The name can be used again, but not the id.
+        expect(&script.play(add("o3", "ada")), "operator o3\noperator.add ada [ok] viewer");
+    }
+
+    #[test]
+    fn an_operator_needs_a_unique_id_and_a_valid_name() {
+        let mut script = Script::new();
+        expect(
+            &script.play(add("n1", "ada")),
+            "AlreadyExists: operator id n1 already exists; propose again with a new id",
+        );
+        script.play(add("o1", "ada"));
+        expect(
+            &script.play(add("o1", "grace")),
+            "AlreadyExists: operator id o1 already exists; propose again with a new id",
+        );
+        expect(
+            &script.play(admit(&joiner("o1", "opal", 0), 1)),
+            "AlreadyExists: node id o1 already exists; propose again with a new id",
+        );
+        expect(&script.play(add("o2", "")), "Invalid: name must be provided");
+        for name in ["-ada", "a da", "ada:root", "a\u{1b}da"] {
+            let shown = name.escape_default();
+            expect(
+                &script.play(add("o2", name)),
+                &format!(
+                    "Invalid: operator name '{shown}' is not valid; use up to 64 of [a-zA-Z0-9-_.@], with a letter or \
+                     digit first"
+                ),
+            );
+        }
+    }
+}

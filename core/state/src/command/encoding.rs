@@ -1,0 +1,176 @@
+//! Encodes proposals, each in the oldest format that has its command. See [`crate::encoding`] for the formats.
+
+use crate::command::{Command, NewVersion, Proposal, TaskChange};
+use crate::encoding::{Damage, DecodeError, OLDEST_FORMAT, USUAL, check_end, check_format, damaged, encode};
+use crate::model::constraint::Constraint;
+use crate::model::rotation::RotationCause;
+use crate::model::secret::Schedule;
+use crate::model::service::{Executor, OnChange, ServiceSpec};
+use crate::model::task::SecretFile;
+use crate::validate::{CONFIG, SECRET_SIZE_LIMIT, SOURCE, TEMPLATE};
+
+pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(USUAL);
+    bytes.push(proposal.command.format());
+    encode(proposal, bytes)
+}
+
+pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, DecodeError> {
+    const WHAT: &str = "log entry";
+    let (&format, body) = bytes.split_first().ok_or(DecodeError::Empty { what: WHAT })?;
+    check_format(WHAT, format)?;
+    let (proposal, rest) =
+        postcard::take_from_bytes::<Proposal>(body).map_err(|error| damaged(WHAT, Damage::Malformed(error)))?;
+    check_end(WHAT, rest.len())?;
+    if proposal.command.format() > format {
+        return Err(damaged(WHAT, Damage::CommandOfNewerFormat));
+    }
+    Ok(proposal)
+}
+
+impl Command {
+    /// The oldest format that can encode the command.
+    pub fn format(&self) -> u8 {
+        let follows = |schedule: Option<&Schedule>| matches!(schedule, Some(Schedule::Follow { .. }));
+        let auto_file = |files: &[SecretFile]| files.iter().any(|file| file.on_change == OnChange::Auto);
+        // Managers of an earlier format would refuse such a large config.
+        let is_large = |version: &NewVersion| version.size as usize >= SECRET_SIZE_LIMIT;
+        let needs_4 = match self {
+            Self::CloseCopies { .. }
+            | Self::SetIssuerCa { .. }
+            | Self::SetValueEnd { .. }
+            | Self::Monitoring(_)
+            | Self::Team(_) => {
+                return 6;
+            }
+            Self::CreateSecret(new) if is_large(&new.version) => return 5,
+            Self::RotateSecret(new) if is_large(&new.version) => return 5,
+            Self::SetTimeBack
+            | Self::CreateNetwork { .. }
+            | Self::RemoveNetwork { .. }
+            | Self::AllowOperatorsOnManagers { .. }
+            | Self::ConfirmOldClusterGone
+            | Self::AddRunner { .. }
+            | Self::AllowRunners { .. } => return 5,
+            Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => return format_of(spec),
+            Self::UpdateServices { updates } => {
+                return updates.iter().map(|update| format_of(&update.spec)).fold(OLDEST_FORMAT, u8::max);
+            }
+            Self::RaiseFormat { format } => return (*format).max(4),
+            Self::All(commands) => return commands.iter().map(Self::format).fold(4, u8::max),
+            Self::ReportWithReads { .. } | Self::EraseOld { .. } | Self::SetNodeFacts { .. } => true,
+            Self::CreateSecret(new) => {
+                new.name.starts_with(CONFIG) || new.name.starts_with(SOURCE) || follows(new.schedule.as_ref())
+            }
+            Self::UpdateRetention(new) => follows(new.schedule.as_ref().and_then(Option::as_ref)),
+            Self::RotateSecret(new) => new.cause == RotationCause::Source,
+            // An empty reason clears the last failure, which only format 4 can do.
+            Self::NoteScheduleFailure { reason, .. } => reason.is_empty(),
+            Self::CreateTasks { tasks } => tasks.iter().any(|task| auto_file(&task.files)),
+            Self::ChangeTasks { changes } => {
+                changes.iter().any(|change| matches!(change, TaskChange::Files { files, .. } if auto_file(files)))
+            }
+            _ => false,
+        };
+        if needs_4 { 4 } else { OLDEST_FORMAT }
+    }
+}
+
+/// The oldest format that can encode the spec.
+fn format_of(spec: &ServiceSpec) -> u8 {
+    let needs_4 = spec.grants.iter().any(|grant| grant.on_change == OnChange::Auto)
+        || matches!(spec.run.executor, Executor::ContainerWith(_))
+        || spec.constraints.iter().any(Constraint::is_on_a_fact)
+        || spec.run.hostname.contains(TEMPLATE)
+        || spec.run.mounts.iter().any(|mount| mount.source.contains(TEMPLATE));
+    if !spec.constraints.iter().all(Constraint::is_plain) {
+        5
+    } else if needs_4 {
+        4
+    } else {
+        OLDEST_FORMAT
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::State;
+    use crate::command::Actor;
+    use crate::encoding::FORMAT;
+    use crate::model::ids::ServiceId;
+    use crate::testing::Script;
+
+    #[test]
+    fn a_newer_format_is_refused_by_number() {
+        let newer = DecodeError::Newer { what: "snapshot", found: FORMAT + 1 };
+        assert_eq!(State::decode(&[FORMAT + 1, 0, 0]), Err(newer));
+        assert_eq!(State::decode(&[]), Err(DecodeError::Empty { what: "snapshot" }));
+        for unreleased in 0..OLDEST_FORMAT {
+            let read = decode_proposal(&[unreleased, 1]);
+            assert!(matches!(read, Err(DecodeError::Damaged { .. })), "{unreleased}");
+        }
+    }
+
+    #[test]
+    fn missing_and_additional_bytes_are_refused() {
+        for script in [Script::with_web(&["db"]), Script::of_format_3(&["db"])] {
+            let bytes = script.state.encode();
+            for length in 0..bytes.len() {
+                assert!(State::decode(&bytes[..length]).is_err(), "cut at {length}");
+            }
+            let longer = [bytes.as_slice(), &[0]].concat();
+            assert!(matches!(State::decode(&longer), Err(DecodeError::Damaged { .. })));
+        }
+    }
+
+    fn proposal(command: Command) -> Proposal {
+        let actor = Actor { name: "admin:root".into(), from: "local".into() };
+        Proposal { at_ms: 1, actor, command }
+    }
+
+    /// Frozen bytes from commit 6641ab9. This program must read them and write the same, so they never change.
+    #[test]
+    fn the_log_format_is_frozen() {
+        let refusal = proposal(Command::NoteRefusal { method: "m".into(), reason: "r".into() });
+        let mut frozen = vec![3, 2, 10];
+        frozen.extend(b"admin:root\x05local\x0f\x01m\x01r");
+        assert_eq!(encode_proposal(&refusal), frozen);
+        assert_eq!(decode_proposal(&frozen).as_ref(), Ok(&refusal));
+    }
+
+    /// The newest command of format 3 is at place 44, place 45 is vacant, and the commands of format 4 follow.
+    #[test]
+    fn commands_keep_their_places() {
+        let place = |command| encode_proposal(&proposal(command))[19];
+        assert_eq!(place(Command::SetPolicy { refuse_env: true }), 44);
+        assert_eq!(place(Command::RaiseFormat { format: 4 }), 46);
+        let mut vacant = encode_proposal(&proposal(Command::OrderDek));
+        vacant[19] = 45;
+        assert!(matches!(decode_proposal(&vacant), Err(DecodeError::Damaged { .. })));
+    }
+
+    #[test]
+    fn a_log_entry_of_format_3_cannot_contain_format_4() {
+        let raise = proposal(Command::RaiseFormat { format: 4 });
+        let mut bytes = encode_proposal(&raise);
+        assert_eq!((bytes[0], decode_proposal(&bytes)), (4, Ok(raise)));
+        bytes[0] = 3;
+        assert!(matches!(decode_proposal(&bytes), Err(DecodeError::Damaged { .. })));
+    }
+
+    #[test]
+    fn a_manager_of_format_4_refuses_what_belongs_to_format_5() {
+        let several = Command::All(vec![Command::OrderDek, Command::SetTimeBack]);
+        let network = Command::RemoveNetwork { name: "edge".into() };
+        for command in [Command::SetTimeBack, several, network, Command::RaiseFormat { format: 5 }] {
+            assert_eq!(encode_proposal(&proposal(command))[0], 5);
+        }
+        for (constraint, format) in [("node.role==worker", 3), ("node.role == worker", 5), ("Node.Labels.a==b", 5)] {
+            let constraints = vec![Constraint::parse(constraint).unwrap()];
+            let spec = ServiceSpec { constraints, ..ServiceSpec::default() };
+            let create = Command::CreateService { id: ServiceId::new("s"), spec };
+            assert_eq!(create.format(), format, "{constraint}");
+        }
+    }
+}

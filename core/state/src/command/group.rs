@@ -1,0 +1,47 @@
+//! Decodes the commands of [`Command::All`] with a limit on their nesting. Each level takes two bytes of an entry and a
+//! frame of the stack, so an entry of a few kilobytes could end every manager that reads it.
+
+use std::cell::Cell;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+
+use crate::command::Command;
+
+/// A group within a group is refused when it is applied, so a log may contain one.
+const DEPTH_MAX: u8 = 8;
+
+thread_local! {
+    /// The groups that this thread is decoding. serde passes no context on.
+    static DEPTH: Cell<u8> = const { Cell::new(0) };
+}
+
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Command>, D::Error> {
+    let outer = DEPTH.get();
+    if outer == DEPTH_MAX {
+        return Err(D::Error::custom("the commands are nested too deeply"));
+    }
+    DEPTH.set(outer + 1);
+    let commands = Vec::deserialize(deserializer);
+    DEPTH.set(outer);
+    commands
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::command::{Actor, Command, Proposal};
+    use crate::{decode_proposal, encode_proposal};
+
+    #[test]
+    fn deeply_nested_groups_are_refused_without_overflowing_the_stack() {
+        let actor = Actor { name: "admin:root".into(), from: "local".into() };
+        let empty = encode_proposal(&Proposal { at_ms: 1, actor, command: Command::All(Vec::new()) });
+        let (head, innermost) = empty.split_at(empty.len() - 2);
+        let with_one_command = [innermost[0], 1];
+        // The last case shows that a refusal does not affect the next entry.
+        for (depth, is_decoded) in [(1, true), (2, true), (9, false), (500_000, false), (8, true)] {
+            let entry = [head, &with_one_command.repeat(depth - 1), innermost].concat();
+            assert_eq!(decode_proposal(&entry).is_ok(), is_decoded, "{depth}");
+        }
+    }
+}

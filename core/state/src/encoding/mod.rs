@@ -1,0 +1,70 @@
+//! Defines what the encodings of proposals and states share: a format byte, then postcard. The encoding is compact and
+//! canonical. Data of a newer format is refused.
+//!
+//! Format 4 added commands, `OnChange::Auto`, `Executor::ContainerWith`, configs, constraints on data that workers
+//! report, secrets that follow a source, and [`crate::store::Format4`]. Data without any of these is still written as
+//! format 3, byte for byte, so that old and new managers can share a log during an upgrade.
+//!
+//! Format 5 added `Command::SetTimeBack` and the commands after it, constraints in the notation of their user, and
+//! [`crate::store::Format5`].
+//!
+//! Format 6 added `Command::CloseCopies` and the commands after it, and [`crate::store::Format6`].
+
+pub(crate) mod bytes;
+pub(crate) mod text;
+
+use serde::Serialize;
+
+/// The newest format of proposals and states that this program reads and writes.
+pub const FORMAT: u8 = 6;
+/// The oldest format that this program reads. Managers that do not report a format use it.
+pub const OLDEST_FORMAT: u8 = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DecodeError {
+    #[error("the {what} is empty; it was cut off before its first byte")]
+    Empty { what: &'static str },
+    #[error("the {what} has format {found} but this program supports formats up to {FORMAT}; install a newer wardroom")]
+    Newer { what: &'static str, found: u8 },
+    #[error("the {what} is damaged: {detail}; restore it from another manager")]
+    Damaged { what: &'static str, detail: Damage },
+}
+
+/// What is wrong with damaged data.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Damage {
+    #[error(transparent)]
+    Malformed(postcard::Error),
+    #[error("no released program wrote format {0}")]
+    UnreleasedFormat(u8),
+    #[error("its format does not have that command")]
+    CommandOfNewerFormat,
+    #[error("{0} bytes too many")]
+    TrailingBytes(usize),
+}
+
+/// Most objects and proposals take no more bytes. A vector that has to grow copies what it has.
+pub(crate) const USUAL: usize = 1 << 10;
+
+/// Appends the encoding to `bytes`.
+pub(crate) fn encode(value: &impl Serialize, bytes: Vec<u8>) -> Vec<u8> {
+    postcard::to_extend(value, bytes).expect("our types have no unsized sequences and a Vec takes every byte")
+}
+
+/// Checks that this program supports the format.
+pub(crate) fn check_format(what: &'static str, format: u8) -> Result<(), DecodeError> {
+    match format {
+        OLDEST_FORMAT..=FORMAT => Ok(()),
+        0..OLDEST_FORMAT => Err(damaged(what, Damage::UnreleasedFormat(format))),
+        found => Err(DecodeError::Newer { what, found }),
+    }
+}
+
+/// Checks that no bytes follow what was decoded.
+pub(crate) fn check_end(what: &'static str, rest: usize) -> Result<(), DecodeError> {
+    if rest == 0 { Ok(()) } else { Err(damaged(what, Damage::TrailingBytes(rest))) }
+}
+
+pub(crate) fn damaged(what: &'static str, detail: Damage) -> DecodeError {
+    DecodeError::Damaged { what, detail }
+}

@@ -1,0 +1,242 @@
+//! Defines Docker's placement constraints, and matches nodes against them. Examples are `node.role==worker` and
+//! `node.labels.zone!=eu-*`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::node::Node;
+
+pub(crate) const LABEL: &str = "node.labels.";
+pub(crate) const ENGINE_LABEL: &str = "engine.labels.";
+pub(crate) const ROLE: &str = "node.role";
+const ARCHITECTURE: &str = "node.platform.arch";
+const FACTS: [&str; 2] = ["node.platform.os", ARCHITECTURE];
+/// Names of the same architecture. Docker's images use the first one, and the kernel the second.
+const ARCHITECTURES: [[&str; 2]; 2] = [["amd64", "x86_64"], ["arm64", "aarch64"]];
+
+/// One condition on a node, in the notation of its user. As in Docker, blanks around both sides do not count, and only
+/// the names of labels are case-sensitive. `Display` writes the form that [`Constraint::parse`] reads.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Constraint {
+    /// `node.id`, `node.hostname`, `node.role`, `node.labels.<key>`, or a fact: `node.platform.os`,
+    /// `node.platform.arch`, `engine.labels.<key>`.
+    pub key: String,
+    /// `==`; otherwise `!=`.
+    pub equal: bool,
+    /// `*` matches any text.
+    pub value: String,
+}
+
+impl Constraint {
+    /// Whether the constraint is on data that nodes report about themselves. Since format 4.
+    pub fn is_on_a_fact(&self) -> bool {
+        let key = self.plain_key();
+        FACTS.contains(&key.as_str()) || key.starts_with(ENGINE_LABEL)
+    }
+
+    /// The key without blanks, in lower case except for the name of a label.
+    pub(crate) fn plain_key(&self) -> String {
+        let key = self.key.trim();
+        let begins = |start: &&str| key.get(..start.len()).is_some_and(|text| text.eq_ignore_ascii_case(start));
+        match [LABEL, ENGINE_LABEL].into_iter().find(begins) {
+            Some(start) => format!("{start}{}", &key[start.len()..]),
+            None => key.to_lowercase(),
+        }
+    }
+
+    /// The same condition in the only notation that earlier formats know.
+    #[must_use]
+    pub fn plain(&self) -> Self {
+        Self { key: self.plain_key(), equal: self.equal, value: self.value.trim().to_owned() }
+    }
+
+    /// Whether the constraint is in that notation.
+    pub fn is_plain(&self) -> bool {
+        *self == self.plain()
+    }
+
+    /// Whether the constraint allows only workers.
+    pub fn is_for_workers(&self) -> bool {
+        let role = if self.equal { "worker" } else { "manager" };
+        self.plain_key() == ROLE && self.value.trim().eq_ignore_ascii_case(role)
+    }
+
+    /// Allows only workers.
+    pub fn for_workers() -> Self {
+        Self { key: ROLE.to_owned(), equal: true, value: "worker".to_owned() }
+    }
+
+    /// Whether the node matches. A label or fact that the node does not have counts as empty.
+    pub fn matches(&self, node: &Node, facts: &BTreeMap<String, String>) -> bool {
+        let key = self.plain_key();
+        let actual = match key.as_str() {
+            "node.id" => node.id.as_str(),
+            "node.hostname" => node.hostname.as_str(),
+            ROLE => node.role.as_str(),
+            key if self.is_on_a_fact() => {
+                let fact = facts.get(key.strip_prefix("node.").unwrap_or(key));
+                fact.map_or("", String::as_str)
+            }
+            key => {
+                let label = key.strip_prefix(LABEL).and_then(|label| node.labels.get(label));
+                label.map_or("", String::as_str)
+            }
+        };
+        let pattern = self.value.trim().to_lowercase();
+        let actual = actual.to_lowercase();
+        let same = ARCHITECTURES.iter().find(|names| key == ARCHITECTURE && names.contains(&actual.as_str()));
+        let fits = match same {
+            Some(names) => names.iter().any(|name| glob(&pattern, name)),
+            None => glob(&pattern, &actual),
+        };
+        fits == self.equal
+    }
+}
+
+impl fmt::Display for Constraint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let operator = if self.equal { "==" } else { "!=" };
+        write!(f, "{}{operator}{}", self.key, self.value)
+    }
+}
+
+/// Matches a pattern in which `*` stands for any text, even none. Each part takes the first match from the left, which
+/// leaves the most text for the remaining parts.
+pub(crate) fn glob(pattern: &str, text: &str) -> bool {
+    let mut parts = pattern.split('*');
+    let first = parts.next().unwrap_or("");
+    let Some(mut rest) = text.strip_prefix(first) else {
+        return false;
+    };
+    let Some(last) = parts.next_back() else {
+        return rest.is_empty();
+    };
+    for part in parts {
+        match rest.find(part) {
+            Some(at) => rest = &rest[at + part.len()..],
+            None => return false,
+        }
+    }
+    rest.ends_with(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::node;
+
+    #[test]
+    fn dockers_constraints_are_parsed_and_keep_their_notation() {
+        for (text, plain) in [
+            ("node.role==worker", "node.role==worker"),
+            (" node.hostname != ember ", "node.hostname!=ember"),
+            ("Node.Labels.Zone == EU-*", "node.labels.Zone==EU-*"),
+            ("ENGINE.labels.a.b==c d", "engine.labels.a.b==c d"),
+            ("node.Platform.OS==linux", "node.platform.os==linux"),
+            ("node.id==x!=y", "node.id==x!=y"),
+        ] {
+            let constraint = Constraint::parse(text).unwrap();
+            assert_eq!(constraint.to_string(), text);
+            assert_eq!((constraint.plain().to_string().as_str(), constraint.is_plain()), (plain, text == plain));
+            assert_eq!(Constraint::parse(plain), Ok(constraint.plain()));
+        }
+    }
+
+    #[test]
+    fn a_constraint_whose_plain_form_has_another_operator_is_refused() {
+        assert!(Constraint::parse("node.labels.zone! ==eu").unwrap_err().to_string().contains("a ! before =="));
+        assert!(Constraint::parse("node.labels.zone! != eu").is_ok());
+    }
+
+    #[test]
+    fn each_architecture_has_two_names() {
+        let node = node("n1", "ember", 0);
+        let fits = |actual: &str, text: &str| {
+            let facts = [("platform.arch".to_owned(), actual.to_owned())].into();
+            Constraint::parse(text).unwrap().matches(&node, &facts)
+        };
+        for [docker, kernel] in ARCHITECTURES {
+            for (actual, wanted) in [(docker, kernel), (kernel, docker), (docker, docker), (kernel, kernel)] {
+                assert!(fits(actual, &format!("node.platform.arch=={wanted}")), "{actual} is {wanted}");
+                assert!(!fits(actual, &format!("node.platform.arch!={wanted}")), "{actual} is {wanted}");
+            }
+        }
+        assert!(!fits("amd64", "node.platform.arch==arm64") && !fits("x86_64", "node.platform.arch==aarch64"));
+        assert!(fits("amd64", "node.platform.arch==x86*") && fits("riscv64", "node.platform.arch==riscv64"));
+        // The names are equal only for architectures.
+        let host = self::node("n1", "amd64", 0);
+        assert!(!Constraint::parse("node.hostname==x86_64").unwrap().matches(&host, &BTreeMap::new()));
+    }
+
+    #[test]
+    fn only_a_constraint_on_the_role_allows_only_workers() {
+        let is = |text: &str| Constraint::parse(text).unwrap().is_for_workers();
+        assert!(is("node.role==worker") && is("Node.Role != Manager") && Constraint::for_workers().is_for_workers());
+        assert!(!is("node.role==manager") && !is("node.role==work*") && !is("node.hostname==worker"));
+    }
+
+    #[test]
+    fn the_refusal_says_what_is_wrong() {
+        let check = |text: &str, problem: &str| {
+            let refusal = Constraint::parse(text).unwrap_err().to_string();
+            let rest = refusal.strip_prefix("invalid placement constraint '").unwrap();
+            let help = "; write KEY==VALUE or KEY!=VALUE with node.id, node.hostname, node.role or node.labels.NAME";
+            assert!(rest.ends_with(&format!("': {problem}{help}")), "{text}: {refusal}");
+        };
+        check("node.role", "it has no == or !=");
+        check("node.role=worker", "it has no == or !=");
+        check("", "it has no == or !=");
+        check("engine.colour==b", "its key is not known");
+        check("==worker", "its key is not known");
+        check("node.labels.==b", "it names no label");
+        check("node.role== ", "it has no value");
+        check("node.role===worker", "its key has a blank, or it has too many =");
+        check("node.labels.a!==b", "its key has a blank, or it has too many =");
+        check("node.labels.a b==c", "its key has a blank, or it has too many =");
+        check("node.role==\u{1b}[2J", "it is too long, or has a control character");
+        check(&format!("node.role=={}", "x".repeat(300)), "it is too long, or has a control character");
+        check("node.role==boss", "the role must be manager or worker");
+    }
+
+    #[test]
+    fn values_match_in_any_case_and_with_wildcards() {
+        let mut ember = node("n1", "Ember-2", 0);
+        ember.labels.insert("zone".into(), "EU-west-1".into());
+        let facts = [("platform.os", "linux"), ("engine.labels.disk", "ssd")];
+        let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let fits = |text: &str| Constraint::parse(text).unwrap().matches(&ember, &facts);
+        for text in [
+            "node.id==N1",
+            "node.hostname==ember-2",
+            "node.hostname==*-2",
+            "node.hostname==e*r*2",
+            "node.role==WORKER",
+            "node.role!=manager",
+            "node.labels.zone==eu-*",
+            "Node.Labels.zone == eu-* ",
+            "node.labels.zone==*",
+            "node.labels.zone!=us-*",
+            "node.labels.disk!=ssd",
+            "node.platform.os==Linux",
+            "node.platform.arch!=arm64",
+            "engine.labels.disk==ssd",
+        ] {
+            assert!(fits(text), "{text}");
+        }
+        for text in [
+            "node.id==n",
+            "node.hostname==ember*3",
+            "node.hostname==ember-2*2",
+            "node.role==manager",
+            "node.labels.Zone==eu-*",
+            "node.labels.disk==ssd",
+            "node.platform.os!=linux",
+            "engine.labels.tier==gold",
+            "node.labels.zone!=EU*",
+        ] {
+            assert!(!fits(text), "{text}");
+        }
+    }
+}

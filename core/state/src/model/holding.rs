@@ -1,0 +1,68 @@
+//! Defines holdings: a worker's last report about one version at one target.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::{NodeId, SecretId, TaskId};
+use crate::model::task::SecretFile;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HoldingKey {
+    pub secret: SecretId,
+    pub version: u32,
+    pub node: NodeId,
+    pub task: TaskId,
+    pub target: String,
+}
+
+impl HoldingKey {
+    pub(crate) fn new(secret: &SecretId, version: u32, node: &NodeId, task: &TaskId, target: &str) -> Self {
+        let secret = secret.clone();
+        let node = node.clone();
+        let task = task.clone();
+        Self { secret, version, node, task, target: target.to_owned() }
+    }
+
+    /// Whether the holding is about this file of its task.
+    pub fn is_of(&self, file: &SecretFile) -> bool {
+        (&self.secret, self.version, &self.target) == (&file.secret, file.version, &file.target)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Holding {
+    pub state: HoldingState,
+    /// When the state began, by the proposer's clock.
+    pub since_ms: i64,
+    /// Whether the receipt's digest equals the version's.
+    pub proven: bool,
+    /// Whether the file must be erased, but the worker has not confirmed it yet.
+    pub owed: bool,
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HoldingState {
+    /// Assigned, without a receipt yet.
+    Pending,
+    Present,
+    Erased,
+    Failed,
+    /// The node was removed before it confirmed the erasure, so no confirmation will come.
+    Unconfirmed,
+}
+
+/// Whether a program has read a delivered file. Without this value, that cannot be determined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reading {
+    /// The worker watches the file, and the task's own program has not read it.
+    Watched,
+    /// When the program first read it, Unix milliseconds by the leader's clock.
+    Read(i64),
+}
+
+impl Holding {
+    /// Whether the file may still exist, on a node that can still confirm its erasure.
+    pub fn is_live(&self) -> bool {
+        !matches!(self.state, HoldingState::Erased | HoldingState::Unconfirmed)
+    }
+}

@@ -1,0 +1,23 @@
+//! Defines the objects that the state holds, one file for each kind. Nothing here knows the state itself.
+//!
+//! These types are stored with postcard, so the order of their fields and variants must not change.
+
+pub mod audit;
+mod audit_records;
+pub mod cluster;
+pub mod constraint;
+pub mod holding;
+pub mod ids;
+pub mod keys;
+pub mod monitoring;
+pub mod network;
+pub mod node;
+pub mod open_copy;
+pub mod operator;
+pub mod rotation;
+pub mod runner;
+pub mod secret;
+pub mod service;
+pub mod task;
+pub mod team;
+mod versions;

@@ -1,0 +1,121 @@
+//! Defines nodes: managers and workers, with the identity in their certificates.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::FORMAT;
+use crate::model::ids::NodeId;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    pub id: NodeId,
+    pub hostname: String,
+    /// The current role, as in the node's certificate.
+    pub role: Role,
+    /// The role that the node should have. Differs from `role` during a promotion or demotion.
+    pub desired_role: Role,
+    pub availability: Availability,
+    pub state: NodeState,
+    /// The reason for the state.
+    pub message: String,
+    pub state_since_ms: i64,
+    /// `host:port` of a manager's TLS port; empty for workers.
+    pub address: String,
+    /// Never reused. 0 for workers that are not part of Raft.
+    pub raft_id: u64,
+    /// Whether the node runs an agent.
+    pub runs_tasks: bool,
+    /// The version of its program, as the node reported it.
+    pub version: String,
+    pub labels: BTreeMap<String, String>,
+    pub certificate: Certificate,
+    pub created_at_ms: i64,
+    pub version_index: u64,
+}
+
+/// The cluster's record of a node's certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    /// sha256 of the DER form, hex.
+    pub fingerprint: String,
+    /// sha256 of the public key's DER form, hex. Stays the same when the certificate is renewed with the same key.
+    pub key_fingerprint: String,
+    /// Key identifier of the root that issued it, hex.
+    pub issuer: String,
+    pub not_before_ms: i64,
+    pub not_after_ms: i64,
+}
+
+/// The newest format that a program of that version supports. Every later release supports at least the current one.
+pub fn newest_format(version: &str) -> u8 {
+    match version {
+        "0.1.0" => 3,
+        "0.2.0" => 4,
+        "0.3.0" => 5,
+        _ => FORMAT,
+    }
+}
+
+/// The status message of a node that has left the cluster by itself.
+pub const LEFT: &str = "left the swarm";
+
+impl Node {
+    /// Whether the node has left the cluster by itself, so that another node may use its name.
+    pub fn has_left(&self) -> bool {
+        self.state == NodeState::Down && self.message == LEFT
+    }
+
+    /// Whether the node is a manager, is being promoted, or may still be a member of Raft.
+    pub fn is_in_raft(&self) -> bool {
+        self.raft_id != 0
+    }
+}
+
+/// The record of a removed node or operator, whose id is refused forever.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tombstone {
+    pub id: String,
+    /// Hostname, or the operator's name.
+    pub name: String,
+    /// 0 unless it was a manager when it was removed.
+    pub raft_id: u64,
+    pub removed_at_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    Manager,
+    Worker,
+}
+
+impl Role {
+    /// `manager` or `worker`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Manager => "manager",
+            Self::Worker => "worker",
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Availability {
+    Active,
+    Pause,
+    Drain,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NodeState {
+    Unknown,
+    Ready,
+    Down,
+}

@@ -1,0 +1,40 @@
+//! Defines operators: people and programs with a client certificate of their own.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::OperatorId;
+use crate::model::node::Certificate;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operator {
+    pub id: OperatorId,
+    /// Unique, regardless of case.
+    pub name: String,
+    pub role: OperatorRole,
+    pub certificate: Certificate,
+    pub created_at_ms: i64,
+    pub created_by: String,
+    pub version_index: u64,
+}
+
+/// The rights of an operator. Each role but the last includes the previous one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperatorRole {
+    Viewer,
+    Operator,
+    Admin,
+    /// Has no certificate, but a token that admits short-lived workers: see [`crate::model::runner`]. Since format 5.
+    Runner,
+}
+
+impl OperatorRole {
+    /// `viewer`, `operator`, `admin` or `runner`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+            Self::Admin => "admin",
+            Self::Runner => "runner",
+        }
+    }
+}

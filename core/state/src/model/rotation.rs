@@ -1,0 +1,71 @@
+//! Defines rotations, their phases and their progress in each service. Rotations are replicated, so that a new leader
+//! continues them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::{RotationId, SecretId, ServiceId};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rotation {
+    pub id: RotationId,
+    pub secret: SecretId,
+    /// `None` if the secret had no current version.
+    pub from: Option<u32>,
+    pub to: u32,
+    pub phase: RotationPhase,
+    /// Whether the rotation is paused. No more tasks are changed until it is resumed.
+    pub paused: bool,
+    pub cause: RotationCause,
+    /// Per service, by service id.
+    pub progress: Vec<RotationProgress>,
+    pub actor: String,
+    pub message: String,
+    pub started_at_ms: i64,
+    /// 0 while the rotation runs.
+    pub finished_at_ms: i64,
+    pub version_index: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RotationProgress {
+    pub service: ServiceId,
+    pub tasks: u32,
+    /// Tasks whose receipt proves the new bytes.
+    pub proven: u32,
+    /// Proven tasks that have run without failure for their service's monitor time.
+    pub settled: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RotationCause {
+    Operator,
+    /// The version has reached its maximum age.
+    Age,
+    /// The source has a new value. Since format 4.
+    Source,
+}
+
+/// What an operator can do with a running rotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RotationSteer {
+    Pause,
+    Resume,
+    /// Returns all tasks to the previous version.
+    Cancel,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RotationPhase {
+    Rolling,
+    Verifying,
+    Done,
+    RollingBack,
+    RolledBack,
+    Failed,
+}
+
+impl RotationPhase {
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Done | Self::RolledBack | Self::Failed)
+    }
+}

@@ -1,0 +1,191 @@
+//! Defines secrets: a name, a policy, and immutable versions with sealed values.
+
+use std::collections::BTreeMap;
+
+use compact_str::CompactString;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::model::ids::{SecretId, VersionId};
+pub use crate::model::versions::Versions;
+
+/// A secret: a stable name, and versions that never change. A cluster has many, so rare data is boxed, and names have a
+/// type that stores up to 24 bytes in place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret {
+    pub id: SecretId,
+    #[serde(deserialize_with = "crate::encoding::text::deserialize")]
+    pub name: CompactString,
+    pub labels: BTreeMap<String, String>,
+    /// Number of the current version. `None` once all versions are revoked.
+    pub current: Option<u32>,
+    /// By number from 1, oldest first.
+    pub versions: Versions,
+    /// Age at which the current version is due for rotation; 0: no policy.
+    pub max_age_ms: u64,
+    /// The number of superseded versions to keep for a rollback. Older ones are destroyed.
+    pub keep_versions: u32,
+    /// A worker that reaches no manager for so long erases its files; 0: never.
+    pub lease_ms: u64,
+    /// Superseded versions older than this are destroyed; 0: no limit by age.
+    pub keep_ms: u64,
+    /// How the worker processes a value before it writes the file.
+    pub template: Template,
+    /// How the next value is created once the current version has reached its maximum age.
+    pub schedule: Option<Box<Schedule>>,
+    /// Why the last scheduled rotation did not start, and when (Unix milliseconds).
+    pub schedule_failure: Option<Box<(i64, String)>>,
+    pub created_at_ms: i64,
+    pub updated_at_ms: i64,
+    /// Raft index of the last change, for optimistic concurrency control.
+    pub version_index: u64,
+}
+
+impl Secret {
+    /// Whether the last rotation failed or could not begin, or a revoked version is not erased everywhere.
+    pub(crate) fn has_problem(&self) -> bool {
+        let newest = self.versions.last_key_value().map(|(_, version)| version.state);
+        newest == Some(VersionState::Failed)
+            || self.schedule_failure.is_some()
+            || self.versions.values().any(|version| version.state == VersionState::Revoked)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Template {
+    /// The file contains the unchanged value.
+    #[default]
+    None,
+    /// The value is a template in Go's language, which the worker expands like Docker's `golang` driver.
+    Golang,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Schedule {
+    /// The leader generates this number of characters of `[A-Za-z0-9]`.
+    Generate(u32),
+    /// The output of this program in the leader's hooks folder.
+    Hook(String),
+    /// The value of an entry at a source: `NAME:PATH`, or `NAME:PATH#FIELD`. Since format 4.
+    Follow {
+        from: String,
+        /// Time between two checks of the source; 0 for a source that creates a new value each time.
+        every_ms: u64,
+    },
+}
+
+impl Schedule {
+    /// Whether the next value is created when the current one has reached its maximum age.
+    pub fn needs_age(&self) -> bool {
+        !matches!(self, Self::Follow { every_ms: 1.., .. })
+    }
+
+    /// Whether creating the next value may change something outside the cluster, such as a database account.
+    pub fn may_change_outside(&self) -> bool {
+        matches!(self, Self::Hook(_) | Self::Follow { every_ms: 0, .. })
+    }
+}
+
+/// One immutable version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    pub id: VersionId,
+    pub number: u32,
+    /// Docker name: `db_password`, then `db_password_v2`.
+    #[serde(deserialize_with = "crate::encoding::text::deserialize")]
+    pub name: CompactString,
+    /// Size of the plaintext in bytes.
+    pub size: u32,
+    pub state: VersionState,
+    pub state_since_ms: i64,
+    pub created_at_ms: i64,
+    #[serde(deserialize_with = "crate::encoding::text::deserialize")]
+    pub created_by: CompactString,
+    /// `None` once destroyed. The key that opens the value is deleted with it.
+    pub sealed: Option<SealedValue>,
+    /// HMAC-SHA256 of the plaintext under the version's receipt key. A correct receipt has the same digest.
+    pub receipt_digest: [u8; 32],
+    /// HMAC-SHA256 of the plaintext under a key of the secret. Shows whether two versions have the same value, and
+    /// nothing else.
+    pub fingerprint: [u8; 32],
+}
+
+impl Version {
+    /// Whether another version is current, and this one still has its value.
+    pub fn is_old(&self) -> bool {
+        matches!(self.state, VersionState::Superseded | VersionState::Failed) && self.sealed.is_some()
+    }
+}
+
+/// A sealed value. `wardroom-keys` seals and opens it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SealedValue {
+    /// The wrapped key and then the ciphertext, which need less memory together.
+    bytes: Box<[u8]>,
+    key_length: u32,
+    /// First 4 bytes of a check value of the data key.
+    pub key_check: [u8; 4],
+}
+
+impl SealedValue {
+    pub fn new(wrapped_key: &[u8], ciphertext: &[u8], key_check: [u8; 4]) -> Self {
+        let key_length = u32::try_from(wrapped_key.len()).expect("a wrapped key has 72 bytes");
+        Self { bytes: [wrapped_key, ciphertext].concat().into(), key_length, key_check }
+    }
+
+    /// The version's data key, wrapped under the cluster's sealing root.
+    pub fn wrapped_key(&self) -> &[u8] {
+        &self.bytes[..self.key_length as usize]
+    }
+
+    /// The value, encrypted under the data key.
+    pub fn ciphertext(&self) -> &[u8] {
+        &self.bytes[self.key_length as usize..]
+    }
+}
+
+/// A byte string in the encoding.
+#[derive(Serialize, Deserialize)]
+#[serde(bound(serialize = "T: AsRef<[u8]>", deserialize = "T: From<Vec<u8>>"))]
+struct Bytes<T>(#[serde(with = "crate::encoding::bytes")] T);
+
+impl Serialize for SealedValue {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (Bytes(self.wrapped_key()), Bytes(self.ciphertext()), self.key_check).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for SealedValue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        type Parts = (Bytes<Vec<u8>>, Bytes<Vec<u8>>, [u8; 4]);
+        let (Bytes(wrapped_key), Bytes(ciphertext), key_check) = Parts::deserialize(deserializer)?;
+        Ok(Self::new(&wrapped_key, &ciphertext, key_check))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum VersionState {
+    Current,
+    Superseded,
+    /// Revoked and its sealed value deleted, but some erasures are not confirmed yet.
+    Revoked,
+    /// The sealed value is deleted, and every erasure is confirmed.
+    Destroyed,
+    /// A rotation to it was rolled back.
+    Failed,
+}
+
+/// An old version, and when its retention ends. Ordered by that time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ExpiringVersion {
+    pub end_ms: i64,
+    pub secret: SecretId,
+    pub version: u32,
+}
+
+/// When the value of a version stops working. Since format 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ValueEnd {
+    pub at_ms: i64,
+    /// If the value is a certificate: the names that it is for.
+    pub names: Vec<String>,
+}

@@ -1,0 +1,314 @@
+//! Defines services: what they run, how they are updated, and their grants.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::constraint::Constraint;
+use crate::model::ids::{SecretId, ServiceId};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    pub id: ServiceId,
+    pub spec: ServiceSpec,
+    /// The spec that a rollback restores. The secrets in it cannot be removed.
+    pub previous: Option<ServiceSpec>,
+    /// The number of changes of `spec.run`, from 1. Tasks of an earlier generation are outdated.
+    pub generation: u64,
+    /// The run specs of earlier generations that still have tasks.
+    pub earlier: BTreeMap<u64, RunSpec>,
+    /// The state of the last update or rollback; `None` before the first.
+    pub update_status: Option<UpdateStatus>,
+    pub created_at_ms: i64,
+    pub updated_at_ms: i64,
+    pub version_index: u64,
+}
+
+impl Service {
+    /// The run spec of that generation.
+    pub fn run_of(&self, generation: u64) -> Option<&RunSpec> {
+        if generation == self.generation { Some(&self.spec.run) } else { self.earlier.get(&generation) }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceSpec {
+    pub name: String,
+    pub labels: BTreeMap<String, String>,
+    pub run: RunSpec,
+    pub mode: Mode,
+    /// Sorted by target, because the encoding is canonical.
+    pub grants: Vec<Grant>,
+    /// All of them must match the node.
+    pub constraints: Vec<Constraint>,
+    /// The most tasks of the service on one node; 0: any number.
+    pub max_per_node: u32,
+    pub restart: RestartPolicy,
+    pub update: RollSettings,
+    pub rollback: RollSettings,
+    /// The service is removed once its task has ended, as with `wardroom run`.
+    pub one_off: bool,
+}
+
+impl Default for ServiceSpec {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            labels: BTreeMap::new(),
+            run: RunSpec::default(),
+            mode: Mode::Replicated(1),
+            grants: Vec::new(),
+            constraints: Vec::new(),
+            max_per_node: 0,
+            restart: RestartPolicy::default(),
+            update: RollSettings::default(),
+            rollback: RollSettings::default(),
+            one_off: false,
+        }
+    }
+}
+
+/// The signals that a grant can send.
+pub const SIGNALS: [&str; 9] =
+    ["SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGTERM", "SIGCONT", "SIGWINCH", "SIGALRM"];
+
+/// What one task runs. A change replaces the tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunSpec {
+    pub executor: Executor,
+    /// The image of a container.
+    pub image: String,
+    /// The entrypoint of a container; empty: the image's own.
+    pub entrypoint: Vec<String>,
+    /// Program and arguments of a process, arguments of a container; empty for [`Executor::Files`].
+    pub command: Vec<String>,
+    /// `NAME=value`, in the order given. Not for secrets.
+    pub env: Vec<String>,
+    /// `user`, `uid`, `user:group` or `uid:gid`; empty: the image's, or the worker's own.
+    pub user: String,
+    /// Further groups, by name or number.
+    pub groups: Vec<String>,
+    /// Working directory; empty: the image's, or `/`.
+    pub dir: String,
+    /// The hostname of a container; empty: the engine's choice.
+    pub hostname: String,
+    /// Whether to run an init process inside the container.
+    pub init: bool,
+    /// Whether the container's root file system is read-only.
+    pub read_only: bool,
+    /// Names of the engine's networks; empty: its default one.
+    pub networks: Vec<String>,
+    pub mounts: Vec<Mount>,
+    /// Ports published on the node that runs the container.
+    pub ports: Vec<Port>,
+    pub container_labels: BTreeMap<String, String>,
+    /// Signal name, e.g. `SIGTERM`; empty: the image's, or SIGTERM.
+    pub stop_signal: String,
+    /// Time between the stop signal and the kill; `None`: ten seconds.
+    pub stop_grace_ms: Option<u64>,
+    pub health: Option<HealthCheck>,
+    /// How programs on the host learn that the files have changed, with [`Executor::Files`].
+    pub reload: Option<Reload>,
+    /// `service update --force` increases this number, which replaces the tasks although nothing else has changed.
+    pub force: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Executor {
+    #[default]
+    Process,
+    Files,
+    Container,
+    /// A container with options that have no field here. The state only stores and compares them; workers decode them.
+    /// Since format 4.
+    ContainerWith(Vec<u8>),
+}
+
+impl Executor {
+    pub fn is_container(&self) -> bool {
+        matches!(self, Self::Container | Self::ContainerWith(_))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mount {
+    pub kind: MountKind,
+    /// Path on the node, or a volume's name; empty for [`MountKind::Tmpfs`].
+    pub source: String,
+    /// Absolute path inside the container.
+    pub target: String,
+    pub read_only: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MountKind {
+    Bind,
+    Volume,
+    Tmpfs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Port {
+    /// Port on the node; 0: the engine chooses.
+    pub published: u16,
+    /// Port inside the container.
+    pub target: u16,
+    pub protocol: Protocol,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Protocol {
+    Tcp,
+    Udp,
+    Sctp,
+}
+
+/// How to check a task's health. The task is `Starting` until the first success, and fails after `retries` failures in
+/// a row.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthCheck {
+    /// `["CMD", program, args...]`, `["CMD-SHELL", line]`, or `["NONE"]` to disable the image's check too. Empty: the
+    /// image's.
+    pub test: Vec<String>,
+    /// 0: 30 s.
+    pub interval_ms: u64,
+    /// 0: 30 s.
+    pub timeout_ms: u64,
+    /// Failures in this period do not count.
+    pub start_period_ms: u64,
+    /// 0: 3.
+    pub retries: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reload {
+    /// Sends this signal to the process whose id is in that file.
+    Pidfile { path: String, signal: String },
+    /// Runs `systemctl reload UNIT`.
+    Unit(String),
+    /// Runs this program with these arguments.
+    Command(Vec<String>),
+}
+
+/// When an ended task is replaced by a new one. `Default` has Docker's values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestartPolicy {
+    pub condition: RestartCondition,
+    /// Delay before each restart. Without a limit of attempts it doubles with each failure in a row, up to a minute or
+    /// to this delay, if that is longer.
+    pub delay_ms: u64,
+    /// The most restarts of one slot within the window before its last end; 0: any number.
+    pub max_attempts: u64,
+    /// 0: unlimited.
+    pub window_ms: u64,
+}
+
+impl Default for RestartPolicy {
+    fn default() -> Self {
+        Self { condition: RestartCondition::Any, delay_ms: 5_000, max_attempts: 0, window_ms: 0 }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestartCondition {
+    None,
+    OnFailure,
+    Any,
+}
+
+/// How an update or a rollback replaces tasks. `Default` has Docker's values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RollSettings {
+    /// Number of tasks to replace at once; 0: all.
+    pub parallelism: u32,
+    /// Delay between two batches.
+    pub delay_ms: u64,
+    /// How long a new task must run before it counts as successful.
+    pub monitor_ms: u64,
+    pub on_failure: FailureAction,
+    /// Share of replaced tasks that may fail, in millionths.
+    pub max_failure_ppm: u32,
+    pub order: RollOrder,
+}
+
+impl Default for RollSettings {
+    fn default() -> Self {
+        Self {
+            parallelism: 1,
+            delay_ms: 0,
+            monitor_ms: 5_000,
+            on_failure: FailureAction::Pause,
+            max_failure_ppm: 0,
+            order: RollOrder::StopFirst,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FailureAction {
+    Pause,
+    Continue,
+    /// Not allowed for a rollback.
+    Rollback,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RollOrder {
+    StopFirst,
+    /// The new task starts before the old one is stopped.
+    StartFirst,
+}
+
+/// State of an update, with Docker's states.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateStatus {
+    pub state: UpdateState,
+    pub started_at_ms: i64,
+    /// 0 while it runs.
+    pub completed_at_ms: i64,
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpdateState {
+    Updating,
+    Paused,
+    Completed,
+    RollbackStarted,
+    RollbackPaused,
+    RollbackCompleted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Mode {
+    Replicated(u32),
+    Global,
+}
+
+/// A service's access to a secret: the file's path, owner and mode, and what happens when the secret changes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Grant {
+    /// File name below the secrets directory, or an absolute path inside a container.
+    pub target: String,
+    pub secret: SecretId,
+    /// A version number, or `None` to follow the current one.
+    pub pinned: Option<u32>,
+    pub uid: u32,
+    pub gid: u32,
+    /// Permission bits, at most 0777.
+    pub mode: u32,
+    pub on_change: OnChange,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum OnChange {
+    /// Replaces the file's content atomically. Nothing restarts.
+    Swap,
+    /// Replaces the tasks, as Docker does.
+    Restart,
+    /// Like `Swap`, then sends this signal to the process, e.g. `SIGHUP`.
+    Signal(String),
+    /// Like `Swap`, but replaces tasks that have read the old version and do not read the new one in time. Since format
+    /// 4.
+    Auto,
+}

@@ -1,0 +1,94 @@
+//! Defines tasks: one slot of a service on one node, with exact versions.
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::ids::{NodeId, SecretId, ServiceId, TaskId, VersionId};
+use crate::model::service::OnChange;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    pub id: TaskId,
+    pub service: ServiceId,
+    /// `web.1`; for a global service `web.<node id>`.
+    pub name: String,
+    /// From 1; 0 for a global service.
+    pub slot: u32,
+    /// Generation of the service's run spec when the task was created.
+    pub generation: u64,
+    /// `None` until a node is found.
+    pub node: Option<NodeId>,
+    pub desired: TaskState,
+    pub status: TaskStatus,
+    /// The task's files with exact versions, sorted by target.
+    pub files: Vec<SecretFile>,
+    pub created_at_ms: i64,
+    pub version_index: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskStatus {
+    pub state: TaskState,
+    pub since_ms: i64,
+    /// When the task started to run; 0 if it never has.
+    pub running_since_ms: i64,
+    pub message: String,
+    pub error: String,
+    pub exit_code: i32,
+    /// 0 when there is none.
+    pub pid: u32,
+    /// Folder of the task's files on the worker's host.
+    pub secrets_dir: String,
+    /// `starting`, `healthy`, or the failure. Empty without a health check.
+    pub health: String,
+}
+
+/// One file that a task should have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretFile {
+    pub target: String,
+    pub secret: SecretId,
+    pub version_id: VersionId,
+    pub version: u32,
+    pub uid: u32,
+    pub gid: u32,
+    pub mode: u32,
+    pub on_change: OnChange,
+}
+
+/// Swarm's states in Swarm's order. The order matters, because all states above `Running` are final.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TaskState {
+    #[default]
+    New,
+    Pending,
+    Assigned,
+    Accepted,
+    Preparing,
+    Ready,
+    Starting,
+    Running,
+    Complete,
+    Shutdown,
+    Failed,
+    Rejected,
+    Remove,
+    Orphaned,
+}
+
+impl TaskState {
+    /// Whether the task has ended or will never start.
+    pub fn is_final(self) -> bool {
+        self > Self::Running
+    }
+}
+
+impl Task {
+    /// Whether the task should run and has not ended, so that it needs its files.
+    pub fn is_live(&self) -> bool {
+        !self.desired.is_final() && !self.status.state.is_final()
+    }
+
+    pub fn is_placed_and_live(&self) -> bool {
+        self.node.is_some() && self.is_live()
+    }
+}

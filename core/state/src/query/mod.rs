@@ -1,0 +1,9 @@
+//! Derives answers from the state. Each file adds the methods for one subject to [`crate::State`].
+
+mod grant_resolution;
+mod keys;
+mod lookup;
+mod open_copies;
+mod outside;
+mod runners;
+pub(crate) mod secret_summary;

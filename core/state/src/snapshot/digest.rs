@@ -1,0 +1,110 @@
+//! Computes one hash of the replicated state, so that managers can be compared. The hash does not include the index, so
+//! an entry that changes nothing leaves it unchanged.
+
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+
+use crate::encoding::{USUAL, encode};
+use crate::model::audit::EarlierChanges;
+use crate::store::{Facts, Format5, Format6, State};
+
+impl State {
+    /// SHA-256 of the format and the content. Since format 5, the objects count by
+    /// [`crate::store::indexes::Indexes::hash`] and audit records by the head of their chain, so the cost does not
+    /// depend on their number. Earlier formats hash the whole encoding, as managers of those releases do.
+    pub fn digest(&self) -> [u8; 32] {
+        if self.format() < 5 {
+            let mut hash = Sha256::new();
+            self.encode_without_index(&mut |piece| hash.update(piece));
+            return hash.finalize().into();
+        }
+        // All fields are listed, so that a new one cannot be forgotten here.
+        let Facts {
+            at_ms,
+            cluster,
+            nodes: _,
+            operators: _,
+            removed: _,
+            retired_raft_ids,
+            secrets: _,
+            services: _,
+            tasks: _,
+            rotations: _,
+            holdings: _,
+            audit: _,
+            audit_length,
+            audit_head,
+            keys,
+        } = &self.facts;
+        let Format5 {
+            networks: _,
+            operators_on_managers,
+            outside_held_since_ms,
+            earlier_changes,
+            runners: _,
+            runner_nodes: _,
+            runners_refused_since_ms,
+        } = &self.format5;
+        let Format6 { open_copies: _, issuer_cas: _, value_ends: _, monitoring: _, teams: _, refusals } = &self.format6;
+        let EarlierChanges { records: _, base, head } = earlier_changes;
+        let policies = (operators_on_managers, outside_held_since_ms, runners_refused_since_ms);
+        let settings = (cluster, retired_raft_ids, keys, policies);
+        let content =
+            (self.format(), at_ms, settings, (audit_length, audit_head, base, head), self.indexes.hash.words());
+        if self.format() < 6 { hash(&content) } else { hash(&(content, refusals)) }
+    }
+}
+
+/// SHA-256 of the encoding.
+fn hash(value: &impl Serialize) -> [u8; 32] {
+    Sha256::digest(encode(value, Vec::with_capacity(USUAL))).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::Command;
+    use crate::store::objects::Objects;
+    use crate::testing::{Script, create};
+
+    #[test]
+    fn the_digest_of_an_earlier_format_is_the_hash_of_the_encoding_without_the_index() {
+        let mut state = Script::of_format_3(&["db"]).state;
+        let mut bytes = vec![3];
+        bytes.extend(postcard::to_allocvec(&state.facts).unwrap());
+        assert_eq!(state.digest(), <[u8; 32]>::from(Sha256::digest(&bytes)));
+        let before = state.digest();
+        state.pass_over(99);
+        assert_eq!((state.index(), state.digest()), (99, before));
+    }
+
+    #[test]
+    fn every_part_of_the_state_counts() {
+        let mut script = Script::with_web(&["db"]);
+        script.play(Command::RaiseFormat { format: 5 });
+        script.play(create("key"));
+        let state = &script.state;
+        let digest_with = |change: &dyn Fn(&mut State)| {
+            let mut changed = state.clone();
+            change(&mut changed);
+            // Decoding hashes all objects again.
+            State::decode(&changed.encode()).unwrap().digest()
+        };
+        assert_eq!(digest_with(&|_| {}), state.digest());
+        let changes: [&dyn Fn(&mut State); 10] = [
+            &|state| state.facts.at_ms += 1,
+            &|state| state.facts.cluster.as_mut().unwrap().autolock = true,
+            &|state| state.facts.keys.last_order += 1,
+            &|state| state.facts.nodes.change_all(|object| object.raft_id += 1),
+            &|state| state.facts.secrets.change_all(|object| object.keep_ms += 1),
+            &|state| state.facts.holdings.change_all(|object| object.proven = true),
+            &|state| state.facts.audit_head[0] ^= 1,
+            &|state| state.format5.operators_on_managers = !state.format5.operators_on_managers,
+            &|state| state.format5.runners_refused_since_ms = Some(1),
+            &|state| state.facts.services = Objects::default(),
+        ];
+        for (number, change) in changes.iter().enumerate() {
+            assert_ne!(digest_with(change), state.digest(), "change {number}");
+        }
+    }
+}

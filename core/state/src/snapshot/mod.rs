@@ -1,0 +1,131 @@
+//! Encodes, decodes and hashes whole states.
+//!
+//! The encoding is canonical: a format byte, the index of the last entry, and the content.
+
+mod digest;
+mod pieces;
+
+use postcard::ser_flavors::Flavor;
+use postcard::{Deserializer, Serializer};
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::{Damage, DecodeError, OLDEST_FORMAT, check_end, check_format, damaged};
+use crate::snapshot::pieces::{PIECE, Reader, Writer};
+use crate::store::indexes::{Indexes, hash_of};
+use crate::store::{Facts, Format4, Format5, Format6, State};
+
+const WHAT: &str = "snapshot";
+
+/// A copy of a state that can only be encoded. It shares all objects with the state.
+pub struct StateSnapshot(State);
+
+type Encoder<'a> = Serializer<Writer<'a>>;
+
+/// Passes what `encode` writes to `take`, in pieces.
+fn encode_pieces(take: &mut dyn FnMut(&[u8]), encode: impl FnOnce(&mut Encoder<'_>) -> postcard::Result<()>) {
+    let mut out = Serializer { output: Writer::new(take) };
+    let encoded = encode(&mut out).and_then(|()| out.output.finalize());
+    encoded.expect("our types have no unsized sequences and the writer takes every byte");
+}
+
+impl State {
+    /// Returns the canonical encoding: equal states give equal bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut size = 0;
+        encode_pieces(&mut |piece| size += piece.len(), |out| self.encode_whole(out));
+        // A vector that grows takes up to three times the memory.
+        let mut bytes = Vec::with_capacity(size);
+        encode_pieces(&mut |piece| bytes.extend_from_slice(piece), |out| self.encode_whole(out));
+        bytes
+    }
+
+    fn encode_whole(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
+        (self.format(), self.index).serialize(&mut *out)?;
+        self.encode_content(out)
+    }
+
+    /// Passes the format and the content to `take`, without the index of the last entry.
+    pub(crate) fn encode_without_index(&self, take: &mut dyn FnMut(&[u8])) {
+        encode_pieces(take, |out| {
+            self.format().serialize(&mut *out)?;
+            self.encode_content(out)
+        });
+    }
+
+    fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
+        // All fields are listed, so that a new one cannot be forgotten here.
+        let Facts {
+            at_ms,
+            cluster,
+            nodes,
+            operators,
+            removed,
+            retired_raft_ids,
+            secrets,
+            services,
+            tasks,
+            rotations,
+            holdings,
+            audit,
+            audit_length,
+            audit_head,
+            keys,
+        } = &self.facts;
+        (at_ms, cluster, nodes, operators, removed, retired_raft_ids, secrets).serialize(&mut *out)?;
+        (services, tasks, rotations, holdings, audit, audit_length, audit_head, keys).serialize(&mut *out)?;
+        if self.format() >= 4 {
+            self.format4.serialize(&mut *out)?;
+        }
+        if self.format() >= 5 {
+            self.format5.serialize(&mut *out)?;
+        }
+        if self.format() >= 6 {
+            self.format6.serialize(&mut *out)?;
+        }
+        Ok(())
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode_pieces(&mut bytes.chunks(PIECE).map(<[u8]>::to_vec))
+    }
+
+    /// Decodes a state from pieces of any size, and frees each as soon as it is read.
+    pub fn decode_pieces(pieces: &mut dyn Iterator<Item = Vec<u8>>) -> Result<Self, DecodeError> {
+        let mut source = Deserializer::from_flavor(Reader::new(pieces));
+        let format = u8::deserialize(&mut source).map_err(|_| DecodeError::Empty { what: WHAT })?;
+        check_format(WHAT, format)?;
+        let mut read = || -> postcard::Result<Self> {
+            let (index, facts) = <(u64, Facts)>::deserialize(&mut source)?;
+            let format4 = if format >= 4 { Format4::deserialize(&mut source)? } else { Format4::default() };
+            let format5 = if format >= 5 { Format5::deserialize(&mut source)? } else { Format5::default() };
+            let format6 = if format >= 6 { Format6::deserialize(&mut source)? } else { Format6::default() };
+            let indexes = Indexes::of(&facts);
+            Ok(Self { index, raised_by: format - OLDEST_FORMAT, facts, format4, format5, format6, indexes })
+        };
+        let read = read().and_then(|state| Ok((state, source.finalize()?)));
+        let (mut state, rest) = read.map_err(|error| damaged(WHAT, Damage::Malformed(error)))?;
+        check_end(WHAT, rest)?;
+        state.indexes.hash = hash_of(&state);
+        Ok(state)
+    }
+
+    /// The state as it is now.
+    pub fn snapshot(&self) -> StateSnapshot {
+        StateSnapshot(Self {
+            index: self.index,
+            raised_by: self.raised_by,
+            facts: self.facts.clone(),
+            format4: self.format4.clone(),
+            format5: self.format5.clone(),
+            format6: self.format6.clone(),
+            indexes: Indexes::default(),
+        })
+    }
+}
+
+impl StateSnapshot {
+    /// Passes the state's encoding to `take`, in pieces.
+    pub fn encode(&self, take: &mut dyn FnMut(&[u8])) {
+        encode_pieces(take, |out| self.0.encode_whole(out));
+    }
+}

@@ -1,0 +1,402 @@
+//! Holds the replicated state: the objects of each kind, their indexes and their hash. Only `apply` changes it.
+//!
+//! Methods that return what is stored belong here. Those that derive an answer from it belong in `query`.
+
+pub(crate) mod indexes;
+pub(crate) mod names;
+pub(crate) mod objects;
+mod paged_map;
+mod set_hash;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::OLDEST_FORMAT;
+use crate::model::audit::{AuditRecord, AuditRecords, EarlierChanges};
+use crate::model::cluster::{Cluster, JoinToken};
+use crate::model::holding::{Holding, HoldingKey, Reading};
+use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
+use crate::model::keys::KeyFacts;
+use crate::model::monitoring::Monitoring;
+use crate::model::network::Network;
+use crate::model::node::{Certificate, Node, Role, Tombstone};
+use crate::model::open_copy::OpenCopy;
+use crate::model::operator::Operator;
+use crate::model::rotation::Rotation;
+use crate::model::runner::Runner;
+use crate::model::secret::{ExpiringVersion, Secret, ValueEnd};
+use crate::model::service::Service;
+use crate::model::task::Task;
+use crate::model::team::{GROUP_ADMIN, Teams};
+use crate::store::indexes::{Groups, Id, Indexes};
+use crate::store::objects::Objects;
+
+/// The whole state of a replica. `Default` is a cluster before its Bootstrap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct State {
+    /// Index of the last applied entry, even if it changed nothing. Not part of the digest.
+    pub(crate) index: u64,
+    /// By how much [`State::format`] is above the oldest one.
+    pub(crate) raised_by: u8,
+    pub(crate) facts: Facts,
+    pub(crate) format4: Format4,
+    pub(crate) format5: Format5,
+    pub(crate) format6: Format6,
+    pub(crate) indexes: Indexes,
+}
+
+/// The part of the state that format 3 encodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Facts {
+    /// The newest time of any proposal. Only [`crate::command::Command::SetTimeBack`] decreases it.
+    pub(crate) at_ms: i64,
+    pub(crate) cluster: Option<Cluster>,
+    pub(crate) nodes: Objects<NodeId, Node>,
+    pub(crate) operators: Objects<OperatorId, Operator>,
+    /// Removed nodes and operators, by id.
+    pub(crate) removed: BTreeMap<String, Tombstone>,
+    /// Raft ids of former managers, which are never reused.
+    pub(crate) retired_raft_ids: BTreeSet<u64>,
+    pub(crate) secrets: Objects<SecretId, Secret>,
+    pub(crate) services: Objects<ServiceId, Service>,
+    pub(crate) tasks: Objects<TaskId, Task>,
+    pub(crate) rotations: Objects<RotationId, Rotation>,
+    pub(crate) holdings: Objects<HoldingKey, Holding>,
+    /// The newest audit records, oldest first.
+    pub(crate) audit: AuditRecords,
+    /// The number of audit records ever written.
+    pub(crate) audit_length: u64,
+    /// Hash of the newest record.
+    pub(crate) audit_head: [u8; 32],
+    pub(crate) keys: KeyFacts,
+}
+
+/// The part of the state that format 4 added. It keeps its default until every manager supports that format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Format4 {
+    /// Whether programs have read their files. Has only files that the worker can watch; each belongs to a holding.
+    pub(crate) reads: BTreeMap<HoldingKey, Reading>,
+    /// Rotations that destroy the previous version once they are done.
+    pub(crate) erase_old: BTreeSet<RotationId>,
+    /// Data that nodes report about themselves, for constraints: `platform.os`, `engine.labels.disk`.
+    pub(crate) facts: BTreeMap<NodeId, BTreeMap<String, String>>,
+}
+
+/// The part of the state that format 5 added. It keeps its default until every manager supports that format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Format5 {
+    /// Networks that users have created, by name.
+    pub(crate) networks: BTreeMap<String, Network>,
+    /// Whether operators may run programs with access to the machine on managers.
+    pub(crate) operators_on_managers: bool,
+    /// See [`State::outside_held_since_ms`].
+    pub(crate) outside_held_since_ms: Option<i64>,
+    pub(crate) earlier_changes: EarlierChanges,
+    /// Of the operators with the role runner.
+    pub(crate) runners: BTreeMap<OperatorId, Runner>,
+    /// The operator whose token has admitted each runner, also for some time after its removal.
+    pub(crate) runner_nodes: BTreeMap<NodeId, OperatorId>,
+    /// Since when tokens of runners are refused.
+    pub(crate) runners_refused_since_ms: Option<i64>,
+}
+
+/// The part of the state that format 6 added. It keeps its default until every manager supports that format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Format6 {
+    /// Each belongs to an unconfirmed holding, which it keeps from being removed.
+    pub(crate) open_copies: BTreeMap<HoldingKey, OpenCopy>,
+    /// See [`crate::command::Command::SetIssuerCa`].
+    pub(crate) issuer_cas: BTreeMap<OperatorId, String>,
+    /// By the number of the version. Has no secret without an entry.
+    pub(crate) value_ends: BTreeMap<SecretId, BTreeMap<u32, ValueEnd>>,
+    pub(crate) monitoring: Monitoring,
+    /// The number of refused calls.
+    pub(crate) refusals: u64,
+    pub(crate) teams: Teams,
+}
+
+impl State {
+    /// Index of the last applied entry, even if it changed nothing.
+    pub fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// The newest format of commands and states that every manager of the cluster supports.
+    pub fn format(&self) -> u8 {
+        OLDEST_FORMAT + self.raised_by
+    }
+
+    /// Whether every manager supports format 4, so that its commands may be used. Stays true with newer formats.
+    pub fn has_format_4(&self) -> bool {
+        self.format() >= 4
+    }
+
+    /// Whether the program has read a file; `None` if that cannot be determined.
+    pub fn reading(&self, key: &HoldingKey) -> Option<Reading> {
+        self.format4.reads.get(key).copied()
+    }
+
+    /// Whether that rotation destroys the previous version once it is done.
+    pub fn erases_old(&self, rotation: &RotationId) -> bool {
+        self.format4.erase_old.contains(rotation)
+    }
+
+    /// The node's `platform.os`, `platform.arch`, `engine.id` and `engine.labels.NAME`, as far as it has reported them.
+    pub fn node_facts(&self, node: &NodeId) -> &BTreeMap<String, String> {
+        static NOTHING: BTreeMap<String, String> = BTreeMap::new();
+        self.format4.facts.get(node).unwrap_or(&NOTHING)
+    }
+
+    /// Networks that users have created, by name.
+    pub fn networks(&self) -> &BTreeMap<String, Network> {
+        &self.format5.networks
+    }
+
+    /// Whether operators without the role admin may run programs with access to the machine on managers.
+    pub fn operators_on_managers(&self) -> bool {
+        self.format() < 5 || self.format5.operators_on_managers
+    }
+
+    /// When the value of a version stops working, if that is known.
+    pub fn value_end(&self, secret: &SecretId, version: u32) -> Option<&ValueEnd> {
+        self.format6.value_ends.get(secret)?.get(&version)
+    }
+
+    pub fn monitoring(&self) -> &Monitoring {
+        &self.format6.monitoring
+    }
+
+    pub fn teams(&self) -> &Teams {
+        &self.format6.teams
+    }
+
+    /// The number of calls that were refused since the state has format 6.
+    pub fn refusals(&self) -> u64 {
+        self.format6.refusals
+    }
+
+    /// Records the index of an entry without a command, such as a change of membership or a new leader's blank entry.
+    pub fn pass_over(&mut self, index: u64) {
+        self.index = self.index.max(index);
+    }
+
+    /// The newest time of any change, in Unix milliseconds.
+    pub fn at_ms(&self) -> i64 {
+        self.facts.at_ms
+    }
+
+    /// `None` before Bootstrap.
+    pub fn cluster(&self) -> Option<&Cluster> {
+        self.facts.cluster.as_ref()
+    }
+
+    pub fn nodes(&self) -> &Objects<NodeId, Node> {
+        &self.facts.nodes
+    }
+
+    pub fn operators(&self) -> &Objects<OperatorId, Operator> {
+        &self.facts.operators
+    }
+
+    /// Removed nodes and operators, by id. They are kept forever.
+    pub fn removed(&self) -> &BTreeMap<String, Tombstone> {
+        &self.facts.removed
+    }
+
+    pub fn secrets(&self) -> &Objects<SecretId, Secret> {
+        &self.facts.secrets
+    }
+
+    pub fn services(&self) -> &Objects<ServiceId, Service> {
+        &self.facts.services
+    }
+
+    pub fn tasks(&self) -> &Objects<TaskId, Task> {
+        &self.facts.tasks
+    }
+
+    pub fn rotations(&self) -> &Objects<RotationId, Rotation> {
+        &self.facts.rotations
+    }
+
+    pub fn holdings(&self) -> &Objects<HoldingKey, Holding> {
+        &self.facts.holdings
+    }
+
+    /// The newest records, oldest first; at most [`crate::model::audit::AUDIT_KEPT`].
+    pub fn audit(&self) -> impl DoubleEndedIterator<Item = AuditRecord> + ExactSizeIterator {
+        self.facts.audit.iter()
+    }
+
+    /// Changes by operators that are older than [`Self::audit`].
+    pub fn earlier_changes(&self) -> &EarlierChanges {
+        &self.format5.earlier_changes
+    }
+
+    /// The audit record with that sequence, while it is among the newest.
+    pub fn audit_record(&self, sequence: u64) -> Option<AuditRecord> {
+        let from_newest = usize::try_from(self.facts.audit_length.checked_sub(sequence)?).ok()?;
+        self.facts.audit.get(self.facts.audit.len().checked_sub(from_newest)?.checked_sub(1)?)
+    }
+
+    /// The number of audit records ever written, which is also the newest sequence.
+    pub fn audit_length(&self) -> u64 {
+        self.facts.audit_length
+    }
+
+    /// Hash of the newest record. Zeros before the first.
+    pub fn audit_head(&self) -> [u8; 32] {
+        self.facts.audit_head
+    }
+
+    pub fn tasks_of<'a>(&'a self, service: &ServiceId) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.group(&self.indexes.tasks_by_service, service)
+    }
+
+    pub fn tasks_on<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.group(&self.indexes.tasks_by_node, node)
+    }
+
+    /// The secrets whose next values are created by a schedule.
+    pub fn scheduled_secrets(&self) -> impl Iterator<Item = &Secret> {
+        self.indexes.secrets.scheduled.iter().filter_map(|id| self.facts.secrets.get(id))
+    }
+
+    /// The old versions of secrets with a retention time, and when it ends in Unix milliseconds, earliest first.
+    pub fn expiring_versions(&self) -> impl Iterator<Item = &ExpiringVersion> {
+        self.indexes.secrets.expiring.iter()
+    }
+
+    /// The rotations that destroy the previous version once they are done.
+    pub fn rotations_that_erase(&self) -> impl Iterator<Item = &Rotation> {
+        self.format4.erase_old.iter().filter_map(|id| self.facts.rotations.get(id))
+    }
+
+    /// Tasks with a file of the secret, including ended ones.
+    pub fn tasks_with<'a>(&'a self, secret: &SecretId) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.group(&self.indexes.tasks_by_secret, secret)
+    }
+
+    /// Services that grant the secret in their spec, or in the spec that a rollback would restore.
+    pub fn services_with<'a>(&'a self, secret: &SecretId) -> impl Iterator<Item = &'a Service> + use<'a> {
+        self.group(&self.indexes.services_by_secret, secret)
+    }
+
+    /// The rotations of the secret, sorted by id.
+    pub fn rotations_of<'a>(&'a self, secret: &SecretId) -> impl Iterator<Item = &'a Rotation> + use<'a> {
+        self.group(&self.indexes.rotations_by_secret, secret)
+    }
+
+    fn group<'a, K: Ord, I: Id>(
+        &'a self,
+        groups: &'a Groups<K, I>,
+        key: &K,
+    ) -> impl Iterator<Item = &'a I::Object> + use<'a, K, I> {
+        groups.get(key).into_iter().flatten().filter_map(|id| I::all(&self.facts).get(id))
+    }
+
+    /// The holdings of the secret, oldest version first.
+    pub fn holdings_of_secret<'a>(
+        &'a self,
+        secret: &'a SecretId,
+    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
+        self.holdings_from(secret, 0).take_while(move |(key, _)| key.secret == *secret)
+    }
+
+    pub fn holdings_of_version<'a>(
+        &'a self,
+        secret: &'a SecretId,
+        version: u32,
+    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
+        self.holdings_from(secret, version).take_while(move |(key, _)| key.secret == *secret && key.version == version)
+    }
+
+    pub fn holdings_of_task<'a>(
+        &'a self,
+        task: &TaskId,
+    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
+        let keys = self.indexes.holdings_by_task.get(task).into_iter().flatten();
+        keys.filter_map(|key| self.facts.holdings.get_key_value(key))
+    }
+
+    pub fn holdings_on<'a>(&'a self, node: &NodeId) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
+        self.tasks_on(node).flat_map(|task| self.holdings_of_task(&task.id))
+    }
+
+    fn holdings_from<'a>(
+        &'a self,
+        secret: &SecretId,
+        version: u32,
+    ) -> impl Iterator<Item = (&'a HoldingKey, &'a Holding)> + use<'a> {
+        // Empty ids sort first.
+        let node = NodeId::new("");
+        let task = TaskId::new("");
+        let first = HoldingKey { secret: secret.clone(), version, node, task, target: String::new() };
+        self.facts.holdings.starting_at(Bound::Included(&first))
+    }
+
+    pub fn running_rotations(&self) -> impl Iterator<Item = &Rotation> {
+        self.indexes.running_rotations.iter().filter_map(|id| self.facts.rotations.get(id))
+    }
+
+    /// Tasks that should run and have no node yet.
+    pub fn tasks_without_node(&self) -> impl Iterator<Item = &Task> {
+        self.indexes.tasks_without_node.iter().filter_map(|id| self.facts.tasks.get(id))
+    }
+
+    /// The running rotation of the secret. There is never more than one.
+    pub fn running_rotation(&self, secret: &SecretId) -> Option<&Rotation> {
+        self.rotations_of(secret).find(|rotation| !rotation.phase.is_final())
+    }
+
+    /// Whether a node or an operator with that id was removed, or an admin by the socket's group is none any more.
+    pub fn subject_removed(&self, id: &str) -> bool {
+        match id.strip_prefix(GROUP_ADMIN) {
+            Some(user) => !self.teams().is_group_admin(user),
+            None => self.facts.removed.contains_key(id),
+        }
+    }
+
+    /// Nodes that are managers, are being promoted, or are still being demoted.
+    pub fn managers(&self) -> impl Iterator<Item = &Node> {
+        self.indexes.managers.iter().filter_map(|id| self.facts.nodes.get(id))
+    }
+
+    /// Whether a node has this Raft id, or had it before.
+    pub fn raft_id_used(&self, raft_id: u64) -> bool {
+        self.facts.retired_raft_ids.contains(&raft_id) || self.facts.nodes.values().any(|node| node.raft_id == raft_id)
+    }
+
+    /// The token with that digest and its role, even if it is expired or used up.
+    pub fn token_by_digest(&self, digest: &[u8; 32]) -> Option<(Role, &JoinToken)> {
+        let cluster = self.cluster()?;
+        let mut tokens = [Role::Manager, Role::Worker].into_iter().map(|role| (role, cluster.token(role)));
+        tokens.find(|(_, token)| token.is(digest))
+    }
+
+    /// The node with that public key (sha256 of its DER form, hex).
+    pub fn node_by_key(&self, fingerprint: &str) -> Option<&Node> {
+        self.indexes.nodes_by_key.get(fingerprint)
+    }
+
+    /// Names of the nodes and operators with a certificate of that root (key id, hex) that is still valid at that time,
+    /// nodes first.
+    pub fn holders_of_certificates_from(&self, key_id: &str, now_ms: i64) -> Vec<String> {
+        // Certificates from before issuers were recorded count for the oldest root.
+        let oldest = self.cluster().map(|cluster| {
+            let first = cluster.retiring.first().map(|root| &root.key_id);
+            first.unwrap_or(&cluster.root_key_id).as_str()
+        });
+        let is_from_it = |certificate: &Certificate| {
+            let issuer = certificate.issuer.as_str();
+            let is_issuer = issuer == key_id || (issuer.is_empty() && oldest == Some(key_id));
+            is_issuer && certificate.not_after_ms > now_ms
+        };
+        let nodes = self.facts.nodes.values().map(|node| (&node.certificate, &node.hostname));
+        let operators = self.facts.operators.values().map(|operator| (&operator.certificate, &operator.name));
+        let holders = nodes.chain(operators).filter(|(certificate, _)| is_from_it(certificate));
+        holders.map(|(_, name)| name.clone()).collect()
+    }
+}

@@ -1,0 +1,58 @@
+//! Tests who can read a value.
+
+use wardroom_api::v1::{Grant, ServiceSpec, Teams, UpdateStatus};
+
+use super::*;
+
+fn view() -> ClusterView {
+    let operator = |name: &str, role: OperatorRole, team: &str| {
+        let secrets = if role == OperatorRole::Runner { vec!["*".to_owned()] } else { Vec::new() };
+        let operator =
+            Operator { name: name.into(), role: role.into(), team: team.into(), secrets, ..Operator::default() };
+        (name.to_owned(), operator)
+    };
+    let spec = |secret: &str| {
+        let grants = vec![Grant { secret_id: secret.into(), ..Grant::default() }];
+        Some(ServiceSpec { name: "shop_api".into(), grants, ..ServiceSpec::default() })
+    };
+    let service = Service { spec: spec("smtp"), previous_spec: spec("earlier"), ..Service::default() };
+    ClusterView {
+        teams: Some(Teams { teams: vec![Team { name: "shop".into(), patterns: vec!["shop_*".into()] }] }),
+        operators: [
+            operator("ada", OperatorRole::Admin, ""),
+            operator("ben", OperatorRole::Operator, "shop"),
+            operator("ci", OperatorRole::Runner, "shop"),
+            operator("cleo", OperatorRole::Viewer, "shop"),
+            operator("dan", OperatorRole::Operator, ""),
+        ]
+        .into(),
+        services: [("s".to_owned(), service)].into(),
+        ..ClusterView::default()
+    }
+}
+
+fn names(view: &ClusterView, secret: &str) -> String {
+    let secret = Secret { id: secret.into(), name: secret.into(), ..Secret::default() };
+    readers(view, &secret).iter().map(|(operator, _)| operator.name.as_str()).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_member_reads_what_the_team_owns_and_what_its_services_were_granted() {
+    for (secret, expected) in [
+        ("shop_db", "ada ben ci dan"),
+        ("smtp", "ada ben dan"),
+        ("earlier", "ada dan"),
+        ("config/shop_conf", "ada ben ci cleo dan"),
+        ("source/shop_vault", "ada"),
+    ] {
+        assert_eq!(names(&view(), secret), expected, "{secret}");
+    }
+}
+
+#[test]
+fn a_secret_stays_in_reach_until_the_update_that_removes_it_has_ended() {
+    let mut view = view();
+    let paused = UpdateStatus { state: UpdateState::Paused.into(), ..UpdateStatus::default() };
+    view.services.values_mut().for_each(|service| service.update_status = Some(paused.clone()));
+    assert_eq!(names(&view, "earlier"), "ada ben dan");
+}

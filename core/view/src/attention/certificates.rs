@@ -1,0 +1,257 @@
+//! Reports expiring certificates, unfinished root rotations, risky join tokens, and problems with the managers' keys.
+
+use std::ops::Range;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Cluster, Node, Role};
+
+use super::{About, Check, FindingName, Findings, Severity};
+use crate::keys::{self, ManagerKeyInfo};
+use crate::{format, key_changes, members, time};
+
+const DAY_MS: i64 = 86_400_000;
+/// The age at which an unrotated manager token is reported, because it gives access to everything.
+const MANAGER_TOKEN_OLD_MS: i64 = 90 * DAY_MS;
+/// The number of joins with one unlimited token that is reported.
+const MANY_USES: u32 = 100;
+
+pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    certificates(view, now_ms, findings);
+    future_certificates(view, now_ms, findings);
+    if let Some(cluster) = &view.cluster {
+        roots(view, cluster, now_ms, findings);
+        tokens(view, now_ms, findings);
+    }
+    manager_keys(view, now_ms, findings);
+}
+
+/// Whether a certificate is in the last tenth of its lifetime. It should have been renewed long before.
+pub fn is_expiring(now_ms: i64, not_before_ms: i64, not_after_ms: i64) -> bool {
+    let life = not_after_ms.saturating_sub(not_before_ms);
+    not_after_ms > 0 && not_after_ms.saturating_sub(now_ms) < life / 10
+}
+
+/// Reports certificates that were issued while a clock was ahead. They work only until their connections end.
+fn future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    let mut report = |name: &str, whose: String, remedy: &str, command: &str, about| {
+        let what = format!("the certificate of {whose} is not valid yet");
+        let why = format!("a clock was ahead when it was issued, or this one is behind; {remedy}");
+        findings.add(Severity::Warning, Check::FutureCertificate.about(name), what, about).why(why).command(command);
+    };
+    let nodes = view.nodes.values().filter(|node| !node.has_left() && !node.runner);
+    // A manager that has replaced its certificate by itself reports that in its status, before the cluster records it.
+    let not_before_ms = |node: &Node| {
+        let keys = view.managers.get(&node.id).and_then(|status| status.keys.as_ref());
+        keys.map_or(node.certificate_not_before_ms, |keys| keys.certificate_not_before_ms)
+    };
+    for node in nodes.filter(|node| not_before_ms(node) > now_ms) {
+        let remedy = if node.role() == Role::Manager {
+            "the manager replaces it once its clock is right"
+        } else {
+            "if the clocks are right, run `wardroom swarm join` there"
+        };
+        report(&node.hostname, node.hostname.clone(), remedy, "wardroom node ls", About::Keys);
+    }
+    for operator in view.operators.values().filter(|operator| operator.certificate_not_before_ms > now_ms) {
+        let whose = format!("{} {}", members::operator_role(operator), operator.name);
+        let remedy = "if the clocks are right, remove and add the operator again";
+        report(&operator.name, whose, remedy, "wardroom operator ls", About::Operators);
+    }
+}
+
+fn certificates(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    let mut ends = |name: FindingName, what: String, life_ms: Range<i64>, command: &str, about| {
+        if is_expiring(now_ms, life_ms.start, life_ms.end) {
+            let left = time::left(now_ms, life_ms.end);
+            let end = if left == "expired" { "has expired".to_owned() } else { format!("expires in {left}") };
+            findings.add(Severity::Warning, name, format!("{what} {end}"), about).command(command);
+        }
+    };
+    // A node that has left the cluster needs no certificate, and that of a runner is never renewed.
+    for node in view.nodes.values().filter(|node| !node.has_left() && !node.runner) {
+        let life = node.certificate_not_before_ms..node.certificate_not_after_ms;
+        let what = format!("the certificate of {}", node.hostname);
+        ends(Check::Certificate.about(&node.hostname), what, life, "wardroom node ls", About::Keys);
+    }
+    for operator in view.operators.values() {
+        let name = &operator.name;
+        let renew = format!("wardroom operator renew {name}");
+        let life = operator.certificate_not_before_ms..operator.certificate_not_after_ms;
+        let what = format!("the certificate of {} {name}", members::operator_role(operator));
+        ends(Check::Certificate.about(name), what, life, &renew, About::Operators);
+        let life = operator.created_at_ms..operator.ends_at_ms;
+        // A token for one day ends as planned.
+        if life.end.saturating_sub(life.start) > DAY_MS {
+            let what = format!("the token of runner {name}");
+            ends(Check::RunnerToken.about(name), what, life, &renew, About::Operators);
+        }
+    }
+    if let Some(cluster) = &view.cluster {
+        let life = cluster.created_at_ms..cluster.root_not_after_ms;
+        let what = "the certificate of the root".to_owned();
+        ends(Check::Certificate.about("root"), what, life, "wardroom swarm ca --rotate", About::Keys);
+    }
+}
+
+fn roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings: &mut Findings) {
+    let remaining: u32 = cluster.retiring.iter().map(|root| root.remaining).sum();
+    if remaining == 0 {
+        return;
+    }
+    let since = cluster.retiring.iter().map(|root| root.since_ms).min().unwrap_or(0);
+    let age = time::age(now_ms, since);
+    let is_older = |node: &&Node| members::is_under_older_root(view, &node.certificate_issuer);
+    let mut nodes: Vec<&Node> = view.nodes.values().filter(is_older).collect();
+    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    if nodes.is_empty() {
+        let operators = format::count(remaining, "operator");
+        let what = format!("{operators} still on an older root, replaced {age} ago");
+        let why = "add them again";
+        findings
+            .add(Severity::Warning, Check::OldRoot, what, About::Operators)
+            .why(why)
+            .command("wardroom operator ls");
+        return;
+    }
+    let what = format!("{} still on an older root, replaced {age} ago", format::count(nodes.len(), "node"));
+    let down: Vec<&str> =
+        nodes.into_iter().filter(|node| members::is_down(node)).map(|node| node.hostname.as_str()).collect();
+    let why = if down.is_empty() { String::new() } else { format!("{} is down", down.join(", ")) };
+    findings.add(Severity::Warning, Check::OldRoot, what, About::Keys).why(why).command("wardroom swarm ca");
+}
+
+fn tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    if let Some(facts) = members::join_token(view, Role::Manager) {
+        let age = now_ms.saturating_sub(facts.created_at_ms);
+        if facts.created_at_ms > 0 && age > MANAGER_TOKEN_OLD_MS && facts.expires_at_ms == 0 {
+            let what = format!("the manager join token is {} old", time::span(age));
+            let why = "rotate it";
+            let command = "wardroom swarm join-token --rotate manager";
+            findings
+                .add(Severity::Warning, Check::JoinToken.about("manager"), what, About::Nodes(""))
+                .why(why)
+                .command(command);
+        }
+    }
+    if let Some(facts) = members::join_token(view, Role::Worker)
+        && facts.max_uses == 0
+        && facts.uses >= MANY_USES
+    {
+        let what = format!("the worker join token was used {} times and has no limit", facts.uses);
+        let command = "wardroom swarm join-token --rotate worker";
+        findings.add(Severity::Notice, Check::JoinToken.about("worker"), what, About::Nodes("")).command(command);
+    }
+}
+
+fn manager_keys(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    for manager in keys::of_managers(view) {
+        about_keys(view, now_ms, &manager, findings);
+    }
+    for order in key_changes::key_changes(view).iter().filter(|it| it.key != "root") {
+        let (_, away) = order.owing();
+        if !away.is_empty() {
+            let (are, need) = if away.len() == 1 { ("is", "needs") } else { ("are", "need") };
+            let what = format!("{} {are} down and still {need}: {}", away.join(", "), order.what);
+            findings
+                .add(Severity::Warning, Check::ManagerKeys.about(&order.key), what, About::Keys)
+                .command("wardroom swarm dek");
+        }
+    }
+    if keys::autolock(view) && !keys::is_unlock_key_active(view) {
+        let what = format!("unlock key {} is not confirmed yet", keys::unlock_epoch(view));
+        let why = "it has no effect before";
+        findings
+            .add(Severity::Warning, Check::UnlockKey, what, About::Keys)
+            .why(why)
+            .command("wardroom swarm unlock-key");
+    }
+}
+
+/// The worst problem with a manager's keys.
+fn about_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo<'_>, findings: &mut Findings) {
+    let name = &manager.node.hostname;
+    let mut add = |severity, check: Check, what: String, why: &str| {
+        findings.add(severity, check.about(name), what, About::Keys).why(why).command("wardroom swarm dek");
+    };
+    let due_ms = manager.dek_due_ms();
+    if let Some(error) = manager.trouble() {
+        add(Severity::Failure, Check::ManagerKeys, format!("the keys of {name}"), error);
+    } else if let Some(epoch) = manager.outdated_unlock_key(view) {
+        let down = if manager.silent { ", and is down" } else { "" };
+        add(Severity::Warning, Check::UnlockKey, format!("{name} still uses unlock key {epoch}{down}"), "");
+    } else if manager.locks() && !keys::autolock(view) && manager.silent {
+        let epoch = manager.unlock_epoch();
+        let what = format!("{name} is down and stays locked: it needs unlock key {epoch}");
+        add(Severity::Warning, Check::UnlockKey, what, "");
+    } else if keys::autolock(view) && keys::is_unlock_key_active(view) && manager.is_known() && !manager.locks() {
+        add(Severity::Warning, Check::UnlockKey, format!("{name} does not lock yet"), "");
+    } else if due_ms > 0 && due_ms <= now_ms && manager.pending().is_none() {
+        let age = time::age(now_ms, manager.dek_since_ms());
+        add(Severity::Warning, Check::ManagerKeys, format!("the disk key of {name} is {age} old"), "rotate it");
+    } else if manager.live().is_some_and(|live| keys::memory_of(live) == "plain") {
+        add(
+            Severity::Notice,
+            Check::ManagerKeys,
+            format!("the keys of {name} are in memory that may be swapped to disk"),
+            "",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::Operator;
+
+    use super::*;
+
+    #[test]
+    fn a_certificate_that_is_not_valid_yet_is_reported() {
+        let reported = |day: i64| {
+            let node = Node {
+                id: "n1".into(),
+                hostname: "w1".into(),
+                certificate_not_before_ms: 100 * DAY_MS,
+                certificate_not_after_ms: 190 * DAY_MS,
+                ..Node::default()
+            };
+            let view = ClusterView { nodes: [("n1".to_owned(), node)].into(), ..ClusterView::default() };
+            crate::attention::attention(&view, day * DAY_MS).into_iter().map(|entry| entry.what).collect::<Vec<_>>()
+        };
+        assert_eq!(reported(99), ["the certificate of w1 is not valid yet"]);
+        assert_eq!(reported(100), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_manager_knows_its_own_certificate_better_than_the_cluster() {
+        use wardroom_api::v1::{KeyStatus, ManagerStatus};
+
+        let node = Node { id: "m1".into(), certificate_not_before_ms: 100 * DAY_MS, ..Node::default() };
+        let keys = Some(KeyStatus { certificate_not_before_ms: DAY_MS, ..KeyStatus::default() });
+        let view = ClusterView {
+            nodes: [("m1".to_owned(), node)].into(),
+            managers: [("m1".to_owned(), ManagerStatus { keys, ..ManagerStatus::default() })].into(),
+            ..ClusterView::default()
+        };
+        let is_reported = |day: i64| {
+            let findings = crate::attention::attention(&view, day * DAY_MS);
+            findings.iter().any(|finding| finding.check == Check::FutureCertificate)
+        };
+        assert!(is_reported(0) && !is_reported(2));
+    }
+
+    #[test]
+    fn the_end_of_a_runner_s_token_is_reported_in_time() {
+        let reported = |days: i64, passed: i64| {
+            let runner =
+                Operator { id: "o1".into(), name: "ci".into(), ends_at_ms: days * DAY_MS, ..Default::default() };
+            let view = ClusterView { operators: [("o1".to_owned(), runner)].into(), ..ClusterView::default() };
+            let entries = crate::attention::attention(&view, passed * DAY_MS);
+            entries.into_iter().map(|entry| entry.what).collect::<Vec<_>>()
+        };
+        assert_eq!(reported(30, 26), Vec::<String>::new());
+        assert_eq!(reported(30, 28), ["the token of runner ci expires in 2d"]);
+        assert_eq!(reported(30, 31), ["the token of runner ci has expired"]);
+        assert_eq!(reported(1, 2), Vec::<String>::new());
+        assert_eq!(reported(0, 2), Vec::<String>::new(), "it never ends");
+    }
+}

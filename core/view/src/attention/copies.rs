@@ -1,0 +1,82 @@
+//! Reports copies of values whose erasure nobody will confirm.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::Holding;
+
+use super::{About, Check, Findings, Severity};
+use crate::{copies, format, secrets};
+
+/// More secrets than this are reported together.
+const NAMED: usize = 3;
+
+pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
+    let mut by_secret: BTreeMap<(&str, &str), Vec<&Holding>> = BTreeMap::new();
+    for copy in view.open_copies.values().filter(|copy| needs_attention(view, copy)) {
+        by_secret.entry((&copy.secret_name, &copy.secret_id)).or_default().push(copy);
+    }
+    let mut secrets = by_secret.into_iter();
+    for ((name, id), copies) in secrets.by_ref().take(NAMED) {
+        let secret = view.secrets.get(id);
+        let is_current = secret.is_some_and(|secret| copies.iter().any(|copy| copy.version == secret.current));
+        let command = if is_current {
+            format!("wardroom secret rotate --erase-old {name}")
+        } else if secret.is_some_and(|secret| secret.current > 0) {
+            // Without a version, the command would also write off the files that have the current value.
+            let oldest = copies.iter().map(|copy| copy.version).min().unwrap_or_default();
+            format!("wardroom secret write-off {name}@{oldest}")
+        } else {
+            format!("wardroom secret write-off {name}")
+        };
+        let about = if secret.is_some() { About::Secret(id.to_owned()) } else { About::Secrets("") };
+        let what = format!("the erasure of {name} was never confirmed");
+        let why = copies::list(&copies::places(view, copies));
+        findings.add(Severity::Warning, Check::OpenCopies.about(name), what, about).why(why).command(command);
+    }
+    let others: Vec<String> = secrets.map(|((name, _), _)| name.to_owned()).collect();
+    if let Some(first) = others.first() {
+        let what = format!("the erasure of {} was never confirmed", format::count(others.len(), "more secret"));
+        let command = format!("wardroom secret holders {first}");
+        findings
+            .add(Severity::Warning, Check::OpenCopies, what, About::Secrets(""))
+            .why(copies::list(&others))
+            .command(command);
+    }
+}
+
+/// A rendered file is meant to stay, so it is a problem only once its value is destroyed.
+fn needs_attention(view: &ClusterView, copy: &Holding) -> bool {
+    let is_wanted = copies::is_rendered(copy) && secrets::is_sealed(view, &copy.secret_id, copy.version);
+    !is_wanted && !copies::is_watched(view, copy)
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::{Secret, Version, VersionState};
+
+    use super::*;
+    use crate::attention::attention;
+    use crate::copies::tests::open_copy;
+
+    #[test]
+    fn a_lost_copy_is_always_reported_and_a_rendered_one_once_its_value_is_destroyed() {
+        let version = |number, state: VersionState| Version { number, state: state.into(), ..Version::default() };
+        let versions = vec![version(1, VersionState::Destroyed), version(2, VersionState::Current)];
+        let secret = Secret { id: "s".into(), name: "db".into(), current: 2, versions, ..Secret::default() };
+        for (copy, is_removed, command) in [
+            (open_copy(2, ""), false, Some("wardroom secret rotate --erase-old db")),
+            (open_copy(1, ""), false, Some("wardroom secret write-off db@1")),
+            (open_copy(2, "/dev/shm/a"), false, None),
+            (open_copy(1, "/dev/shm/a"), false, Some("wardroom secret write-off db@1")),
+            (open_copy(2, "/dev/shm/a"), true, Some("wardroom secret write-off db")),
+        ] {
+            let mut view = ClusterView { open_copies: [("c".to_owned(), copy)].into(), ..ClusterView::default() };
+            if !is_removed {
+                view.secrets.insert("s".to_owned(), secret.clone());
+            }
+            let finding = attention(&view, 0).into_iter().find(|finding| finding.check == Check::OpenCopies);
+            assert_eq!(finding.as_ref().map(|finding| finding.command.as_str()), command, "{view:?}");
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Reports programs that still use a value which was rotated or is no longer granted.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Service, Task, TaskState};
+
+use super::{About, Check, Findings, Severity};
+use crate::{format, reads, rotations, secrets};
+
+/// Reports running programs that still use an old value: the secret was rotated longer ago than the service's monitor
+/// time, or is no longer granted. Not reported during a rotation or an update, whose progress shows the same.
+pub(super) fn add_findings(
+    view: &ClusterView,
+    service: &Service,
+    tasks: &[&Task],
+    now_ms: i64,
+    findings: &mut Findings,
+) {
+    let Some(spec) = &service.spec else { return };
+    let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
+    // By secret, and whether it is still granted to the service.
+    let mut old: BTreeMap<(&str, bool), BTreeSet<&str>> = BTreeMap::new();
+    for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
+        for read in reads::used(view, task) {
+            let file = task.files.iter().find(|file| file.target == read.target);
+            let Some(file) = file else {
+                old.entry((&read.secret_id, false)).or_default().insert(&task.name);
+                continue;
+            };
+            let present = secrets::holding(view, task, file).filter(|present| secrets::is_proof(present));
+            let had_time = present.is_some_and(|present| now_ms >= present.since_ms.saturating_add(monitor_ms));
+            if had_time && (&read.secret_id, read.version) != (&file.secret_id, file.version) {
+                old.entry((&file.secret_id, true)).or_default().insert(&task.name);
+            }
+        }
+    }
+    for ((secret_id, is_granted), names) in old {
+        let rotation = view.rotation_of_secret(secret_id);
+        if rotation.is_some_and(rotations::is_running) {
+            continue;
+        }
+        // A summary may not have the secret itself.
+        let held = || view.holdings_of_secret(secret_id).next().map(|holding| &holding.secret_name);
+        let secret = view.secrets.get(secret_id).map(|secret| &secret.name).or_else(held);
+        let secret = secret.map_or(secret_id, String::as_str);
+        let name = format::service_name(service);
+        let names = names.into_iter().collect::<Vec<_>>().join(", ");
+        let what = if is_granted {
+            format!("service {name} still uses an earlier value of {secret}")
+        } else {
+            format!("service {name} still uses a value of {secret}, which is no longer granted")
+        };
+        let when = if is_granted { "before the rotation, and not since" } else { "before" };
+        let why = format!("{names} read it {when}");
+        let command = reads::renewal(spec, secret);
+        let key = Check::EarlierValue.about(format!("{name}/{secret}"));
+        findings.add(Severity::Warning, key, what, About::Service(service.id.clone())).why(why).command(command);
+    }
+}

@@ -1,0 +1,37 @@
+//! Reports values and logins that end soon.
+
+use wardroom_api::ClusterView;
+
+use super::{About, Check, Findings, Severity};
+use crate::due::{self, SOON_MS};
+use crate::sources::Source;
+use crate::states::States;
+use crate::time;
+
+pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+    let ends =
+        |at_ms: i64| format!("{} {}", if at_ms > now_ms { "ends" } else { "ended" }, time::relative(now_ms, at_ms));
+    let ending = states.ending_before(now_ms.saturating_add(SOON_MS));
+    for (at_ms, secret) in ending.filter_map(|(at_ms, id)| Some((at_ms, view.secrets.get(id)?))) {
+        let has_ended = at_ms <= now_ms;
+        if !has_ended && due::is_replaced_in_time(secret) {
+            continue;
+        }
+        let readers = states.readers(&secret.id);
+        let severity = if has_ended && !readers.is_empty() { Severity::Failure } else { Severity::Warning };
+        let name = &secret.name;
+        let what = format!("the {} in {name} {}", due::kind_of_value(secret), ends(at_ms));
+        let why = if readers.is_empty() { readers } else { format!("used by {readers}") };
+        let finding = findings.add(severity, Check::SecretEnds.about(name), what, About::Secret(secret.id.clone()));
+        finding.why(why).command(format!("wardroom secret rotate {name}"));
+    }
+    for source in Source::all(view) {
+        let Some(at_ms) = source.login_ends_at_ms().filter(|at_ms| at_ms.saturating_sub(now_ms) < SOON_MS) else {
+            continue;
+        };
+        let name = source.name();
+        let what = format!("the login of source {name} {}", ends(at_ms));
+        let finding = findings.add(Severity::Warning, Check::LoginEnds.about(name), what, About::Sources);
+        finding.command(source.new_login_command());
+    }
+}

@@ -1,0 +1,51 @@
+//! Reports what the kernel or the systemd unit of a node forbids, as its daemon has found out at its start.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Ability, Availability};
+
+use super::{About, Check, Findings, Severity};
+use crate::format;
+
+pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
+    // A drained node needs none of these abilities.
+    let nodes = view.nodes.values().filter(|node| !node.has_left() && node.availability() != Availability::Drain);
+    for node in nodes {
+        for (ability, problem) in node.problems() {
+            let severity = match ability {
+                Ability::Files | Ability::Host => Severity::Failure,
+                _ => Severity::Warning,
+            };
+            let kind = ability.as_str_name().trim_start_matches("ABILITY_").to_lowercase();
+            let name = Check::Machine.about(format!("{}/{kind}", node.hostname));
+            let what = format!("{} cannot {}", format::node_name(view, node), ability.action());
+            findings
+                .add(severity, name, what, About::Node(node.id.clone()))
+                .why(problem)
+                .command("wardroom help install");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::{Node, Trial};
+
+    use super::*;
+    use crate::attention::attention;
+
+    #[test]
+    fn a_node_that_cannot_deliver_is_a_failure_unless_it_is_drained() {
+        let reported = |availability: Availability| {
+            let trial = Trial { ability: Ability::Files.into(), problem: "change this line".into() };
+            let facts = trial.fact().into_iter().collect();
+            let availability = availability.into();
+            let node = Node { id: "n".into(), hostname: "w1".into(), facts, availability, ..Node::default() };
+            let view = ClusterView { nodes: [("n".to_owned(), node)].into(), ..ClusterView::default() };
+            let found = attention(&view, 0).into_iter().filter(|entry| entry.name.starts_with("machine/"));
+            found.map(|entry| (entry.severity, entry.text())).collect::<Vec<_>>()
+        };
+        let expected = (Severity::Failure, "w1 cannot deliver secrets: change this line".to_owned());
+        assert_eq!(reported(Availability::Active), [expected]);
+        assert_eq!(reported(Availability::Drain), []);
+    }
+}

@@ -1,0 +1,36 @@
+//! Reports nodes that are down.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::ClusterView;
+
+use super::{About, Check, Findings, Severity};
+use crate::{format, members, secrets, time};
+
+pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    for node in view.nodes.values().filter(|node| members::is_down(node) && !members::is_lost_runner(node)) {
+        let holdings = || secrets::holdings_on(view, &node.id);
+        let owed = holdings().filter(|holding| holding.owed).count();
+        // The node has left the cluster. Only unconfirmed erasures are reported.
+        if node.has_left() && owed == 0 {
+            continue;
+        }
+        let held = holdings().filter(|holding| secrets::is_in_memory(holding));
+        let held: BTreeSet<&str> = held.map(|holding| holding.secret_id.as_str()).collect();
+        let mut why = format!("last known holder of {}", format::count(held.len(), "secret"));
+        if owed > 0 {
+            why = format!("{why}, {} not confirmed", format::count(owed, "erasure"));
+        }
+        if !node.message.is_empty() {
+            why = format!("{}; {why}", node.message);
+        }
+        let name = format::node_name(view, node);
+        let what = format!("{name} down {}", time::age(now_ms, node.state_since_ms));
+        // The id, because another node may get the name before the command is typed.
+        let command = format!("wardroom node ps {}", node.id);
+        findings
+            .add(Severity::Failure, Check::NodeDown.about(&node.hostname), what, About::Node(node.id.clone()))
+            .why(why)
+            .command(command);
+    }
+}

@@ -1,0 +1,222 @@
+//! Reports old values that still exist, erasures that are not confirmed, and secrets that are old, unused or could not
+//! be rotated. Facts without urgency are counted, because a large cluster has thousands of them.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Holding, Node, NodeState, RotationPhase, Secret, VersionState, schedule};
+
+use super::{About, Check, Findings, Severity};
+use crate::secrets::{self, SecretState};
+use crate::states::States;
+use crate::{format, members, old_values, time};
+
+/// The time in which a node that answers confirms an erasure.
+const ERASURE_MS: i64 = 5_000;
+
+/// More secrets than this with the same problem are reported together.
+const NAMED: usize = 3;
+
+/// A state in which a few secrets are named, and more are counted.
+struct Group {
+    check: Check,
+    state: SecretState,
+    severity: Severity,
+    /// The sentence about one secret, at a time in milliseconds.
+    about_one: fn(&ClusterView, &Secret, i64) -> String,
+    /// The command for one secret, without the secret's name.
+    command: &'static str,
+    /// The end of the sentence that begins with "5 secrets".
+    about_all: &'static str,
+    /// The filter of the list that shows all of them.
+    filter: &'static str,
+}
+
+const STALE: Group = Group {
+    check: Check::SecretAge,
+    state: SecretState::Stale,
+    severity: Severity::Warning,
+    about_one: |view, secret, now_ms| {
+        let policy = time::span(i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX));
+        let services = format::count(view.services_granted(&secret.id).count(), "service");
+        let age = time::age(now_ms, secrets::created_at_ms(secret));
+        format!("{} v{} is {age} old, policy {policy}, {services}", secret.name, secret.current)
+    },
+    command: "wardroom secret rotate",
+    about_all: "are older than their policy allows",
+    filter: "state=old",
+};
+
+const UNUSED: Group = Group {
+    check: Check::SecretUnused,
+    state: SecretState::Unused,
+    severity: Severity::Notice,
+    about_one: |_, secret, _| format!("{} v{} is used by no service", secret.name, secret.current),
+    command: "wardroom secret inspect",
+    about_all: "are used by no service",
+    filter: "state=unused",
+};
+
+pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+    let reported = about_old_values(view, states, now_ms, findings);
+    let in_state = |state| {
+        let others = states.in_state(state).iter().filter(|id| !reported.contains(id.as_str()));
+        by_name(view, others)
+    };
+    for secret in in_state(SecretState::Erasing) {
+        about_erasure(view, states, secret, now_ms, findings);
+    }
+    for secret in in_state(SecretState::Failed) {
+        about_failure(view, secret, findings);
+    }
+    for group in [STALE, UNUSED] {
+        let ids = states.in_state(group.state);
+        let count = view.count_with_alike(ids) - reported.iter().filter(|id| ids.contains(**id)).count();
+        if count > NAMED {
+            let what = format!("{} secrets {}", format::number(count), group.about_all);
+            let filter = group.filter;
+            let command = format!("wardroom secret ls --filter {filter}");
+            findings.add(group.severity, group.check, what, About::Secrets(filter)).command(command);
+            continue;
+        }
+        for secret in in_state(group.state) {
+            let what = (group.about_one)(view, secret, now_ms);
+            let command = format!("{} {}", group.command, secret.name);
+            let id = &secret.id;
+            findings
+                .add(group.severity, group.check.about(&secret.name), what, About::Secret(id.clone()))
+                .command(command);
+        }
+    }
+    about_schedules(view, states, now_ms, findings);
+}
+
+fn by_name<'a>(view: &'a ClusterView, ids: impl Iterator<Item = &'a String>) -> Vec<&'a Secret> {
+    let mut secrets: Vec<&Secret> = ids.filter_map(|id| view.secrets.get(id)).collect();
+    secrets.sort_by(|a, b| a.name.cmp(&b.name));
+    secrets
+}
+
+/// Reports values that a rotation should have erased. Returns the ids of their secrets.
+fn about_old_values<'a>(
+    view: &'a ClusterView,
+    states: &States,
+    now_ms: i64,
+    findings: &mut Findings,
+) -> BTreeSet<&'a str> {
+    let mut secrets = BTreeSet::new();
+    for rotation in states.with_old_value.iter().flat_map(|id| old_values::kept(view, view.rotations.of(id))) {
+        let Some(why) = old_values::reason(view, rotation, now_ms) else { continue };
+        let id = &rotation.secret_id;
+        let name = &rotation.secret_name;
+        let version = rotation.from;
+        let is_current = view.secrets.get(id).is_some_and(|secret| secret.current == version);
+        let command = if is_current {
+            format!("wardroom secret rotate --erase-old {name}")
+        } else {
+            format!("wardroom secret revoke {name}@{version}")
+        };
+        let what = format!("the old value of {name} still exists");
+        let about = About::Rotation { secret_id: id.clone() };
+        findings
+            .add(Severity::Failure, Check::OldValue.about(format!("{name}/v{version}")), what, about)
+            .why(why)
+            .command(command);
+        secrets.insert(id.as_str());
+    }
+    secrets
+}
+
+fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i64, findings: &mut Findings) {
+    let name = &secret.name;
+    let owed = states.pending_erasures(view, &secret.id).filter_map(|it| view.nodes.get(&it.node_id));
+    let owed: Vec<&Node> = owed.collect();
+    let is_revoked = secret.versions.iter().any(|version| version.state() == VersionState::Revoked);
+    if !is_revoked && !owed.is_empty() && owed.iter().all(|node| members::is_lost_runner(node)) {
+        return;
+    }
+    // Each rotation leaves old files for a moment.
+    let is_under_way = |holding: &Holding| now_ms.saturating_sub(holding.since_ms) < ERASURE_MS;
+    let all_answer = owed.iter().all(|node| node.state() == NodeState::Ready);
+    if !is_revoked && all_answer && states.pending_erasures(view, &secret.id).all(is_under_way) {
+        return;
+    }
+    let nodes: BTreeSet<String> = owed.into_iter().map(|node| format::node_name(view, node)).collect();
+    let nodes = nodes.into_iter().collect::<Vec<_>>().join(", ");
+    let what = format!("the erasure of {name} is not confirmed on {nodes}");
+    let command = format!("wardroom secret holders {name}");
+    findings
+        .add(Severity::Failure, Check::Erasure.about(name), what, About::Secret(secret.id.clone()))
+        .command(command);
+}
+
+fn about_failure(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
+    let name = &secret.name;
+    let current = secret.current;
+    let rotation = view.rotation_of_secret(&secret.id);
+    let phase = rotation.map(wardroom_api::v1::Rotation::phase);
+    let end = if phase == Some(RotationPhase::RolledBack) { "was rolled back" } else { "failed" };
+    // The screen of the rotation shows why it was rolled back.
+    let about = match rotation {
+        Some(rotation) => About::Rotation { secret_id: rotation.secret_id.clone() },
+        None => About::Secret(secret.id.clone()),
+    };
+    let why = rotation.map_or_else(String::new, |rotation| rotation.message.clone());
+    let what = format!("the last rotation of {name} {end}, v{current} is current");
+    let command = format!("wardroom rotation inspect {name}");
+    findings.add(Severity::Warning, Check::RotationFailed.about(name), what, about).why(why).command(command);
+}
+
+/// Reports scheduled rotations that did not start.
+fn about_schedules(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
+    for secret in states.not_begun.iter().filter_map(|id| view.secrets.get(id)) {
+        let ago = time::age(now_ms, secret.schedule_error_at_ms);
+        let follows = matches!(
+            secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()),
+            Some(schedule::Source::Follow(_))
+        );
+        let what = if follows {
+            let name = &secret.name;
+            let current = secret.current;
+            format!("{name} stays at v{current}: its source failed {ago} ago")
+        } else {
+            format!("{}: the scheduled rotation did not begin {ago} ago", secret.name)
+        };
+        let command = format!("wardroom secret inspect {}", secret.name);
+        let about = About::Secret(secret.id.clone());
+        let why = secret.schedule_error.as_str();
+        findings.add(Severity::Warning, Check::Schedule.about(&secret.name), what, about).why(why).command(command);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::Version;
+
+    use super::*;
+    use crate::attention::{Attention, attention};
+
+    fn view(count: usize) -> ClusterView {
+        let secret = |number: usize| {
+            let id = format!("s{number}");
+            let version = Version { number: 1, state: VersionState::Current.into(), ..Version::default() };
+            let secret =
+                Secret { id: id.clone(), name: id.clone(), current: 1, versions: vec![version], ..Secret::default() };
+            (id, secret)
+        };
+        ClusterView { secrets: (0..count).map(secret).collect(), ..ClusterView::default() }
+    }
+
+    #[test]
+    fn equal_facts_about_many_secrets_are_one_line_that_opens_their_list() {
+        let few = attention(&view(2), 0);
+        assert_eq!(
+            few.iter().map(Attention::text).collect::<Vec<_>>(),
+            ["s0 v1 is used by no service", "s1 v1 is used by no service"]
+        );
+        let many = attention(&view(2_592), 0);
+        assert_eq!(many.len(), 1);
+        assert_eq!(many[0].text(), "2,592 secrets are used by no service");
+        assert_eq!(many[0].about, About::Secrets("state=unused"));
+    }
+}

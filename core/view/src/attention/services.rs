@@ -1,0 +1,64 @@
+//! Reports services that do not run as they should.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Service, Task};
+
+use super::{About, Check, Findings, Severity, earlier_values};
+use crate::service_status::{self, ServiceStatus};
+use crate::{format, members};
+
+/// How long a rolled-back update is reported.
+const ROLL_BACK_NOTED_MS: i64 = 24 * 60 * 60 * 1000;
+
+pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
+    let tasks = service_status::tasks_by_service(view);
+    for service in view.services.values() {
+        let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
+        if tasks.iter().any(|task| view.nodes.get(&task.node_id).is_some_and(members::is_lost_runner)) {
+            continue;
+        }
+        let status = service.update_status.as_ref();
+        let verdict = service_status::verdict(view, service, tasks, None, now_ms);
+        let mut note = |check: Check, severity, verdict: &ServiceStatus| {
+            let Some(failure) = verdict.failure() else { return };
+            let name = format::service_name(service);
+            let what = format!("service {name}");
+            let why = failure.reason.as_str();
+            let command = format!("wardroom service ps --no-trunc {name}");
+            findings
+                .add(severity, check.about(name), what, About::Service(service.id.clone()))
+                .why(why)
+                .command(command);
+        };
+        match &verdict {
+            // The update has stopped, but the tasks may still run well, so they are checked separately.
+            ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => {
+                let is_old =
+                    status.is_some_and(|status| now_ms.saturating_sub(status.completed_at_ms) > ROLL_BACK_NOTED_MS);
+                if !is_old || matches!(verdict, ServiceStatus::Paused(_)) {
+                    note(Check::Update, Severity::Warning, &verdict);
+                }
+                let tasks = service_status::verdict(view, service, tasks, status, now_ms);
+                note(Check::Service, Severity::Failure, &tasks);
+            }
+            ServiceStatus::Failed(_) => note(Check::Service, Severity::Failure, &verdict),
+            ServiceStatus::Settled => fails_again(service, tasks, now_ms, findings),
+            _ => note(Check::Service, Severity::Warning, &verdict),
+        }
+        if !matches!(verdict, ServiceStatus::Waiting(_)) {
+            earlier_values::add_findings(view, service, tasks, now_ms, findings);
+        }
+    }
+}
+
+/// Reports a service that runs at the moment, but has failed repeatedly.
+fn fails_again(service: &Service, tasks: &[&Task], now_ms: i64, findings: &mut Findings) {
+    let Some((failures, last)) = service_status::repeated_failures(service, tasks, now_ms) else { return };
+    let name = format::service_name(service);
+    let often = format!("{failures} failures in {} minutes", service_status::FAILURES_WITHIN_MINUTES);
+    let what = format!("service {name} fails repeatedly");
+    let why = format!("{often}; {}: {}", last.name, last.error);
+    let command = format!("wardroom service logs {name}");
+    let about = About::Service(service.id.clone());
+    findings.add(Severity::Warning, Check::Service.about(name), what, about).why(why).command(command);
+}

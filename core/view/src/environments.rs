@@ -1,0 +1,19 @@
+//! Recognizes the secrets that are the variables of an environment.
+
+use wardroom_api::v1::Secret;
+
+/// The label with the name of the environment that a secret belongs to.
+pub const LABEL: &str = "env";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Variable<'a> {
+    pub environment: &'a str,
+    pub name: &'a str,
+}
+
+/// The variable that a secret `ENVIRONMENT.NAME` with the label is.
+pub fn variable(secret: &Secret) -> Option<Variable<'_>> {
+    let environment = secret.labels.get(LABEL)?;
+    let name = secret.name.strip_prefix(environment.as_str())?.strip_prefix('.')?;
+    Some(Variable { environment, name })
+}

@@ -1,0 +1,108 @@
+//! Finds the services and runners that have had a value, from the audit records and from the present holdings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{AuditRecord, Secret};
+
+use crate::copies::{self, Copies};
+use crate::format;
+use crate::history::index::{Receipt, ReceiptKind, service_of};
+
+/// More machines than this are counted.
+const NAMED: usize = 3;
+
+/// A service, or a runner with all its jobs.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Holder {
+    pub name: String,
+    pub is_runner: bool,
+    /// The names of the tasks. A task that takes the place of another one has its name.
+    pub tasks: BTreeSet<String>,
+    pub hostnames: BTreeSet<String>,
+    pub from_ms: i64,
+    /// The time of the last report about one of its files.
+    last_ms: i64,
+    /// The machines of the files whose erasure is not confirmed.
+    pub remaining: Vec<String>,
+    /// Whether a file was on a machine that was removed before it confirmed the erasure.
+    has_lost_file: bool,
+}
+
+impl Holder {
+    /// `api, 11 tasks`, or `runner ci, 212 jobs`.
+    pub fn who(&self) -> String {
+        let (kind, noun) = if self.is_runner { ("runner ", "job") } else { ("", "task") };
+        format!("{kind}{}, {}", self.name, format::count(self.tasks.len(), noun))
+    }
+
+    pub fn machines(&self) -> String {
+        machines(&self.hostnames.iter().collect())
+    }
+
+    pub fn until_ms(&self) -> Option<i64> {
+        self.remaining.is_empty().then_some(self.last_ms)
+    }
+
+    pub fn period(&self) -> String {
+        super::period(self.from_ms, self.until_ms())
+    }
+
+    pub fn is_erased(&self) -> bool {
+        self.remaining.is_empty() && !self.has_lost_file
+    }
+
+    /// `erased`, or `2 files on worker-9`.
+    pub fn state(&self) -> String {
+        match self.remaining.len() {
+            0 if self.has_lost_file => "an erasure was not confirmed".to_owned(),
+            0 => "erased".to_owned(),
+            files => format!("{} on {}", format::count(files, "file"), machines(&self.remaining.iter().collect())),
+        }
+    }
+}
+
+fn machines(hostnames: &BTreeSet<&String>) -> String {
+    if hostnames.len() > NAMED {
+        return format::count(hostnames.len(), "machine");
+    }
+    hostnames.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+#[derive(Default)]
+struct Holders(BTreeMap<(bool, String), Holder>);
+
+impl Holders {
+    /// Notes that a task had a file at that time. The hostname of a runner is `OPERATOR on MACHINE`.
+    fn note(&mut self, hostname: &str, task: &str, at_ms: i64) -> &mut Holder {
+        let runner = hostname.split_once(" on ");
+        let (name, machine) = runner.unwrap_or((service_of(task), hostname));
+        let is_runner = runner.is_some();
+        let new = || Holder { name: name.to_owned(), is_runner, from_ms: at_ms, ..Holder::default() };
+        let holder = self.0.entry((is_runner, name.to_owned())).or_insert_with(new);
+        holder.tasks.insert(task.to_owned());
+        holder.hostnames.insert(machine.to_owned());
+        holder.from_ms = holder.from_ms.min(at_ms);
+        holder.last_ms = holder.last_ms.max(at_ms);
+        holder
+    }
+}
+
+pub(super) fn all(view: &ClusterView, secret: &Secret, versions: &[u32], records: &[&AuditRecord]) -> Vec<Holder> {
+    let mut holders = Holders::default();
+    for record in records {
+        let is_meant = |receipt: &Receipt<'_>| receipt.secret == secret.name && versions.contains(&receipt.version);
+        let Some(receipt) = Receipt::of(record).filter(is_meant) else { continue };
+        let holder = holders.note(receipt.hostname, receipt.task, record.at_ms);
+        let is_lost = receipt.kind == ReceiptKind::Erasure && record.outcome != "ok";
+        holder.has_lost_file |= is_lost && record.detail.contains("node removed");
+    }
+    for Copies { awaited, lost } in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
+        for file in awaited.into_iter().chain(lost) {
+            let hostname = copies::hostname(view, file);
+            let task = if file.task_name.is_empty() { &file.task_id } else { &file.task_name };
+            holders.note(hostname, task, file.since_ms).remaining.push(hostname.to_owned());
+        }
+    }
+    holders.0.into_values().collect()
+}

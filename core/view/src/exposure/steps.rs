@@ -1,0 +1,122 @@
+//! Lists the steps that close a leak, each with its proof or with what is missing.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Holding, Secret, Task, TaskState};
+
+use super::Exposure;
+use crate::copies::{self, Copies};
+use crate::history::index::service_of;
+use crate::{format, history, keys, reads, secrets, time};
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Step {
+    /// What has to be true.
+    pub goal: String,
+    pub is_done: bool,
+    /// How that is known, or what is missing.
+    pub proof: String,
+    /// The command that does the step. Empty if the cluster does it by itself, or an earlier step does.
+    pub command: String,
+}
+
+impl Step {
+    fn done(goal: String, proof: String) -> Self {
+        Self { goal, is_done: true, proof, command: String::new() }
+    }
+
+    fn open(goal: String, proof: String, command: String) -> Self {
+        Self { goal, is_done: false, proof, command }
+    }
+}
+
+pub(super) fn all(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Vec<Step> {
+    let mut steps = vec![replaced(view, secret, leak), delivered(view, secret, leak)];
+    // A Docker Swarm does not know what programs read.
+    steps.extend((!keys::is_docker_swarm(view)).then(|| unused(view, secret, leak)));
+    steps.extend([destroyed(view, secret, leak), erased(view, secret, leak)]);
+    steps
+}
+
+fn running(view: &ClusterView) -> impl Iterator<Item = &Task> {
+    view.tasks.values().filter(|task| task.state() == TaskState::Running)
+}
+
+fn is_current(secret: &Secret, leak: &Exposure) -> bool {
+    leak.versions.contains(&secret.current)
+}
+
+fn replaced(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
+    let goal = "the value is no longer current".to_owned();
+    match secret.current_version() {
+        None => Step::done(goal, "the secret is revoked".to_owned()),
+        Some(current) if is_current(secret, leak) => {
+            let command = format!("wardroom secret rotate --erase-old {}", secret.name);
+            Step::open(goal, format!("new tasks still get it, as v{}", current.number), command)
+        }
+        Some(current) => {
+            let when = time::day_and_minute(current.created_at_ms);
+            let who = history::who(view, &current.created_by);
+            let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
+            Step::done(goal, format!("v{} was created on {when}{by}", current.number))
+        }
+    }
+}
+
+fn delivered(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
+    let goal = "every running task has another value".to_owned();
+    let files = running(view).flat_map(|task| task.files.iter().map(move |file| (task, file)));
+    let files: Vec<_> = files.filter(|(_, file)| file.secret_id == secret.id).collect();
+    let others = files.iter().filter(|(_, file)| !leak.versions.contains(&file.version));
+    let proved = others.filter(|(task, file)| secrets::is_proved(view, task, file)).count();
+    let proof = match files.len() {
+        0 => "no running task has a file of the secret".to_owned(),
+        all => format!("{proved} of {} {}", format::count(all, "file"), secrets::proved(view)),
+    };
+    if proved == files.len() { Step::done(goal, proof) } else { Step::open(goal, proof, String::new()) }
+}
+
+fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
+    let goal = "no running program has read it last".to_owned();
+    let is_leaked = |file: &&Holding| file.secret_id == secret.id && leak.versions.contains(&file.version);
+    let users: Vec<&Holding> = running(view).flat_map(|task| reads::used(view, task)).filter(is_leaked).collect();
+    let services: BTreeSet<&str> = users.iter().map(|file| service_of(&file.task_name)).collect();
+    let Some(first) = services.first() else { return Step::done(goal, "by the reports of the workers".to_owned()) };
+    let places = format::with_hostnames(view, &copies::list(&copies::places(view, users.iter().copied())));
+    let command =
+        if is_current(secret, leak) { String::new() } else { format!("wardroom service update --force {first}") };
+    Step::open(goal, format!("still used by {places}"), command)
+}
+
+fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
+    let is_swarm = keys::is_docker_swarm(view);
+    let goal = if is_swarm { "Docker no longer stores it" } else { "it is destroyed on the managers" }.to_owned();
+    let Some(stored) = leak.versions.iter().find(|number| secrets::is_sealed(view, &secret.id, **number)) else {
+        return Step::done(goal, format!("on {}", time::day_and_minute(leak.destroyed_at_ms.unwrap_or(0))));
+    };
+    let is_revoked = secret.version(*stored).is_some_and(|version| !version.has_value());
+    let command = match &secret.name {
+        _ if *stored == secret.current => String::new(),
+        name if is_swarm && is_revoked => format!("wardroom secret prune --keep 0 {name}"),
+        name => format!("wardroom secret revoke {name}@{stored}"),
+    };
+    Step::open(goal, format!("v{stored} is still stored"), command)
+}
+
+fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
+    let goal =
+        if keys::is_docker_swarm(view) { "no container has it" } else { "every worker has confirmed the erasure" };
+    let left = leak.versions.iter().map(|version| Copies::of(view, &secret.id, *version));
+    let left: Vec<&Holding> = left.flat_map(|copies| copies.awaited.into_iter().chain(copies.lost)).collect();
+    if !left.is_empty() {
+        let places = format::with_hostnames(view, &copies::list(&copies::places(view, left)));
+        return Step::open(goal.to_owned(), format!("still in {places}"), String::new());
+    }
+    match leak.holders.iter().find(|holder| !holder.is_erased()) {
+        Some(holder) => {
+            Step::open(goal.to_owned(), format!("a removed node had it for {}", holder.name), String::new())
+        }
+        None => Step::done(goal.to_owned(), "no file with it is left on record".to_owned()),
+    }
+}

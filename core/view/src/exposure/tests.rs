@@ -1,0 +1,80 @@
+//! Tests who had a leaked value, and the steps that close the leak.
+
+use wardroom_api::v1::{Holding, HoldingState, VersionState};
+
+use super::*;
+use crate::history::index::tests::records;
+
+fn version(number: u32, state: VersionState, same_as: u32) -> Version {
+    let at_ms = i64::from(number) * 600_000;
+    Version {
+        number,
+        state: state.into(),
+        same_as,
+        created_at_ms: at_ms,
+        state_since_ms: 7_200_000,
+        ..Version::default()
+    }
+}
+
+fn view(versions: Vec<Version>) -> ClusterView {
+    let current = versions.last().map_or(0, |newest| newest.number);
+    let secret = Secret { id: "s".into(), name: "db".into(), current, versions, ..Secret::default() };
+    ClusterView { secrets: [("s".to_owned(), secret)].into(), ..ClusterView::default() }
+}
+
+fn exposure(view: &ClusterView, number: u32, records: &[AuditRecord]) -> Exposure {
+    let secret = &view.secrets["s"];
+    let version = secret.version(number).expect("the test has made it");
+    Exposure::of(view, secret, version, &records.iter().collect::<Vec<_>>())
+}
+
+#[test]
+fn the_report_names_holders_backups_and_the_file_that_is_left() {
+    let mut view = view(vec![version(1, VersionState::Revoked, 0), version(2, VersionState::Current, 0)]);
+    let left = Holding {
+        node_id: "w2".into(),
+        secret_id: "s".into(),
+        version: 1,
+        task_name: "api.1".into(),
+        state: HoldingState::Present.into(),
+        owed: true,
+        since_ms: 720_000,
+        ..Holding::default()
+    };
+    view.holdings.insert(left.id(), left);
+    let records = records(&[
+        (5, "secret.deliver", "db v1 -> w9 of_an_earlier_secret.1"),
+        (11, "secret.deliver", "db v1 -> w1 web.1"),
+        (12, "secret.deliver", "db v1 -> w2 api.1"),
+        (13, "secret.deliver", "db v1 -> ci on [build](x) run.1"),
+        (14, "secret.erase", "db v1 -> ci on [build](x) run.1"),
+        (15, "backup.read", "prod"),
+        (21, "secret.deliver", "db v2 -> w3 mail.1"),
+        (22, "secret.erase", "db v1 -> w1 web.1"),
+        (200, "backup.read", "prod"),
+    ]);
+    insta::assert_snapshot!(exposure(&view, 1, &records).markdown("prod", 86_400_000));
+}
+
+#[test]
+fn a_value_that_came_back_leaks_in_both_versions() {
+    let [destroyed, kept, current] = [VersionState::Destroyed, VersionState::Superseded, VersionState::Current];
+    let back = view(vec![version(1, destroyed, 0), version(2, kept, 0), version(3, current, 1)]);
+    let leak = exposure(&back, 1, &[]);
+    assert_eq!((leak.version_names().as_str(), leak.destroyed_at_ms), ("v1 and v3", None));
+    assert_eq!(leak.next_command(), Some("wardroom secret rotate --erase-old db"));
+    assert_eq!(exposure(&back, 2, &[]).next_command(), Some("wardroom secret revoke db@2"));
+    assert!(exposure(&view(vec![version(1, destroyed, 0), version(2, current, 0)]), 1, &[]).is_closed());
+}
+
+#[test]
+fn records_that_are_no_longer_kept_are_a_limit() {
+    let view = view(vec![version(1, VersionState::Current, 0)]);
+    let mut records = records(&[(10, "secret.create", "db"), (90, "secret.read", "db v1 -> w1 web.1")]);
+    let says_so =
+        |records: &[AuditRecord]| exposure(&view, 1, records).limits.concat().contains("only since 1 Jan 01:30");
+    assert!(!says_so(&records));
+    records[1].sequence = 20_000;
+    assert!(says_so(&records));
+}

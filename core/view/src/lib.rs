@@ -1,0 +1,29 @@
+//! Pure functions over a client's view of the cluster: states, counts, and what needs attention. The console and the
+//! command line both use them, so that they show the same. They use no clock, no connection and no terminal.
+
+mod about;
+pub mod access;
+pub mod alerts;
+pub mod attention;
+pub mod backups;
+pub mod copies;
+pub mod due;
+pub mod environments;
+pub mod exposure;
+pub mod format;
+pub mod grants;
+pub mod history;
+pub mod key_changes;
+pub mod keys;
+pub mod managers;
+pub mod members;
+pub mod old_values;
+pub mod plan_text;
+pub mod reads;
+pub mod rotations;
+pub mod secrets;
+pub mod service_status;
+pub mod sources;
+pub mod states;
+pub mod time;
+pub mod why;

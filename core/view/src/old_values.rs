@@ -1,0 +1,207 @@
+//! Finds old values that a rotation should have erased and that still exist, and what would keep the next one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Rotation, RotationPhase, Secret, Task, UpdateState, UpdateStatus};
+
+use crate::{format, members, rotations, secrets, service_status};
+
+/// How long the erasure may take after its rotation is done, before the old value is reported.
+const ERASING_MS: i64 = 30_000;
+/// More services than this are counted.
+const NAMED: usize = 3;
+
+/// The ended rotations of a secret whose old value should be erased and still exists: one for each value, the newest.
+pub fn kept<'a>(view: &ClusterView, rotations: impl IntoIterator<Item = &'a Rotation>) -> Vec<&'a Rotation> {
+    let mut newest: BTreeMap<u32, &Rotation> = BTreeMap::new();
+    let ended = rotations.into_iter().filter(|it| it.erases_old && it.from > 0 && !rotations::is_running(it));
+    for rotation in ended.filter(|it| secrets::is_sealed(view, &it.secret_id, it.from)) {
+        let known = newest.entry(rotation.from).or_insert(rotation);
+        if rotation.to > known.to {
+            *known = rotation;
+        }
+    }
+    newest.into_values().collect()
+}
+
+/// From when on it is a problem that the old value of an ended rotation still exists. Until then, it may just be being
+/// erased.
+pub fn reported_from_ms(rotation: &Rotation) -> i64 {
+    if rotation.phase() == RotationPhase::Done { rotation.finished_at_ms.saturating_add(ERASING_MS) } else { 0 }
+}
+
+/// Why the old value of an ended rotation still exists. `None` while that is no problem.
+pub fn reason(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<String> {
+    if now_ms < reported_from_ms(rotation) {
+        return None;
+    }
+    let from = rotation.from;
+    let to = rotation.to;
+    let cause = rotations::cause(rotation);
+    let because = if cause.is_empty() { String::new() } else { format!(": {cause}") };
+    match rotation.phase() {
+        RotationPhase::RolledBack => {
+            Some(format!("services use v{from} again, because v{to} was rolled back{because}"))
+        }
+        RotationPhase::Done => {
+            let secret = view.secrets.get(&rotation.secret_id)?;
+            Some(match obstacles(view, secret, from, now_ms).as_slice() {
+                [] => format!("v{from} has not been erased yet"),
+                several => format!("v{from} stays until {}", all(several)),
+            })
+        }
+        _ => Some(format!("v{from} was not erased, because the rotation to v{to} failed{because}")),
+    }
+}
+
+/// What keeps the current values of these secrets, if they are rotated with the order to erase them: `v1 stays until
+/// api runs`. `None` if nothing does.
+pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<String> {
+    let current = secrets.iter().filter(|secret| secret.current > 0);
+    let kept = current.map(|secret| (secret.current, obstacles(view, secret, secret.current, now_ms)));
+    let kept: Vec<(u32, Vec<String>)> = kept.filter(|(_, until)| !until.is_empty()).collect();
+    let until = all(kept.iter().flat_map(|(_, until)| until));
+    match (kept.as_slice(), secrets.len()) {
+        ([], _) => None,
+        ([(version, _)], 1) => Some(format!("v{version} stays until {until}")),
+        (several, all) => {
+            let several = format::number(several.len());
+            let all = format::number(all);
+            Some(format!("{several} of {all} old values stay until {until}"))
+        }
+    }
+}
+
+/// Joins obstacles. Many services that have to run are counted.
+fn all<'a>(obstacles: impl IntoIterator<Item = &'a String>) -> String {
+    let obstacles: BTreeSet<&str> = obstacles.into_iter().map(String::as_str).collect();
+    let (fail, mut others): (Vec<&str>, Vec<&str>) = obstacles.into_iter().partition(|it| it.ends_with(" runs"));
+    let many = format!("{} services run", format::number(fail.len()));
+    others.splice(0..0, if fail.len() > NAMED { vec![many.as_str()] } else { fail });
+    others.join(" and ")
+}
+
+/// What keeps a version of the secret from being erased, each as the end of "until": `api runs`, `worker-2 answers`.
+pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64) -> Vec<String> {
+    let mut found = Vec::new();
+    for service in view.services_granted(&secret.id) {
+        let name = format::service_name(service);
+        let mut grants = service.spec.iter().flat_map(|spec| &spec.grants).filter(|it| it.secret_id == secret.id);
+        if grants.any(|grant| grant.pinned == version) {
+            found.push(format!("{name} no longer pins it"));
+            continue;
+        }
+        let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
+        let update = service.update_status.as_ref().map(UpdateStatus::state);
+        if service_status::fails_now(view, service, &tasks, now_ms).is_some() {
+            found.push(format!("{name} runs"));
+        } else if matches!(update, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
+            found.push(format!("the paused update of {name} is resumed"));
+        }
+    }
+    let holds = |node_id: &str| {
+        let mut held = secrets::holdings_on(view, node_id);
+        held.any(|it| it.secret_id == secret.id && it.version == version && secrets::is_in_memory(it))
+    };
+    let silent = view.nodes.values().filter(|node| members::is_down(node) && holds(&node.id));
+    found.extend(silent.map(|node| format!("{} answers", format::node_name(view, node))));
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::{Grant, Service, ServiceSpec, TaskState, Version, VersionState};
+
+    use super::*;
+    use crate::attention::{Severity, attention};
+
+    const NOW: i64 = 1_000_000;
+
+    /// `db` was rotated from v1 to v2 with the order to erase v1. The service `api` fails.
+    fn view(phase: RotationPhase, first: VersionState) -> ClusterView {
+        let version = |number, state: VersionState| Version {
+            number,
+            state: state.into(),
+            key_check: if state == VersionState::Destroyed { String::new() } else { "aa".into() },
+            ..Version::default()
+        };
+        let second = if first == VersionState::Current { VersionState::Failed } else { VersionState::Current };
+        let secret = Secret {
+            id: "x".into(),
+            name: "db".into(),
+            current: if first == VersionState::Current { 1 } else { 2 },
+            versions: vec![version(1, first), version(2, second)],
+            ..Secret::default()
+        };
+        let grant = Grant { secret_id: "x".into(), target: "db".into(), ..Grant::default() };
+        let spec = ServiceSpec { name: "api".into(), replicas: 1, grants: vec![grant], ..ServiceSpec::default() };
+        let task = Task {
+            id: "t".into(),
+            service_id: "s".into(),
+            name: "api.1".into(),
+            slot: 1,
+            node_id: "n".into(),
+            desired: TaskState::Running.into(),
+            state: TaskState::Failed.into(),
+            state_since_ms: NOW - 1_000,
+            error: "exit code 1".into(),
+            exit_code: 1,
+            ..Task::default()
+        };
+        let rotation = Rotation {
+            id: "r".into(),
+            secret_id: "x".into(),
+            secret_name: "db".into(),
+            from: 1,
+            to: 2,
+            phase: phase.into(),
+            message: "rolled back due to failure of task api.1: exit code 1".into(),
+            erases_old: true,
+            finished_at_ms: NOW - 1_000,
+            ..Rotation::default()
+        };
+        ClusterView {
+            secrets: [("x".to_owned(), secret)].into(),
+            services: [("s".to_owned(), Service { id: "s".into(), spec: Some(spec), ..Service::default() })].into(),
+            tasks: [("t".to_owned(), task)].into(),
+            rotations: [("r".to_owned(), rotation)].into(),
+            ..ClusterView::default()
+        }
+    }
+
+    /// What is said about the secret, and the command that helps.
+    fn said(view: &ClusterView, now_ms: i64) -> Vec<(Severity, String, String)> {
+        let found = attention(view, now_ms).into_iter().filter(|entry| entry.text().contains("db"));
+        found.map(|entry| (entry.severity, entry.text(), entry.command)).collect()
+    }
+
+    #[test]
+    fn an_old_value_is_reported_until_it_is_gone() {
+        let failed = said(&view(RotationPhase::Failed, VersionState::Superseded), NOW);
+        let text = "the old value of db still exists: v1 was not erased, because the rotation to v2 failed: \
+                    failure of task api.1: exit code 1";
+        assert_eq!(failed, [(Severity::Failure, text.to_owned(), "wardroom secret revoke db@1".to_owned())]);
+        let back = said(&view(RotationPhase::RolledBack, VersionState::Current), NOW);
+        assert_eq!((back.len(), back[0].0), (1, Severity::Failure));
+        assert!(back[0].1.contains("services use v1 again"), "{back:?}");
+        assert_eq!(back[0].2, "wardroom secret rotate --erase-old db");
+        assert_eq!(said(&view(RotationPhase::Failed, VersionState::Destroyed), NOW), []);
+    }
+
+    #[test]
+    fn many_obstacles_are_counted() {
+        let until = |names: &[&str]| all(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
+        assert_eq!(until(&["web runs", "w answers", "api runs"]), "api runs and web runs and w answers");
+        let many: Vec<String> = (0..60).map(|number| format!("s{number} runs")).collect();
+        assert_eq!(all(many.iter().chain(&["w answers".to_owned()])), "60 services run and w answers");
+    }
+
+    #[test]
+    fn workers_have_some_time_to_erase_a_value() {
+        let done = view(RotationPhase::Done, VersionState::Superseded);
+        assert_eq!(said(&done, NOW), []);
+        let later = said(&done, NOW + ERASING_MS);
+        assert!(later[0].1.ends_with("v1 stays until api runs"), "{later:?}");
+    }
+}

@@ -1,0 +1,292 @@
+//! Puts the plan of a change into a verdict and a few lines, for the console and `--plan` alike. A rotation has one
+//! line for each service. Equal lines are joined, so that a change of many objects has a short plan, too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wardroom_api::v1::{
+    CheckLevel, Executor, Grant, OnChange, Plan, PlanAction, PlanStep, Reading, RollSettings, Secret, Service, Task,
+    TaskState,
+};
+use wardroom_api::{ClusterView, USED_BEFORE};
+
+use crate::{format, keys, old_values, secrets, service_status, time};
+
+/// The most lines of one kind before equal ones are joined.
+const LINES: usize = 8;
+/// The most tasks that a line names.
+const NAMED: usize = 8;
+
+/// The secrets that a change rotates, by id.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rotated {
+    pub secrets: Vec<String>,
+    pub erases_old: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlanLine {
+    /// `Ok` for a plain fact.
+    pub level: CheckLevel,
+    /// The leader's word for the step. `Unspecified` for a service as a whole and for a check.
+    pub action: PlanAction,
+    /// `web`, `v1`. Empty for a fact about the whole change.
+    pub subject: String,
+    /// `3 tasks`, `0 of 2 run`, or empty.
+    pub amount: String,
+    pub text: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlanText {
+    pub level: CheckLevel,
+    /// The fact that decides, such as `v1 stays until api runs`. It is never cut.
+    pub verdict: String,
+    pub lines: Vec<PlanLine>,
+}
+
+impl PlanText {
+    /// The text of a plan that the leader or the console has made.
+    pub fn new(plan: &Plan, rotated: Option<&Rotated>, view: &ClusterView, now_ms: i64) -> Self {
+        // A Docker Swarm replaces all tasks, which its own plan describes.
+        let rotated = rotated.filter(|_| !keys::is_docker_swarm(view));
+        let (stays, mut lines) = match rotated {
+            Some(rotated) => rotation(plan, rotated, view, now_ms),
+            None => (None, joined(steps(plan))),
+        };
+        let checks = plan.checks.iter().filter(|check| check.level() != CheckLevel::Ok);
+        lines.extend(checks.map(|check| line(check.level(), "", "", &check.text)));
+        let (level, verdict) = verdict(stays, &lines);
+        Self { level, verdict, lines }
+    }
+}
+
+fn line(level: CheckLevel, subject: &str, amount: &str, text: &str) -> PlanLine {
+    let action = PlanAction::Unspecified;
+    PlanLine { level, action, subject: subject.into(), amount: amount.into(), text: text.into() }
+}
+
+/// What prevents the change, or else what it does not reach, or the only warning.
+fn verdict(stays: Option<String>, lines: &[PlanLine]) -> (CheckLevel, String) {
+    let of = |level| lines.iter().filter(move |line| line.level == level);
+    if let Some(reason) = of(CheckLevel::Blocked).next() {
+        return (CheckLevel::Blocked, reason.text.clone());
+    }
+    let mut warnings = of(CheckLevel::Warn);
+    match (stays, warnings.next(), warnings.count()) {
+        (Some(stays), ..) => (CheckLevel::Warn, stays),
+        (None, None, _) => (CheckLevel::Ok, "no problem found".to_owned()),
+        (None, Some(one), 0) => (CheckLevel::Warn, format!("{} {}", one.subject, one.text).trim_start().to_owned()),
+        (None, Some(_), more) => (CheckLevel::Warn, format!("{} warnings", more + 1)),
+    }
+}
+
+fn steps(plan: &Plan) -> Vec<PlanLine> {
+    let step =
+        |step: &PlanStep| PlanLine { action: step.action(), ..line(CheckLevel::Ok, &step.subject, "", &step.detail) };
+    plan.steps.iter().map(step).collect()
+}
+
+/// Joins the lines that differ only in their subject, if there are many.
+fn joined(lines: Vec<PlanLine>) -> Vec<PlanLine> {
+    if lines.len() <= LINES {
+        return lines;
+    }
+    let mut joined: Vec<(PlanLine, usize)> = Vec::new();
+    for line in lines {
+        let same = |(known, _): &&mut (PlanLine, usize)| {
+            (known.action, &known.amount, &known.text) == (line.action, &line.amount, &line.text)
+        };
+        match joined.iter_mut().find(same) {
+            Some((_, count)) => *count += 1,
+            None => joined.push((line, 1)),
+        }
+    }
+    let with_count = |(line, count): (PlanLine, usize)| match count {
+        1 => line,
+        _ => PlanLine { subject: format!("{} and {} more", line.subject, format::number(count - 1)), ..line },
+    };
+    joined.into_iter().map(with_count).collect()
+}
+
+/// A service that gets a new version of some secrets.
+struct Affected<'a> {
+    name: &'a str,
+    running: usize,
+    wanted: usize,
+    /// What its tasks do: `get` or `restart`.
+    verb: &'static str,
+    /// The rest of that sentence.
+    text: String,
+    /// Why its tasks fail now.
+    fails: Option<String>,
+}
+
+impl Affected<'_> {
+    fn line(&self) -> PlanLine {
+        let amount = if self.running == self.wanted {
+            format::count(self.wanted, "task")
+        } else {
+            format!("{} of {} run", self.running, self.wanted)
+        };
+        if let Some(why) = &self.fails {
+            return line(CheckLevel::Warn, self.name, &amount, &format!("fails now: {why}"));
+        }
+        let ending = if self.running == 1 { "s" } else { "" };
+        line(CheckLevel::Ok, self.name, &amount, &format!("{}{ending} {}", self.verb, self.text))
+    }
+}
+
+/// Returns what keeps the old values, if they should be erased, and the lines.
+fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> (Option<String>, Vec<PlanLine>) {
+    let found: Vec<&Secret> = rotated.secrets.iter().filter_map(|id| view.secrets.get(id)).collect();
+    let ids: BTreeSet<&str> = found.iter().map(|secret| secret.id.as_str()).collect();
+    let tasks = service_status::tasks_by_service(view);
+    let mut affected: Vec<Affected<'_>> = Vec::new();
+    for service in view.services.values() {
+        let grants = service.spec.iter().flat_map(|spec| &spec.grants);
+        let grants: Vec<&Grant> = grants.filter(|it| it.pinned == 0 && ids.contains(it.secret_id.as_str())).collect();
+        if !grants.is_empty() {
+            let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
+            affected.push(of_service(view, service, tasks, &grants, now_ms));
+        }
+    }
+    affected.sort_by(|a, b| (a.fails.is_none(), a.name).cmp(&(b.fails.is_none(), b.name)));
+    let mut lines = Vec::new();
+    if let several @ 2.. = found.len() {
+        let erased = if rotated.erases_old { ", and the old one is erased" } else { "" };
+        let text = format!("each get a new value{erased}");
+        lines.push(line(CheckLevel::Ok, &format!("{} secrets", format::number(several)), "", &text));
+    }
+    lines.extend(services(&affected));
+    if let [one] = found.as_slice()
+        && one.current > 0
+    {
+        lines.push(line(
+            CheckLevel::Ok,
+            &format!("v{}", one.current),
+            "",
+            &old_value(plan, secrets::next_version(view, one), rotated.erases_old),
+        ));
+    }
+    let stays = rotated.erases_old.then(|| old_values::stay(view, &found, now_ms)).flatten();
+    (stays, lines)
+}
+
+/// One line a service. Many that fail alike are one line, and many others are counted by what happens to them.
+fn services(affected: &[Affected<'_>]) -> Vec<PlanLine> {
+    let mut lines = joined(affected.iter().filter(|it| it.fails.is_some()).map(Affected::line).collect());
+    let well: Vec<&Affected<'_>> = affected.iter().filter(|it| it.fails.is_none()).collect();
+    if well.len() <= LINES {
+        lines.extend(well.into_iter().map(Affected::line));
+        return lines;
+    }
+    let mut counted: BTreeMap<(&str, &str), (usize, usize)> = BTreeMap::new();
+    for service in well {
+        // The names of the tasks that may restart would make each line different.
+        let text = if service.text.contains("; ") { "new files, and some restart" } else { service.text.as_str() };
+        let (services, tasks) = counted.entry((service.verb, text)).or_default();
+        *services += 1;
+        *tasks += service.running;
+    }
+    let line = |((verb, text), (services, tasks)): ((&str, &str), (usize, usize))| {
+        let subject = format::count(services, "service");
+        let amount = format::count(tasks, "task");
+        let ending = if tasks == 1 { "s" } else { "" };
+        line(CheckLevel::Ok, &subject, &amount, &format!("{verb}{ending} {text}"))
+    };
+    lines.extend(counted.into_iter().map(line));
+    lines
+}
+
+fn of_service<'a>(
+    view: &ClusterView,
+    service: &'a Service,
+    tasks: &[&Task],
+    grants: &[&Grant],
+    now_ms: i64,
+) -> Affected<'a> {
+    let active: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
+    let running = active.iter().filter(|task| task.state() == TaskState::Running).count();
+    let spec = service.spec.clone().unwrap_or_default();
+    let wanted = if spec.global { active.len() } else { spec.replicas as usize };
+    let files = match grants.len() {
+        1 => "the new file".to_owned(),
+        several => format!("{several} new files"),
+    };
+    let pace = pace(&spec.update_or_default(), running);
+    let signals: BTreeSet<&str> = grants.iter().map(|it| it.signal.as_str()).filter(|it| !it.is_empty()).collect();
+    let (verb, text) = if grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
+        ("restart", format!("with {files}{pace}"))
+    } else if !signals.is_empty() {
+        let signals = signals.into_iter().collect::<Vec<_>>().join(" and ");
+        ("get", format!("{files} and {signals}{pace}"))
+    } else {
+        let is_replaceable = !spec.one_off && spec.executor() != Executor::Files;
+        let may_restart = if is_replaceable { restarting(view, &active, grants) } else { Vec::new() };
+        let within = seconds(spec.update_or_default().monitor_ms);
+        let restart = match may_restart.len() {
+            0 => String::new(),
+            1 => format!("; {} restarts unless it reads it within {within}", may_restart[0]),
+            2..=NAMED => format!("; {} restart unless they read it within {within}", may_restart.join(", ")),
+            many => format!("; {many} of them restart unless they read it within {within}"),
+        };
+        ("get", format!("{files}{restart}"))
+    };
+    let fails = service_status::fails_now(view, service, tasks, now_ms);
+    Affected { name: format::service_name(service), running, wanted, verb, text, fails }
+}
+
+/// `, 1 s apart`; empty for a single task.
+fn pace(settings: &RollSettings, tasks: usize) -> String {
+    match (settings.parallelism as usize, settings.delay_ms) {
+        _ if tasks < 2 => String::new(),
+        (0, _) => ", all at once".to_owned(),
+        (1, 0) => ", one by one".to_owned(),
+        (1, delay) => format!(", {} apart", seconds(delay)),
+        (some, 0) => format!(", {some} at a time"),
+        (some, delay) => format!(", {some} at a time, {} apart", seconds(delay)),
+    }
+}
+
+/// `5 s`, `1.5s`.
+fn seconds(length_ms: u64) -> String {
+    match length_ms {
+        0..60_000 if length_ms.is_multiple_of(1_000) => format!("{} s", length_ms / 1_000),
+        _ => time::precise(length_ms),
+    }
+}
+
+/// The tasks with `on-change=auto` whose programs have read an earlier version, or may have.
+fn restarting<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[&Grant]) -> Vec<&'a str> {
+    let auto = |target: &str| {
+        let grant = grants.iter().find(|grant| grant.target == target);
+        grant.is_some_and(|grant| matches!(grant.on_change(), OnChange::Auto | OnChange::Unspecified))
+    };
+    let uses = |task: &&&Task| {
+        let mut holdings = secrets::holdings_of(view, task).filter(|holding| auto(&holding.target));
+        holdings.any(|holding| holding.reading() != Reading::Watched)
+    };
+    tasks.iter().filter(uses).map(|task| task.name.as_str()).collect()
+}
+
+fn old_value(plan: &Plan, next: u32, erases: bool) -> String {
+    if !erases {
+        return "stays encrypted, for a roll-back".to_owned();
+    }
+    let places = match plan.leaves.as_slice() {
+        [] => "is erased".to_owned(),
+        nodes if nodes.len() <= NAMED => format!("is erased on {}", nodes.join(", ")),
+        many => format!("is erased on {} nodes", format::number(many.len())),
+    };
+    format!("{places} once every task has v{next}")
+}
+
+/// The warning that a rotation has brought back an earlier value. A plan that was confirmed had no value, so only the
+/// plan in the answer has it.
+pub fn returned_value(plan: &Plan) -> Option<String> {
+    let check = plan.checks.iter().find(|check| check.text.starts_with(USED_BEFORE))?;
+    Some(format!("{}; if that one has leaked, rotate again", check.text))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,102 @@
+//! Tests the texts of plans with small clusters.
+
+use wardroom_api::v1::{PlanCheck, ServiceSpec, Version};
+
+use super::*;
+
+const NOW: i64 = 1_000_000;
+
+fn secret(name: &str) -> Secret {
+    let versions = vec![Version { number: 1, key_check: "aa".into(), ..Version::default() }];
+    Secret { id: name.into(), name: name.into(), current: 1, versions, ..Secret::default() }
+}
+
+/// Adds a service that may read the secrets, with a task in each of these states.
+fn service(view: &mut ClusterView, name: &str, signal: &str, secrets: &[&str], states: &[TaskState]) {
+    let on_change = if signal.is_empty() { OnChange::Swap } else { OnChange::Signal };
+    let grant = |secret: &&str| Grant {
+        secret_id: (*secret).into(),
+        target: (*secret).into(),
+        on_change: on_change.into(),
+        signal: signal.into(),
+        ..Grant::default()
+    };
+    let spec = ServiceSpec {
+        name: name.into(),
+        replicas: u32::try_from(states.len()).unwrap_or(0),
+        grants: secrets.iter().map(grant).collect(),
+        update: Some(RollSettings { delay_ms: 1_000, parallelism: 1, ..RollSettings::docker_default() }),
+        ..ServiceSpec::default()
+    };
+    view.services.insert(name.into(), Service { id: name.into(), spec: Some(spec), ..Service::default() });
+    for (slot, state) in (1..).zip(states) {
+        let task = Task {
+            id: format!("{name}{slot}"),
+            service_id: name.into(),
+            name: format!("{name}.{slot}"),
+            slot,
+            node_id: "n".into(),
+            desired: TaskState::Running.into(),
+            state: (*state).into(),
+            error: if *state == TaskState::Failed { "exit code 1".into() } else { String::new() },
+            ..Task::default()
+        };
+        view.tasks.insert(task.id.clone(), task);
+    }
+}
+
+fn view(secrets: &[&str]) -> ClusterView {
+    let secrets = secrets.iter().map(|name| ((*name).to_owned(), secret(name)));
+    ClusterView { secrets: secrets.collect(), ..ClusterView::default() }
+}
+
+fn described(view: &ClusterView, erases_old: bool) -> (String, Vec<String>) {
+    let rotated = Rotated { secrets: view.secrets.keys().cloned().collect(), erases_old };
+    let plan = Plan { leaves: vec!["worker-1".into()], runnable: true, ..Plan::default() };
+    let text = PlanText::new(&plan, Some(&rotated), view, NOW);
+    let line = |line: PlanLine| format!("{}|{}|{}", line.subject, line.amount, line.text);
+    (text.verdict, text.lines.into_iter().map(line).collect())
+}
+
+#[test]
+fn a_plan_names_the_service_that_keeps_the_old_value() {
+    use TaskState::{Failed, Running};
+    let mut view = view(&["db"]);
+    service(&mut view, "web", "SIGHUP", &["db"], &[Running, Running, Running]);
+    let well =
+        ["web|3 tasks|get the new file and SIGHUP, 1 s apart", "v1||is erased on worker-1 once every task has v2"];
+    assert_eq!(described(&view, true), ("no problem found".to_owned(), well.map(str::to_owned).to_vec()));
+    service(&mut view, "api", "", &["db"], &[Failed, Failed]);
+    let (verdict, lines) = described(&view, true);
+    assert_eq!(verdict, "v1 stays until api runs");
+    assert_eq!(lines[0], "api|0 of 2 run|fails now: exit code 1");
+    assert_eq!(described(&view, false).0, "api fails now: exit code 1");
+}
+
+#[test]
+fn many_secrets_and_services_are_summed_up() {
+    let names: Vec<String> = (0..125).map(|number| format!("s{number:03}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut view = view(&names);
+    for (at, secret) in names.iter().take(40).enumerate() {
+        service(&mut view, &format!("v{at:02}"), "", &[secret], &[TaskState::Running; 3]);
+    }
+    let (verdict, lines) = described(&view, true);
+    assert_eq!(verdict, "no problem found");
+    let expected =
+        ["125 secrets||each get a new value, and the old one is erased", "40 services|120 tasks|get the new file"];
+    assert_eq!(lines, expected);
+}
+
+#[test]
+fn equal_steps_are_joined_and_a_refusal_decides() {
+    let step = |at| PlanStep { subject: format!("secret s{at}"), detail: "is removed".into(), ..PlanStep::default() };
+    let mut plan = Plan { steps: (0..1_300).map(step).collect(), ..Plan::default() };
+    let text = |plan: &Plan| PlanText::new(plan, None, &ClusterView::default(), NOW);
+    assert_eq!(text(&plan).lines.len(), 1);
+    assert_eq!(text(&plan).lines[0].subject, "secret s0 and 1,299 more");
+    plan.checks = [(CheckLevel::Warn, "slow"), (CheckLevel::Blocked, "no quorum")]
+        .map(|(level, text)| PlanCheck { level: level.into(), text: text.into() })
+        .to_vec();
+    assert_eq!((text(&plan).level, text(&plan).verdict), (CheckLevel::Blocked, "no quorum".to_owned()));
+}

@@ -1,0 +1,126 @@
+//! Finds the version of a secret that a task's program has read last.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Executor, Holding, HoldingState, Reading, ServiceSpec, Task};
+
+use crate::secrets;
+
+/// The values that the task's program uses: the version that it has read last from each file.
+pub fn used<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a Holding> {
+    let mut last: BTreeMap<&str, &Holding> = BTreeMap::new();
+    let hook = view.services.get(&task.service_id).and_then(|it| it.spec.as_ref()?.run.as_ref()?.reload.as_ref());
+    // Such a unit is stopped before a file is erased, so it keeps nothing that it has read before.
+    let is_restarted = hook.is_some_and(|hook| hook.restarted_unit().is_some());
+    let is_kept = |holding: &Holding| !is_restarted || holding.state() != HoldingState::Erased;
+    for read in secrets::holdings_of(view, task).filter(|it| it.reading() == Reading::Read && is_kept(it)) {
+        let known = last.entry(&read.target).or_insert(read);
+        if read.read_at_ms >= known.read_at_ms {
+            *known = read;
+        }
+    }
+    last.into_values().collect()
+}
+
+/// The version that the task's program has read last from `target`.
+pub fn version_in_use<'a>(view: &'a ClusterView, task: &Task, target: &str) -> Option<&'a Holding> {
+    used(view, task).into_iter().find(|read| read.target == target)
+}
+
+/// The command that makes the programs of a service read a secret again. wardroom does not start those that only use
+/// its files.
+pub(super) fn renewal(spec: &ServiceSpec, secret: &str) -> String {
+    match spec.executor() {
+        Executor::Files => format!("wardroom secret holders {secret}"),
+        _ => format!("wardroom service update --force {}", spec.name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::{Grant, HoldingState, Secret, SecretFile, Service, TaskState, UpdateState, UpdateStatus};
+
+    use super::*;
+    use crate::attention::attention;
+
+    const ROTATED: i64 = 1_000_000;
+
+    /// A view in which the program of `web` has read version 1, and also version 2 if `has_read`.
+    fn view(has_read: bool) -> ClusterView {
+        let holding = |version, state: HoldingState, read_at_ms: i64| Holding {
+            node_id: "n".into(),
+            task_id: "t".into(),
+            secret_id: "x".into(),
+            version,
+            target: "db".into(),
+            state: state.into(),
+            since_ms: ROTATED,
+            proven: state == HoldingState::Present,
+            reading: if read_at_ms > 0 { Reading::Read } else { Reading::Watched }.into(),
+            read_at_ms,
+            ..Holding::default()
+        };
+        let read_at_ms = if has_read { ROTATED + 1 } else { 0 };
+        let holdings = [holding(1, HoldingState::Erased, 5), holding(2, HoldingState::Present, read_at_ms)];
+        let task = Task {
+            id: "t".into(),
+            name: "web.1".into(),
+            service_id: "s".into(),
+            node_id: "n".into(),
+            slot: 1,
+            state: TaskState::Running.into(),
+            files: vec![SecretFile { secret_id: "x".into(), version: 2, target: "db".into(), ..SecretFile::default() }],
+            ..Task::default()
+        };
+        let service = Service {
+            id: "s".into(),
+            spec: Some(ServiceSpec {
+                name: "web".into(),
+                replicas: 1,
+                grants: vec![Grant { secret_id: "x".into(), target: "db".into(), ..Grant::default() }],
+                ..ServiceSpec::default()
+            }),
+            ..Service::default()
+        };
+        let secret = Secret { id: "x".into(), name: "db_password".into(), ..Secret::default() };
+        ClusterView {
+            tasks: [("t".to_owned(), task)].into(),
+            services: [("s".to_owned(), service)].into(),
+            secrets: [("x".to_owned(), secret)].into(),
+            holdings: holdings.map(|holding| (holding.id(), holding)).into(),
+            ..ClusterView::default()
+        }
+    }
+
+    fn said(view: &ClusterView, now_ms: i64) -> Vec<String> {
+        let found = attention(view, now_ms).into_iter();
+        found.filter(|entry| entry.name.starts_with("earlier-value/")).map(|entry| entry.text()).collect()
+    }
+
+    #[test]
+    fn a_program_that_still_uses_the_old_value_is_reported() {
+        let text =
+            "service web still uses an earlier value of db_password: web.1 read it before the rotation, and not since";
+        assert_eq!(said(&view(false), ROTATED + 60_000), [text]);
+        assert_eq!(said(&view(true), ROTATED + 60_000), [""; 0]);
+        assert_eq!(said(&view(false), ROTATED + 1), [""; 0], "it has time to read the new one");
+    }
+
+    #[test]
+    fn an_old_value_is_reported_after_an_update_was_rolled_back() {
+        let mut view = view(false);
+        for service in view.services.values_mut() {
+            service.update_status = Some(UpdateStatus {
+                state: UpdateState::RollbackCompleted.into(),
+                completed_at_ms: ROTATED,
+                ..UpdateStatus::default()
+            });
+        }
+        let days_later = ROTATED + 2 * 24 * 60 * 60 * 1000;
+        assert_eq!(said(&view, days_later).len(), 1);
+        let reports_update = |now_ms| attention(&view, now_ms).iter().any(|entry| entry.name.starts_with("update/"));
+        assert!(reports_update(ROTATED + 60_000));
+        assert!(!reports_update(days_later));
+    }
+}

@@ -1,0 +1,63 @@
+//! Counts the tasks of a rotation that have proved the new version, and says how a failed rotation ended.
+
+use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress};
+
+use crate::format;
+
+pub fn is_running(rotation: &Rotation) -> bool {
+    matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying | RotationPhase::RollingBack)
+}
+
+pub fn is_paused(rotation: &Rotation) -> bool {
+    rotation.paused && is_running(rotation)
+}
+
+/// The numbers of tasks, of those that have the confirmed new version, and of those that have also stayed healthy with
+/// it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Count {
+    pub tasks: u64,
+    pub proven: u64,
+    pub settled: u64,
+}
+
+pub fn count(rotation: &Rotation) -> Count {
+    let sum = |number: fn(&RotationProgress) -> u32| rotation.services.iter().map(|it| u64::from(number(it))).sum();
+    Count { tasks: sum(|it| it.tasks), proven: sum(|it| it.proven), settled: sum(|it| it.settled) }
+}
+
+/// Why the rotation failed, such as `failure of task web.1: exit code 3`. Empty if nothing has failed.
+pub fn cause(rotation: &Rotation) -> &str {
+    let message = rotation.message.as_str();
+    let ways = ["rolled back due to ", "failed due to "];
+    ways.iter().find_map(|way| message.strip_prefix(way)).unwrap_or(message)
+}
+
+/// What a rotation that went back has left: `all 3 tasks are back on v1`.
+pub fn way_back(rotation: &Rotation) -> Option<String> {
+    let tasks = format::count(count(rotation).tasks, "task");
+    let all = if tasks == "1 task" { "its task is".to_owned() } else { format!("all {tasks} are") };
+    (rotation.phase() == RotationPhase::RolledBack).then(|| format!("{all} back on v{}", rotation.from))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_rotation_has_a_cause_and_says_what_its_tasks_use() {
+        let progress = RotationProgress { tasks: 3, ..RotationProgress::default() };
+        let rotation = Rotation {
+            from: 1,
+            to: 2,
+            phase: RotationPhase::RolledBack.into(),
+            message: "rolled back due to failure of task shop.1: exit code 3".into(),
+            services: vec![progress],
+            ..Rotation::default()
+        };
+        assert_eq!(cause(&rotation), "failure of task shop.1: exit code 3");
+        assert_eq!(way_back(&rotation).as_deref(), Some("all 3 tasks are back on v1"));
+        let failed = Rotation { phase: RotationPhase::Failed.into(), ..rotation };
+        assert_eq!(way_back(&failed), None);
+    }
+}

@@ -1,0 +1,214 @@
+//! Determines the state of a secret, and which tasks have proved its current version.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::schedule::Source;
+use wardroom_api::v1::{
+    Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, Version, VersionState,
+};
+
+use crate::{format, keys, time};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SecretState {
+    /// A value should be gone and still exists: workers have not confirmed its erasure, or a rotation could not erase
+    /// it.
+    Erasing,
+    /// The last rotation failed or was rolled back.
+    Failed,
+    /// Older than its policy allows.
+    Stale,
+    Rolling,
+    /// A rotation of the secret is paused.
+    Paused,
+    /// Granted to no service.
+    Unused,
+    Ok,
+    /// Without a current version, and with all erasures confirmed.
+    Revoked,
+}
+
+impl SecretState {
+    pub const ALL: [Self; 8] =
+        [Self::Erasing, Self::Failed, Self::Stale, Self::Rolling, Self::Paused, Self::Unused, Self::Ok, Self::Revoked];
+
+    /// The word for the filter of `wardroom secret ls`.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Erasing => "erasing",
+            Self::Failed => "failed",
+            Self::Stale => "old",
+            Self::Rolling => "rotating",
+            Self::Paused => "paused",
+            Self::Unused => "unused",
+            Self::Ok => "used",
+            Self::Revoked => "revoked",
+        }
+    }
+
+    pub fn is_rolling(self) -> bool {
+        matches!(self, Self::Rolling | Self::Paused)
+    }
+
+    pub fn is_problem(self) -> bool {
+        matches!(self, Self::Erasing | Self::Failed | Self::Stale | Self::Unused)
+    }
+}
+
+/// From when on the current version is older than the policy allows.
+pub(crate) fn too_old_from_ms(secret: &Secret) -> Option<i64> {
+    let policy = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
+    let current = secret.current_version().filter(|_| policy > 0)?;
+    Some(current.created_at_ms.saturating_add(policy).saturating_add(1))
+}
+
+/// The source of the next value and when it is due; `None` without a schedule.
+pub fn next_value(secret: &Secret, now_ms: i64) -> Option<String> {
+    let maker = match secret.schedule.as_ref()?.source.as_ref()? {
+        Source::Follow(follow) => {
+            let every = i64::try_from(follow.every_ms).unwrap_or(i64::MAX);
+            if every > 0 {
+                return Some(format!("follows {}, checked {}", follow.from, time::every(every)));
+            }
+            follow.from.clone()
+        }
+        Source::Generate(length) => format!("{length} random characters"),
+        Source::Hook(name) => format!("hook {name}"),
+    };
+    let age = i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX);
+    let left = created_at_ms(secret).saturating_add(age).saturating_sub(now_ms);
+    let due = if secret.max_age_ms == 0 {
+        "no age is set".to_owned()
+    } else if left <= 0 {
+        "due now".to_owned()
+    } else {
+        time::relative(now_ms, now_ms.saturating_add(left))
+    };
+    Some(format!("next value: {maker}, {due}"))
+}
+
+/// The version to which a rollback returns unless another is named: the newest that was current, is kept, and has
+/// another value than the current one.
+pub fn rollback_target(secret: &Secret) -> Option<&Version> {
+    let current = secret.current_version().map(Version::first_with_value);
+    let is_other = |version: &&Version| Some(version.first_with_value()) != current;
+    let is_withdrawn = |version: &Version| {
+        secret.versions_with_value_of(version).any(|same| same.number > version.number && !same.has_value())
+    };
+    let kept = secret.versions.iter().rev().filter(|version| version.state() == VersionState::Superseded);
+    kept.filter(is_other).find(|version| !is_withdrawn(version))
+}
+
+/// The other versions that still have the value of this one, such as `v1 and v3`. Empty if there is none.
+pub fn others_with_value(secret: &Secret, number: u32) -> String {
+    let same = secret.version(number).into_iter().flat_map(|version| secret.versions_with_value_of(version));
+    let others = same.filter(|other| other.number != number && other.has_value());
+    others.map(|other| format!("v{}", other.number)).collect::<Vec<_>>().join(" and ")
+}
+
+/// The number that a rotation gives the next version. It skips the names of other secrets.
+pub fn next_version(view: &ClusterView, secret: &Secret) -> u32 {
+    next_version_by(view, secret, |name| view.secret_named(name).is_some())
+}
+
+/// The same for a caller that has an index of the names.
+pub fn next_version_by(view: &ClusterView, secret: &Secret, has_secret: impl Fn(&str) -> bool) -> u32 {
+    let next = secret.versions.last().map_or(1, |newest| newest.number + 1);
+    // A Docker Swarm continues the numbers of a name such as `db_v2`.
+    let numbered = secret.name.rsplit_once("_v").filter(|(_, number)| number.parse::<u32>().is_ok());
+    let base = numbered.filter(|_| keys::is_docker_swarm(view)).map_or(secret.name.as_str(), |(base, _)| base);
+    let is_taken = |number: &u32| has_secret(&format!("{base}_v{number}"));
+    (next..u32::MAX).find(|number| !is_taken(number)).unwrap_or(next)
+}
+
+/// When the current version was created. Without one, when the secret was last changed.
+pub fn created_at_ms(secret: &Secret) -> i64 {
+    secret.current_version().map_or(secret.updated_at_ms, |version| version.created_at_ms)
+}
+
+/// Whether the task's worker has confirmed this version in this file.
+pub fn is_proved(view: &ClusterView, task: &Task, file: &SecretFile) -> bool {
+    holding(view, task, file).is_some_and(is_proof)
+}
+
+/// The definition of "proved": the worker's digest of the file matches the sealed value, and the file was not revoked
+/// since. A Docker Swarm sends no digests, so its report counts, and [`proved`] returns another word.
+pub fn is_proof(holding: &Holding) -> bool {
+    (holding.proven || holding.told) && !holding.owed && holding.state() == HoldingState::Present
+}
+
+/// The word for a file for which [`is_proof`] is true.
+pub fn proved(view: &ClusterView) -> &'static str {
+    if keys::is_docker_swarm(view) { "there" } else { "proved" }
+}
+
+/// The words for a file for which [`is_proof`] is not true yet.
+pub fn not_proved(view: &ClusterView) -> &'static str {
+    if keys::is_docker_swarm(view) { "not there yet" } else { "not proved yet" }
+}
+
+/// The last report of the task's worker about this version in this file.
+pub fn holding<'a>(view: &'a ClusterView, task: &Task, file: &SecretFile) -> Option<&'a Holding> {
+    let SecretFile { secret_id, version, target, .. } = file;
+    view.holdings.get(&format!("{}/{}/{secret_id}/{version}/{target}", task.node_id, task.id))
+}
+
+pub fn holdings_on<'a>(view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a Holding> + use<'a> {
+    holdings_below(view, format!("{node_id}/"))
+}
+
+/// The current and past holdings of a task.
+pub fn holdings_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a Holding> + use<'a> {
+    holdings_below(view, format!("{}/{}/", task.node_id, task.id))
+}
+
+/// The holdings whose key has this prefix. Keys begin with the node, then the task.
+fn holdings_below(view: &ClusterView, prefix: String) -> impl Iterator<Item = &Holding> {
+    let from = view.holdings.range(prefix.clone()..);
+    from.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, holding)| holding)
+}
+
+/// Whether the file may be in memory. A failed holding may be one that could not be erased.
+pub fn is_in_memory(holding: &Holding) -> bool {
+    matches!(holding.state(), HoldingState::Present | HoldingState::Failed)
+        || (holding.owed && holding.state() != HoldingState::Erased)
+}
+
+/// Whether the managers still have the value of that version.
+pub fn is_sealed(view: &ClusterView, secret_id: &str, version: u32) -> bool {
+    let versions = view.secrets.get(secret_id).into_iter().flat_map(|secret| &secret.versions);
+    let mut known = versions.filter(|known| known.number == version);
+    // A Docker Swarm does not report keys, and also stores revoked versions.
+    known.any(|known| {
+        let is_kept = matches!(known.state(), VersionState::Current | VersionState::Superseded);
+        is_kept || !known.key_check.is_empty() || (keys::is_docker_swarm(view) && is_stored_by_docker(known))
+    })
+}
+
+/// Whether every active task of the service has confirmed the grant's file.
+pub fn is_mounted(view: &ClusterView, service: &Service, grant: &Grant) -> bool {
+    let mut tasks = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).peekable();
+    tasks.peek().is_some()
+        && tasks.all(|task| {
+            let wanted =
+                task.files.iter().find(|file| file.secret_id == grant.secret_id && file.target == grant.target);
+            wanted.is_some_and(|file| is_proved(view, task, file))
+        })
+}
+
+/// The folder that stays for the files of a running task's service, if it has the files executor and its node has one.
+pub fn service_path(view: &ClusterView, task: &Task) -> Option<String> {
+    let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
+    let has_path = spec.executor() == Executor::Files && !spec.one_off && task.state() == TaskState::Running;
+    let path = view.nodes.get(&task.node_id).filter(|_| has_path)?.service_path(&spec.name)?;
+    Some(path.display().to_string())
+}
+
+/// Whether Docker's store has a version of a Docker Swarm. One that only containers still have has no creation time.
+pub fn is_stored_by_docker(version: &Version) -> bool {
+    version.created_at_ms > 0 && version.state() != VersionState::Destroyed
+}
+
+/// When the current value stops working, if that is known.
+pub fn ends_at_ms(secret: &Secret) -> Option<i64> {
+    secret.current_version().map(|version| version.ends_at_ms).filter(|at_ms| *at_ms != 0)
+}

@@ -1,0 +1,451 @@
+//! Determines the state of one slot of a service, or of one node of a global service. The state follows from the
+//! current task, or from how the last one ended and the restart policy. Tasks of an earlier spec do not count.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::host_files::RELOADING;
+use wardroom_api::patterns::glob;
+use wardroom_api::v1::{
+    Availability, Executor, HoldingState, NodeState, RestartCondition, Service, ServiceSpec, Task, TaskState,
+    UpdateState, UpdateStatus,
+};
+use wardroom_api::{ClusterView, Word, v1};
+
+use crate::service_status::{Failure, Phase, Wait};
+use crate::{format, members, secrets};
+
+/// The time limit of a step without another limit, such as a worker that accepts a task.
+pub(super) const STEP_MS: u64 = 10_000;
+/// How long a worker may prepare a container, because it may have to pull a large image first.
+const PULL_MS: u64 = 600_000;
+/// How long an engine may take to create and start a container, which is slow while many start at once.
+const CONTAINER_START_MS: u64 = 120_000;
+/// How long a task may have no node, because a node may just be joining or reconnecting.
+pub(super) const PLACING_MS: u64 = 5_000;
+/// The services of a stack start in any order. A program that ends this soon after a change may only lack another
+/// service, so its next start is awaited.
+const START_ORDER_MS: u64 = 15_000;
+
+pub(super) enum SlotState {
+    Well,
+    Done,
+    /// The task does not exist yet, or will be replaced by one with the new spec.
+    ToCome,
+    Waiting(Wait),
+    Failed(Failure),
+}
+
+/// The kind of advice for a failure.
+pub(super) enum Remedy {
+    Logs,
+    Tries,
+    Nodes,
+    EndForGood,
+    Holders(String),
+    Correct,
+}
+
+/// A service, and all data that determines its status.
+pub(super) struct ServiceContext<'a> {
+    pub(super) view: &'a ClusterView,
+    pub(super) service: &'a Service,
+    pub(super) spec: &'a ServiceSpec,
+    pub(super) tasks: &'a [&'a Task],
+    pub(super) now_ms: i64,
+    /// When the service or one of its tasks last changed.
+    pub(super) moved_ms: i64,
+}
+
+pub(super) fn later(from_ms: i64, span_ms: u64) -> i64 {
+    from_ms.saturating_add(i64::try_from(span_ms).unwrap_or(i64::MAX))
+}
+
+/// Whether the task has failed. A task that ended because its worker restarted counts, too.
+pub(super) fn has_failed(task: &Task) -> bool {
+    let was_cut_off = task.state() == TaskState::Shutdown && !task.error.is_empty();
+    was_cut_off || matches!(task.state(), TaskState::Failed | TaskState::Rejected)
+}
+
+/// Whether the task ended by itself, not by a request or because its node was lost.
+fn ended_by_itself(task: &Task) -> bool {
+    has_failed(task) || task.state() == TaskState::Complete
+}
+
+/// Why a task is not ready yet.
+struct Delay {
+    what: String,
+    /// The time from which the delay counts as a failure.
+    until_ms: i64,
+    remedy: Remedy,
+}
+
+/// Orders the tasks of a slot. The newest one counts.
+fn age(task: &Task) -> (u64, i64, &str) {
+    (task.generation, task.created_at_ms, &task.id)
+}
+
+impl ServiceContext<'_> {
+    /// Whether the task's slot no longer exists after a scale-down.
+    pub(super) fn is_surplus(&self, task: &Task) -> bool {
+        !self.spec.global && (task.slot == 0 || task.slot > self.spec.replicas)
+    }
+
+    /// The state of every slot of the service.
+    pub(super) fn stands(&self) -> Vec<SlotState> {
+        let mut places: BTreeMap<(u32, &str), Vec<&Task>> = BTreeMap::new();
+        if self.spec.global {
+            let takers = possible_nodes(self.view, self.spec);
+            places.extend(takers.map(|node| ((0, node.id.as_str()), Vec::new())));
+        }
+        for &task in self.tasks {
+            let node = if self.spec.global { task.node_id.as_str() } else { "" };
+            // A node that accepts no new tasks may keep its current one.
+            if !self.is_surplus(task)
+                && (!self.spec.global || format::is_active(task) || places.contains_key(&(0, node)))
+            {
+                places.entry((task.slot, node)).or_default().push(task);
+            }
+        }
+        let mut stands: Vec<SlotState> = places.values().map(|tasks| self.stand(tasks)).collect();
+        if !self.spec.global {
+            let replicas = usize::try_from(self.spec.replicas).unwrap_or(usize::MAX);
+            stands.resize_with(replicas.max(stands.len()), || SlotState::ToCome);
+        }
+        stands
+    }
+
+    fn stand(&self, place: &[&Task]) -> SlotState {
+        let active = place.iter().copied().filter(|task| format::is_active(task));
+        if let Some(task) = active.max_by_key(|task| age(task)) {
+            return if self.is_current(task) { self.live(task, place) } else { SlotState::ToCome };
+        }
+        let last = place.iter().copied().max_by_key(|task| age(task));
+        let is_over =
+            |task: &&Task| self.is_current(task) && ended_by_itself(task) && task.desired() <= TaskState::Running;
+        match last.filter(is_over) {
+            Some(task) => self.ended(task, place),
+            None => SlotState::ToCome,
+        }
+    }
+
+    /// Whether the task has the current spec. A paused update leaves some tasks with the earlier one, which counts as
+    /// current then.
+    fn is_current(&self, task: &Task) -> bool {
+        let status = self.service.update_status.as_ref().map(UpdateStatus::state);
+        task.generation == self.service.generation
+            || matches!(status, Some(UpdateState::Paused | UpdateState::RollbackPaused))
+    }
+
+    fn live(&self, task: &Task, place: &[&Task]) -> SlotState {
+        let problem = format::task_problem(task).map(str::to_owned);
+        let since_ms = task.state_since_ms;
+        let Delay { what, until_ms, remedy } = match task.state() {
+            _ if task.node_id.is_empty() => {
+                let from_ms = task.created_at_ms.max(self.service.updated_at_ms);
+                let why = problem.unwrap_or_else(|| "it has no node yet".to_owned());
+                Delay { what: why, until_ms: later(from_ms, PLACING_MS), remedy: Remedy::Nodes }
+            }
+            TaskState::Running => match self.running_problem(task) {
+                Some(delay) => delay,
+                None => return self.watched(task, place),
+            },
+            TaskState::Starting if !task.health.is_empty() => {
+                let health = self.spec.run.as_ref().and_then(|run| run.health.clone()).unwrap_or_default();
+                let longest_ms = health.longest_start_ms().saturating_add(STEP_MS);
+                let why = problem.unwrap_or_else(|| "waits for its health check".to_owned());
+                Delay { what: why, until_ms: later(since_ms, longest_ms), remedy: Remedy::Logs }
+            }
+            // The old program may take any time, up to its stop grace period and longer. Docker's client waits for it,
+            // too.
+            _ if self.is_stopping(place) => {
+                Delay { what: "stopping the old task".to_owned(), until_ms: i64::MAX, remedy: Remedy::Tries }
+            }
+            state => {
+                let what = format!("{} on {}", state.word(), self.view.hostname(&task.node_id));
+                let limit_ms = match (self.spec.executor(), state) {
+                    (Executor::Container, TaskState::Preparing) => PULL_MS,
+                    (Executor::Container, TaskState::Starting) => CONTAINER_START_MS,
+                    _ => STEP_MS,
+                };
+                Delay { what, until_ms: later(since_ms, limit_ms), remedy: Remedy::Tries }
+            }
+        };
+        let what = format!("{}: {what}", self.name(task));
+        if self.now_ms < until_ms {
+            let failed_before = self.failed_before(task, place);
+            return SlotState::Waiting(Wait {
+                phase: match (task.state(), &failed_before) {
+                    // The task gets another file, or may become healthy again.
+                    (TaskState::Running, _) => Phase::Running,
+                    (_, None) => Phase::Starting,
+                    (_, Some(_)) => Phase::Restarting,
+                },
+                what,
+                until_ms,
+                failed_before,
+            });
+        }
+        SlotState::Failed(match remedy {
+            Remedy::Tries => self.late(what),
+            remedy => self.failure(what, remedy),
+        })
+    }
+
+    /// Whether an earlier task of the slot still has to end, on a node that answers.
+    fn is_stopping(&self, place: &[&Task]) -> bool {
+        let is_here = |task: &Task| self.view.nodes.get(&task.node_id).is_some_and(|node| !members::is_down(node));
+        place.iter().any(|old| old.desired() > TaskState::Running && old.state() <= TaskState::Running && is_here(old))
+    }
+
+    /// The problem of a running task, and how long it may last.
+    fn running_problem(&self, task: &Task) -> Option<Delay> {
+        // A container of a Docker Swarm also has the files that are revoked.
+        let is_delivered =
+            |file| secrets::holding(self.view, task, file).is_some_and(|it| it.told || secrets::is_proof(it));
+        if let Some(file) = task.files.iter().find(|file| !is_delivered(file)) {
+            let holding = secrets::holding(self.view, task, file);
+            let since_ms = holding.map_or(self.now_ms, |holding| holding.since_ms);
+            let refused = holding.filter(|holding| holding.state() == HoldingState::Failed);
+            let why = refused.map_or_else(String::new, |holding| format!(": {}", holding.message));
+            let what = format!("{} v{} is not delivered{why}", file.secret_name, file.version);
+            let until_ms = later(since_ms.max(task.state_since_ms), STEP_MS);
+            return Some(Delay { what, until_ms, remedy: Remedy::Holders(file.secret_name.clone()) });
+        }
+        // The worker limits the time of a hook, and reports its end.
+        if task.message == RELOADING {
+            return Some(Delay {
+                what: "its programs are being reloaded".to_owned(),
+                until_ms: i64::MAX,
+                remedy: Remedy::Tries,
+            });
+        }
+        // The files are there, but the programs of the host could not be told.
+        if self.spec.executor() == Executor::Files && !task.error.is_empty() {
+            let until_ms = later(task.state_since_ms, self.spec.update_or_default().monitor_ms);
+            return Some(Delay { what: task.error.clone(), until_ms, remedy: Remedy::Correct });
+        }
+        // The worker replaces the task after enough failed health checks.
+        let problem = format::task_problem(task).filter(|_| !format::is_well(&task.health))?;
+        Some(Delay { what: problem.to_owned(), until_ms: later(task.state_since_ms, STEP_MS), remedy: Remedy::Logs })
+    }
+
+    /// The task is healthy. It is monitored for some time after its start and after a new file, because both can cause
+    /// a failure.
+    fn watched(&self, task: &Task, place: &[&Task]) -> SlotState {
+        let holdings = task.files.iter().filter_map(|file| secrets::holding(self.view, task, file));
+        let changed_ms = holdings.map(|holding| holding.since_ms).max().unwrap_or(0);
+        let until_ms = later(changed_ms.max(task.state_since_ms), self.spec.update_or_default().monitor_ms);
+        if self.spec.is_job() {
+            return SlotState::Waiting(Wait {
+                phase: Phase::Running,
+                what: "the job runs".to_owned(),
+                until_ms: i64::MAX,
+                failed_before: self.failed_before(task, place),
+            });
+        }
+        if self.now_ms >= until_ms {
+            return SlotState::Well;
+        }
+        SlotState::Waiting(Wait {
+            phase: Phase::Running,
+            what: "every task runs and is being monitored".to_owned(),
+            until_ms,
+            failed_before: self.failed_before(task, place),
+        })
+    }
+
+    fn failed_before(&self, task: &Task, place: &[&Task]) -> Option<Failure> {
+        let earlier =
+            place.iter().copied().filter(|other| other.generation == task.generation && age(other) < age(task));
+        let last = earlier.max_by_key(|other| age(other)).filter(|last| has_failed(last))?;
+        Some(self.failure(self.describe_end(last), Remedy::Logs))
+    }
+
+    /// The last task ended by itself. The restart policy decides whether that is a failure.
+    fn ended(&self, last: &Task, place: &[&Task]) -> SlotState {
+        let policy = self.spec.restart_or_default();
+        let failed = has_failed(last);
+        let starts_again = !self.spec.one_off
+            && match policy.condition() {
+                RestartCondition::None => false,
+                RestartCondition::OnFailure => failed,
+                RestartCondition::Any | RestartCondition::Unspecified => true,
+            };
+        if !failed && !starts_again {
+            return SlotState::Done;
+        }
+        if !failed {
+            let what = format!("{}: its program ends with exit code 0, and is restarted each time", self.name(last));
+            return SlotState::Failed(self.failure(what, Remedy::EndForGood));
+        }
+        let end = self.describe_end(last);
+        // A rejected task never ran, so it has no logs.
+        let remedy = || match last.state() {
+            TaskState::Rejected => Remedy::Tries,
+            _ => Remedy::Logs,
+        };
+        let ends = place.iter().filter(|task| task.generation == last.generation && ended_by_itself(task));
+        let has_used_up = policy.max_attempts > 0 && ends.count() as u64 > policy.max_attempts;
+        if !starts_again || has_used_up {
+            return SlotState::Failed(self.failure(format!("{end}; it is not restarted"), remedy()));
+        }
+        let failure = self.failure(end, remedy());
+        let again_ms = later(last.state_since_ms, policy.delay_ms);
+        let until_ms = later(again_ms, STEP_MS);
+        let may_miss_others = last.exit_code != 0 && again_ms < later(self.service.updated_at_ms, START_ORDER_MS);
+        if !may_miss_others || self.now_ms >= until_ms {
+            return SlotState::Failed(failure);
+        }
+        SlotState::Waiting(Wait {
+            phase: Phase::Restarting,
+            what: format!("{}; it is being restarted", failure.reason),
+            until_ms,
+            failed_before: Some(failure),
+        })
+    }
+
+    /// The task's name, with a hostname instead of a node id.
+    fn name(&self, task: &Task) -> String {
+        format::with_hostnames(self.view, &task.name)
+    }
+
+    /// `web.1: exit code 3`
+    pub(super) fn describe_end(&self, task: &Task) -> String {
+        let why = format::task_problem(task).unwrap_or("it ended without a reason");
+        format!("{}: {why}", self.name(task))
+    }
+
+    pub(super) fn late(&self, reason: String) -> Failure {
+        Failure { is_late: true, ..self.failure(reason, Remedy::Tries) }
+    }
+
+    pub(super) fn failure(&self, reason: String, remedy: Remedy) -> Failure {
+        let name = &self.spec.name;
+        let next = match remedy {
+            Remedy::Logs => format!("`wardroom service logs {name}` shows its output"),
+            Remedy::Tries => {
+                format!("`wardroom service ps --no-trunc {name}` shows its tasks, `wardroom node ls` the nodes")
+            }
+            Remedy::Nodes => format!(
+                "it starts as soon as a node takes it; `wardroom node ls` shows the nodes, \
+                 `wardroom service inspect --pretty {name}` what it asks for"
+            ),
+            Remedy::EndForGood => {
+                format!("for a job: `wardroom service update --restart-condition on-failure {name}`")
+            }
+            Remedy::Holders(secret) => format!("`wardroom secret holders {secret}` shows which tasks have it"),
+            Remedy::Correct => format!(
+                "see what failed with `wardroom service ps --no-trunc {name}` and `wardroom service logs {name}`, \
+                 then update it again"
+            ),
+        };
+        Failure { reason, next, is_late: false }
+    }
+}
+
+/// The nodes that run tasks, are ready, accept new tasks, and meet the constraints.
+fn possible_nodes<'a>(view: &'a ClusterView, spec: &'a v1::ServiceSpec) -> impl Iterator<Item = &'a v1::Node> {
+    view.nodes.values().filter(|node| {
+        // A runner takes only the files of its own program.
+        let is_possible = node.runs_tasks && (!node.runner || spec.one_off);
+        is_possible
+            && node.state() == NodeState::Ready
+            && node.availability() == Availability::Active
+            && spec.constraints.iter().all(|constraint| is_met(constraint, node))
+    })
+}
+
+/// The managers decide about constraints. One that this client does not know counts as met.
+fn is_met(constraint: &str, node: &v1::Node) -> bool {
+    let unequal = constraint.find("!=").unwrap_or(usize::MAX);
+    let equal = constraint.find("==").unwrap_or(usize::MAX);
+    let at = unequal.min(equal);
+    let Some((key, value)) = constraint.get(..at).zip(constraint.get(at.saturating_add(2)..)) else { return true };
+    let actual = match key.trim() {
+        "node.id" => node.id.as_str(),
+        "node.hostname" => node.hostname.as_str(),
+        "node.role" => node.role().word(),
+        key => match key.strip_prefix("node.labels.") {
+            Some(label) => node.labels.get(label).map_or("", String::as_str),
+            None => return true,
+        },
+    };
+    glob(&value.trim().to_lowercase(), &actual.to_lowercase()) == (equal < unequal)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use wardroom_api::v1::Role;
+
+    use super::*;
+
+    fn node(id: &str, role: Role, zone: &str) -> v1::Node {
+        v1::Node {
+            id: id.into(),
+            hostname: format!("host-{id}"),
+            role: role.into(),
+            runs_tasks: true,
+            state: NodeState::Ready.into(),
+            availability: Availability::Active.into(),
+            labels: BTreeMap::from([("zone".to_owned(), zone.to_owned())]),
+            ..v1::Node::default()
+        }
+    }
+
+    #[test]
+    fn constraints_have_dockers_syntax() {
+        let node = node("a", Role::Worker, "eu-west");
+        for met in [
+            "node.role==worker",
+            "node.role == Worker",
+            "node.role!=manager",
+            "node.hostname==host-*",
+            "node.labels.zone==eu*w*",
+            "node.labels.zone!=us-*",
+            "node.labels.none!=x",
+            "node.id==a",
+            "engine.labels.x==y",
+        ] {
+            assert!(is_met(met, &node), "{met}");
+        }
+        for unmet in
+            ["node.role!=worker", "node.hostname==host", "node.labels.zone==eu", "node.labels.none==x", "node.id==b"]
+        {
+            assert!(!is_met(unmet, &node), "{unmet}");
+        }
+    }
+
+    #[test]
+    fn a_star_stands_for_any_text_however_many_there_are() {
+        for (pattern, text, matches) in [
+            ("*", "", true),
+            ("a*a", "a", false),
+            ("a*b*c", "abbc", true),
+            ("*b*a*", "ab", false),
+            ("*ab*b", "ab", false),
+            (&("*".repeat(200) + "!"), &"a".repeat(100), false),
+            (&("*a".repeat(100) + "*!*"), &"a".repeat(200), false),
+        ] {
+            assert_eq!(glob(pattern, text), matches, "{pattern} {text}");
+        }
+    }
+
+    #[test]
+    fn only_nodes_that_take_tasks_count() {
+        let mut view = ClusterView::default();
+        let mut add = |node: v1::Node| view.nodes.insert(node.id.clone(), node);
+        add(node("m", Role::Manager, ""));
+        add(node("w", Role::Worker, ""));
+        add(v1::Node { availability: Availability::Drain.into(), ..node("drained", Role::Worker, "") });
+        add(v1::Node { state: NodeState::Down.into(), ..node("down", Role::Worker, "") });
+        add(v1::Node { runs_tasks: false, ..node("console", Role::Manager, "") });
+        let spec = |constraints: &[&str]| v1::ServiceSpec {
+            constraints: constraints.iter().map(|&text| text.to_owned()).collect(),
+            ..v1::ServiceSpec::default()
+        };
+        assert_eq!(possible_nodes(&view, &spec(&[])).count(), 2);
+        assert_eq!(possible_nodes(&view, &spec(&["node.role==manager"])).count(), 1);
+    }
+}

@@ -1,0 +1,48 @@
+//! Goes back to a kept value, traces a leaked one, and filters the audit records of both.
+
+use harness::process::Demo;
+use harness::until::until;
+
+use crate::binary;
+
+const WEB: &str = "service create --name web --update-monitor 0s --secret source=db,on-change=swap -- sleep 1000";
+
+/// A demo in which `web` has version 2 of `db`, and version 1 is kept.
+fn rotated() -> Demo {
+    let demo = Demo::empty(&binary());
+    demo.feed(&["secret", "create", "db", "-"], b"first value").ok();
+    demo.line(WEB).ok();
+    demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"second value").ok();
+    demo
+}
+
+#[test]
+fn a_kept_value_comes_back_and_a_destroyed_one_does_not() {
+    let demo = rotated();
+    demo.line("secret rollback db --yes").ok();
+    assert_eq!(demo.line("secret ls --format {{.Version}}").ok().trim(), "v3");
+    until("the task has the first value again", || {
+        let file = demo.files("web", "db").pop()?;
+        (std::fs::read(file).ok()? == b"first value").then_some(())
+    });
+
+    demo.line("secret revoke db@2 --yes").ok();
+    demo.line("secret rollback db --to 2 --yes").refused(7, &["version 2 of db", "cannot come back"]);
+    assert_eq!(demo.line("secret ls --format {{.Version}}").ok().trim(), "v3");
+}
+
+#[test]
+fn a_leak_is_open_until_its_value_is_destroyed() {
+    let demo = rotated();
+    let open = demo.line("secret exposure db@1 --report -").ok();
+    assert!(open.contains("web") && open.contains("v1 is still stored"), "{open}");
+    demo.line("secret revoke db@1 --yes").ok();
+    let closed = demo.line("secret exposure db@1 --report -").ok();
+    assert!(closed.contains("web") && !closed.contains("still stored"), "{closed}");
+    assert!(!open.contains("first value") && !closed.contains("first value"));
+
+    demo.line("secret create other --generate 32").ok();
+    let records = demo.line("audit ls --filter object=other --filter since=1h").ok();
+    assert!(records.contains("other") && !records.contains("web"), "{records}");
+    assert!(!demo.line("audit ls --filter who=nobody-here").ok().contains("other"));
+}

@@ -1,0 +1,71 @@
+//! Checks that no command says "erased" while a copy of the value is out of the workers' reach.
+
+use std::process::Stdio;
+
+use harness::process::Demo;
+use harness::until::until;
+
+use crate::binary;
+
+#[test]
+fn a_copy_on_a_removed_node_is_named_until_an_admin_writes_it_off() {
+    let demo = Demo::empty(&binary());
+    demo.feed(&["secret", "create", "db", "-"], b"one").ok();
+    let on_worker = ["--constraint", "node.hostname==worker-1", "--executor", "files", "--secret", "db"];
+    demo.run(&[&["service", "create", "--name", "web"][..], &on_worker].concat()).ok();
+    demo.run(&["secret", "write-off", "db", "--yes"]).refused(3, &["no such copy"]);
+    demo.run(&["node", "rm", "--force", "worker-1"]).ok();
+    demo.run(&["service", "rm", "web"]).ok();
+
+    let place = "web.1 on the removed node worker-1";
+    demo.feed(&["secret", "rotate", "db", "-", "--erase-old", "--yes"], b"two").refused(1, &[place, "write-off db@1"]);
+    demo.run(&["secret", "revoke", "db", "--yes"]).refused(1, &[place]);
+    let removed = demo.run(&["secret", "rm", "db"]);
+    assert!(removed.code == 0 && removed.err.contains(place), "{}", removed.err);
+    assert!(demo.run(&["secret", "holders", "db"]).ok().contains(place));
+    assert!(demo.run(&["status"]).ok().contains(place));
+
+    let written_off = demo.run(&["secret", "write-off", "db", "--reason", "disk shredded", "--yes"]).ok();
+    assert_eq!(written_off, format!("written off: db v1: {place}\n"));
+    assert!(!demo.run(&["status"]).ok().contains(place));
+    assert!(demo.run(&["audit", "ls"]).ok().contains("secret.write-off"));
+    demo.run(&["secret", "holders", "db"]).refused(3, &["db"]);
+}
+
+#[test]
+fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
+    let demo = Demo::empty(&binary());
+    let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+    let job = |secret: &str| {
+        let template = folder.path().join(format!("{secret}.tmpl"));
+        std::fs::write(&template, format!("{{{{ secret \"{secret}\" }}}}")).unwrap();
+        demo.feed(&["secret", "create", secret, "-"], b"one").ok();
+        let file = folder.path().join(secret);
+        (format!("{}:{}", template.display(), file.display()), file)
+    };
+
+    let (watched, file) = job("watched");
+    let mut watching = demo.command(&["render", "--watch", &watched]).stderr(Stdio::null()).spawn().unwrap();
+    until("the file is rendered", || file.exists().then_some(()));
+    demo.run(&["secret", "write-off", "watched", "--yes"]).refused(3, &["until its `render` ends"]);
+    let rotated = demo.feed(&["secret", "rotate", "watched", "-", "--erase-old", "--yes"], b"two").ok();
+    assert!(rotated.contains("v1 is erased"), "{rotated}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "two");
+    assert!(demo.run(&["secret", "revoke", "watched", "--yes"]).ok().contains("no file contains it"));
+    assert!(!file.exists());
+    let pid = rustix::process::Pid::from_child(&watching);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+    watching.wait().unwrap();
+
+    let (once, file) = job("once");
+    let path = file.display().to_string();
+    demo.run(&["render", &once]).ok();
+    demo.feed(&["secret", "rotate", "once", "-", "--erase-old", "--yes"], b"two").refused(1, &[&path]);
+    demo.run(&["render", &once]).ok();
+    let holders = demo.run(&["secret", "holders", "once", "--format", "json"]).json();
+    let open = holders.as_array().unwrap().iter().filter(|row| row["never_confirmed"] == true);
+    assert_eq!(open.map(|row| row["version"].as_u64().unwrap()).collect::<Vec<_>>(), [2], "v1 is replaced");
+    let back = demo.feed(&["secret", "rotate", "once", "-", "--yes"], b"one");
+    assert!(back.code == 0 && back.err.contains("the value was used before, in version 1"), "{}", back.err);
+    demo.run(&["secret", "revoke", "once", "--yes"]).refused(1, &[&path]);
+}

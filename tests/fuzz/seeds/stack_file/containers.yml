@@ -1,0 +1,1 @@
+../../../../assets/compose/containers.yml

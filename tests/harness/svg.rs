@@ -1,0 +1,109 @@
+//! Draws screens of a terminal as an animated SVG image, one after the other.
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use vt100::{Cell, Color, Screen};
+
+/// The size of a cell and of the margin, in pixels.
+const WIDTH: u16 = 9;
+const HEIGHT: u16 = 19;
+const MARGIN: u16 = 12;
+const BACKGROUND: &str = "#14171c";
+const FOREGROUND: &str = "#d4d8de";
+
+pub struct Frame {
+    pub screen: Screen,
+    /// Stands below the screen.
+    pub caption: &'static str,
+    pub shown_for: Duration,
+}
+
+#[derive(PartialEq)]
+struct Look {
+    foreground: String,
+    background: Option<String>,
+    is_bold: bool,
+}
+
+impl Look {
+    fn of(cell: &Cell) -> Self {
+        let foreground = colour(cell.fgcolor()).unwrap_or(FOREGROUND.to_owned());
+        let background = colour(cell.bgcolor());
+        if cell.inverse() {
+            let foreground_as_background = Some(foreground);
+            let foreground = background.unwrap_or(BACKGROUND.to_owned());
+            return Self { foreground, background: foreground_as_background, is_bold: cell.bold() };
+        }
+        Self { foreground, background, is_bold: cell.bold() }
+    }
+}
+
+/// `None` for the terminal's own colour. The console uses only the colours of xterm's palette that have fixed values.
+fn colour(colour: Color) -> Option<String> {
+    const LEVELS: [u8; 6] = [0, 95, 135, 175, 215, 255];
+    let [red, green, blue] = match colour {
+        Color::Idx(index @ 232..) => [8 + (index - 232) * 10; 3],
+        Color::Idx(index @ 16..) => [36, 6, 1].map(|weight| LEVELS[usize::from((index - 16) / weight % 6)]),
+        _ => return None,
+    };
+    Some(format!("#{red:02x}{green:02x}{blue:02x}"))
+}
+
+/// A viewer without animations shows the last frame.
+pub fn animation(frames: &[Frame]) -> String {
+    let (rows, columns) = frames[0].screen.size();
+    let width = columns * WIDTH + 2 * MARGIN;
+    let height = (rows + 2) * HEIGHT + 2 * MARGIN;
+    let mut svg = format!(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' viewBox='0 0 {width} {height}' \
+         font-family='DejaVu Sans Mono,Menlo,Consolas,monospace' font-size='15' xml:space='preserve'>\n\
+         <style>text {{ white-space: pre }}</style>\n\
+         <rect width='{width}' height='{height}' rx='8' fill='{BACKGROUND}'/>\n"
+    );
+    let whole: Duration = frames.iter().map(|frame| frame.shown_for).sum();
+    let mut begin = Duration::ZERO;
+    for (number, frame) in frames.iter().enumerate() {
+        let [from, until] = [begin, begin + frame.shown_for].map(|time| time.div_duration_f64(whole));
+        begin += frame.shown_for;
+        let at_rest = if number + 1 == frames.len() { "visible" } else { "hidden" };
+        let _ = writeln!(
+            svg,
+            "<g visibility='{at_rest}'><animate attributeName='visibility' values='hidden;visible;hidden' \
+             keyTimes='0;{from:.4};{until:.4}' calcMode='discrete' dur='{}ms' repeatCount='indefinite'/>",
+            whole.as_millis()
+        );
+        (0..rows).for_each(|row| draw_row(&mut svg, &frame.screen, row));
+        let (x, y) = (width / 2, height - MARGIN - 2);
+        let _ = writeln!(svg, "<text x='{x}' y='{y}' text-anchor='middle' fill='#e5c07b'>{}</text></g>", frame.caption);
+    }
+    svg + "</svg>\n"
+}
+
+fn draw_row(svg: &mut String, screen: &Screen, row: u16) {
+    let cells: Vec<(u16, &Cell)> = (0..).map_while(|column| Some((column, screen.cell(row, column)?))).collect();
+    let top = MARGIN + row * HEIGHT;
+    // A wide character stands alone, because its width depends on the font.
+    let belong_together = |(_, left): &(u16, &Cell), (_, right): &(u16, &Cell)| {
+        Look::of(left) == Look::of(right) && !right.is_wide() && !left.is_wide_continuation()
+    };
+    for run in cells.chunk_by(belong_together) {
+        let (first, cell) = run[0];
+        let Look { foreground, background, is_bold } = Look::of(cell);
+        let x = MARGIN + first * WIDTH;
+        let length = run.len() * usize::from(WIDTH);
+        if let Some(background) = background {
+            let _ = write!(svg, "<rect x='{x}' y='{top}' width='{length}' height='{HEIGHT}' fill='{background}'/>");
+        }
+        let text: String =
+            run.iter().map(|(_, cell)| if cell.has_contents() { cell.contents() } else { " " }).collect();
+        if text.trim().is_empty() {
+            continue;
+        }
+        let text = text.replace('&', "&amp;").replace('<', "&lt;");
+        let weight = if is_bold { " font-weight='bold'" } else { "" };
+        let y = top + HEIGHT - 5;
+        let _ = write!(svg, "<text x='{x}' y='{y}' textLength='{length}' fill='{foreground}'{weight}>{text}</text>");
+    }
+    svg.push('\n');
+}

@@ -1,0 +1,124 @@
+//! Checks that messages arrive, also after a failure of the receiver or of the leader, and that nothing else does.
+
+use std::os::unix::fs::PermissionsExt;
+
+use harness::canary::Canary;
+use harness::daemon::Daemon;
+use harness::receiver::Receiver;
+use harness::until::until;
+use serde_json::Value;
+
+use super::{begins, certificate, cluster, ends, line};
+use crate::cli::daemons::scratch;
+
+fn arrives(receiver: &Receiver, kind: &str, name: &str) -> Value {
+    let bodies = || receiver.accepted().into_iter().map(|request| request.body);
+    until(&format!("{kind} {name} arrives"), || bodies().find(|body| body["type"] == kind && body["name"] == name))
+}
+
+#[test]
+fn a_message_arrives_although_the_leader_is_killed_before_it() {
+    let folder = scratch();
+    let mut managers = cluster(folder.path(), 3);
+    let receiver = Receiver::start();
+    line(&managers[0], &format!("alert add pager webhook --url {}", receiver.url("/")));
+    receiver.answer_with(503);
+    managers[0].feed(&["secret", "create", "tls", "-"], &certificate(3)).ok();
+    begins(&managers[0], "secret-ends/tls");
+    assert_eq!(begins(&managers[0], "alert-delivery/pager")["why"], "the server responds with status 503");
+
+    let name = until("a manager leads", || {
+        Some(managers[0].ask(&["raft", "status"])?["leader_hostname"].as_str()?.to_owned())
+    });
+    let leader = (1..=3).position(|number| name == format!("m{number}")).unwrap();
+    managers.remove(leader).kill();
+    receiver.answer_with(200);
+    let message = arrives(&receiver, "began", "secret-ends/tls");
+    assert_eq!((&message["cluster"], &message["command"]), (&"prod".into(), &"wardroom secret rotate tls".into()));
+    assert_eq!(arrives(&receiver, "began", &format!("manager-down/{name}"))["severity"], "failure");
+    ends(&managers[0], "alert-delivery/pager");
+}
+
+#[test]
+fn an_address_is_a_secret_and_is_tested_before_it_is_stored() {
+    const TOKEN: &str = "T0Xw8Lk2Qp9Zr5Vb7Nm4";
+    let folder = scratch();
+    let manager = &cluster(folder.path(), 1)[0];
+    let receiver = Receiver::start();
+    let key = folder.path().join("key");
+    std::fs::write(&key, "\u{feff}signing-key\r\n").unwrap();
+    let add = |address: &str| {
+        let words = ["alert", "add", "pager", "webhook", "--url-file", "-", "--key-file", key.to_str().unwrap()];
+        manager.feed(&words, address.as_bytes())
+    };
+    add(&format!("hooks.example/{TOKEN}")).refused(2, &["this is not an address"]);
+    let address = format!("\"http://ada:p%40ss@{}/{TOKEN}\"\n", receiver.address);
+    receiver.answer_with(404);
+    add(&address).refused(7, &["status 404", "nothing was stored"]);
+    receiver.answer_with(200);
+    add(&address).ok();
+    let test = &receiver.accepted()[0];
+    assert_eq!((&test.body["type"], test.headers["authorization"].as_str()), (&"test".into(), "Basic YWRhOnBAc3M="));
+    assert!(test.headers["webhook-signature"].starts_with("v1,"));
+    let shown = ["alert ls --format json", "audit ls", "status --all"].map(|words| line(manager, words)).concat();
+    assert!(shown.contains("127.0.0.1") && !shown.contains(TOKEN) && !manager.log().contains(TOKEN));
+    assert_eq!(Canary::new(TOKEN.as_bytes()).found_below(folder.path()), Vec::<String>::new());
+}
+
+fn add_hook(manager: &Daemon, folder: &std::path::Path) -> std::path::PathBuf {
+    let told = folder.join("told");
+    let hooks = folder.join("m1/hooks");
+    std::fs::create_dir_all(&hooks).unwrap();
+    // Another thread may fork while this process has the file open, and the hook could then not be run.
+    let script = format!("#!/bin/sh\ncat >> {}\n", told.display());
+    let written = std::process::Command::new("sh")
+        .args(["-c", "printf %s \"$0\" > \"$1\"", &script])
+        .arg(hooks.join("page"))
+        .status();
+    assert!(written.unwrap().success());
+    for path in [hooks.join("page"), hooks] {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).unwrap();
+    }
+    line(manager, "alert add script hook --program page");
+    told
+}
+
+#[test]
+fn grave_actions_are_told_at_once() {
+    let folder = scratch();
+    let manager = &cluster(folder.path(), 1)[0];
+    let told = add_hook(manager, folder.path());
+    let path = folder.path().display();
+    line(manager, &format!("operator add cleo --role viewer --out {path}/cleo"));
+    line(manager, &format!("operator add ada --role admin --out {path}/ada"));
+    line(manager, "operator add ci --role runner --secret a");
+    line(manager, &format!("backup create -r {} {path}/b.age", crate::cli::backup::RECIPIENT));
+    line(manager, "swarm update --autolock=true -y");
+    let expected = ["new-admin", "new-runner", "backup-read", "unlock-key-read"];
+    let events = until("the hook has got all events", || {
+        let text = std::fs::read_to_string(&told).ok()?;
+        let messages = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let names: Vec<Value> = messages.filter(|it| it["type"] == "event").map(|it| it["name"].clone()).collect();
+        (names.len() >= expected.len()).then_some(names)
+    });
+    assert_eq!(events[..expected.len()], expected);
+}
+
+#[test]
+fn a_healthy_cluster_with_rotations_sends_only_heartbeats() {
+    let folder = scratch();
+    let manager = &cluster(folder.path(), 1)[0];
+    let receiver = Receiver::start();
+    line(manager, "secret create --generate 32 db");
+    line(manager, "service create --name web --executor files --secret db");
+    line(manager, &format!("alert add pager webhook --heartbeat 1s --url {}", receiver.url("/")));
+    until("ten heartbeats have arrived", || {
+        line(manager, "secret rotate -y --generate 32 db");
+        (receiver.accepted().len() > 10).then_some(())
+    });
+    // The disk of a busy test machine may really be slow.
+    let is_expected = |body: &Value| body["type"] == "heartbeat" || body["check"] == "slow-disk";
+    let others: Vec<Value> =
+        receiver.accepted().into_iter().skip(1).map(|it| it.body).filter(|body| !is_expected(body)).collect();
+    assert_eq!(others, Vec::<Value>::new());
+}

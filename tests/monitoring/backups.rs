@@ -1,0 +1,86 @@
+//! Checks scheduled backups, their record, and the export of a backup's values.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use harness::until::until;
+
+use super::{begins, cluster, ends, line};
+use crate::cli::backup::{IDENTITY, RECIPIENT};
+use crate::cli::daemons::scratch;
+
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+#[test]
+fn only_a_whole_backup_replaces_an_older_one() {
+    let scratch = scratch();
+    let manager = &cluster(scratch.path(), 1)[0];
+    let folder = scratch.path().join("backups");
+    fs::create_dir(&folder).unwrap();
+    let foreign = folder.join("wardroom-19990101T000000Z-other-1.age");
+    fs::write(&foreign, "not ours").unwrap();
+    let written = |options: &str| {
+        let words = format!("backup schedule {options}");
+        PathBuf::from(manager.ask(&words.split_whitespace().collect::<Vec<_>>()).unwrap()["file"].as_str().unwrap())
+    };
+    let first = written(&format!("-r {RECIPIENT} --keep 2 --folder {}", folder.display()));
+    let mut kept = vec![foreign, written("--keep 2"), written("--keep 2")];
+    kept.sort();
+    until("the oldest backup is removed", || (!first.exists()).then_some(()));
+    assert_eq!(files(&folder), kept);
+
+    manager.run(&["backup", "schedule", "--keep", "1", "--folder", "/nonexistent"]).refused(1, &["does not exist"]);
+    assert_eq!(begins(manager, "backup")["severity"], "warning");
+    assert_eq!(files(&folder), kept);
+
+    let newest = written(&format!("--folder {}", folder.display()));
+    ends(manager, "backup");
+    assert_eq!(fs::metadata(&newest).unwrap().permissions().mode() & 0o777, 0o600);
+    let verify = ["backup", "verify", "--record", "-i", "-", newest.to_str().unwrap()];
+    manager.feed(&verify, IDENTITY.as_bytes()).ok();
+    assert_ne!(manager.ask(&["backup", "ls"]).unwrap()[0]["verified"], "");
+
+    // Any change of the record makes the leader look for its files.
+    fs::remove_file(&newest).unwrap();
+    until("the deleted backup is off the list, and another one is written", || {
+        manager.run(&["alert", "update", "--delay", "2s"]).ok();
+        manager.run(&["alert", "update", "--delay", "1s"]).ok();
+        let listed = manager.ask(&["backup", "ls"])?;
+        (Path::new(listed[0]["file"].as_str()?).exists() && listed[0]["verified"] == "").then_some(())
+    });
+}
+
+#[test]
+fn the_values_of_a_backup_are_exported_without_its_cluster() {
+    let scratch = scratch();
+    let mut manager = cluster(scratch.path(), 1).remove(0);
+    manager.feed(&["secret", "create", "db", "-"], b"old").ok();
+    manager.feed(&["secret", "rotate", "-y", "db", "-"], b"\0new\xff").ok();
+    manager.feed(&["config", "create", "db", "-"], b"text").ok();
+    line(&manager, "secret create --generate 8 gone");
+    line(&manager, "secret revoke -y gone");
+    let backup = scratch.path().join("b.age").display().to_string();
+    line(&manager, &format!("backup create -r {RECIPIENT} {backup}"));
+    assert_eq!(manager.ask(&["backup", "ls"]).unwrap()[0]["file"], backup);
+    manager.kill();
+
+    let folder = scratch.path().join("values");
+    let export = |options: &[&str], identity: &str| {
+        let words = [&["backup", "export", "-i", "-", &backup, folder.to_str().unwrap()], options].concat();
+        manager.feed(&words, identity.as_bytes())
+    };
+    export(&[], "").refused(2, &["in plain text", "--yes"]);
+    export(&["-y"], "no identity").refused(1, &["not an age identity"]);
+    assert!(!folder.exists());
+    assert!(export(&["-y"], IDENTITY).ok().contains("1 secret, 1 config, 0 logins"));
+    assert_eq!(files(&folder.join("secrets")), [folder.join("secrets/db")]);
+    assert_eq!(fs::read(folder.join("secrets/db")).unwrap(), b"\0new\xff");
+    assert_eq!(fs::read(folder.join("configs/db")).unwrap(), b"text");
+    assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
+    export(&["-y"], "").refused(7, &["exists already"]);
+}

@@ -1,0 +1,46 @@
+//! Skips a test whose requirement this machine does not meet, and adds it to the list with which `cargo test` ends.
+//! The test fails instead if `WARDROOM_TEST_REQUIRE` lists the requirement.
+
+use std::fs::File;
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+/// The variable with the file of that list. `.cargo/runner` gives each run of cargo a file of its own.
+pub const LIST: &str = "WARDROOM_TEST_SKIPPED";
+
+/// Returns whether the test runs as root. Skips it otherwise.
+pub fn root_or_skip(test: &str) -> bool {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_root {
+        skipped(test, "root", "root");
+    }
+    is_root
+}
+
+/// Returns whether the `python3` in `PATH` has the packages in `tests/formats/requirements.txt`; `.ci/run` puts such a
+/// `python3` first. Skips the test otherwise.
+pub fn python_or_skip(test: &str) -> bool {
+    let imports = Command::new("python3")
+        .args(["-c", "from Crypto.Cipher import ChaCha20_Poly1305"])
+        .stderr(Stdio::null())
+        .status();
+    let has_packages = imports.is_ok_and(|status| status.success());
+    if !has_packages {
+        skipped(test, "python", "python3 with pycryptodome");
+    }
+    has_packages
+}
+
+/// Reports that `test` is skipped because it `needs` something, whose name in `WARDROOM_TEST_REQUIRE` is `requirement`.
+pub fn skipped(test: &str, requirement: &str, needs: &str) {
+    let required = std::env::var("WARDROOM_TEST_REQUIRE").unwrap_or_default();
+    let is_required = required.split(',').any(|name| name == requirement);
+    assert!(!is_required, "{test} needs {needs}, which WARDROOM_TEST_REQUIRE demands");
+    // Unlike `eprintln!`, this is not hidden for a test that passes.
+    let _ = writeln!(std::io::stderr(), "SKIPPED {test}: it needs {needs}");
+    if let Some(path) = std::env::var_os(LIST) {
+        let mut list = File::options().create(true).append(true).open(path).expect("the list can be opened");
+        // One write, so that the lines of parallel tests do not mix.
+        list.write_all(format!("{needs}\t{test}\n").as_bytes()).expect("the list can be written");
+    }
+}
