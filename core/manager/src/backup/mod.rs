@@ -83,7 +83,7 @@ pub enum BackupError {
     WantsPassphrase,
     #[error("the backup is encrypted for a recipient; give its identity (AGE-SECRET-KEY-1...)")]
     WantsIdentity,
-    #[error("the key does not open this backup; give the key that it was made for")]
+    #[error("this passphrase or identity does not open the backup; give the one that it was made for")]
     WrongKey,
     #[error("the backup was not made by wardroom, because decrypting it needs too much work")]
     TooMuchWork,
