@@ -441,7 +441,8 @@ impl Model {
             || matches!(&self.overlay, Some(Overlay::Shown(shown)) if shown.until_ms().is_some());
         let fades = self.messages.back().map(|message| message.at_ms.saturating_add(MESSAGE_SHOWN_MS));
         let lagging = self.lagging.as_ref().map(|lagging| lagging.until_ms);
-        let soon = [fades.filter(|at| *at > now_ms), lagging, counts.then_some(second), self.next_coach_key_ms()];
+        let run = self.operation.as_ref().and_then(|page| page.run_at_ms);
+        let soon = [fades.filter(|at| *at > now_ms), lagging, run, counts.then_some(second), self.next_coach_key_ms()];
         soon.into_iter().flatten().min().map_or(Some(minute), |soon| Some(soon.min(minute)))
     }
 }

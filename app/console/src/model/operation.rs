@@ -49,6 +49,8 @@ pub struct OperationPage {
     pub confirmation: LineInput,
     /// When a letter was last typed that no field took, if no other key has followed.
     pub stray_letter_ms: Option<i64>,
+    /// When the change runs, unless another letter shows that its key was the first of a word.
+    pub run_at_ms: Option<i64>,
     pub note: Option<(Level, String)>,
     /// Whether the last key was an `esc` that would have discarded typed input.
     pub was_asked_to_leave: bool,
@@ -103,6 +105,7 @@ impl OperationPage {
             confirmation: LineInput::default(),
             note: None,
             stray_letter_ms: None,
+            run_at_ms: None,
             was_asked_to_leave: false,
             top: 0,
             last_top: 0,
@@ -143,6 +146,13 @@ impl OperationPage {
     /// What is known about this path.
     pub fn found_at(&self, path: &str) -> Option<&PathFacts> {
         self.path.as_ref().filter(|lookup| lookup.typed == path)?.found.as_ref()
+    }
+
+    /// If a field names a file to create that exists: the place of that field, and what to tell the user.
+    pub fn taken_path(&self) -> Option<(usize, String)> {
+        let is_taken = |path: &str| self.found_at(path).is_some_and(|found| found.file.is_ok());
+        let (place, path) = self.page.form.new_paths().find(|(_, path)| is_taken(path))?;
+        Some((place, format!("{path} exists already; name a new file")))
     }
 
     /// Returns the name that still has to be typed, if the focus is on its field.

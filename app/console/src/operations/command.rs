@@ -176,9 +176,18 @@ pub fn operation(words: &[String], view: &ClusterView) -> Result<Operation, Oper
         operation = operation.value(ValueFrom::Typed);
     }
     Ok(match (path.last(), words.last()) {
+        (Some(&"rm"), Some(name)) if removes_last_receiver(&command, view) => {
+            operation.confirm_name(name).warning("no other receiver is left: nobody will be told of a problem")
+        }
         (Some(&"rm"), Some(name)) => operation.confirm_name(name).warning("this cannot be undone"),
         _ => operation,
     })
+}
+
+fn removes_last_receiver(command: &Noun, view: &ClusterView) -> bool {
+    let Noun::Alert(Alert::Rm { names }) = command else { return false };
+    let receivers = view.monitoring.as_ref().map_or(&[][..], |monitoring| &monitoring.receivers);
+    !receivers.is_empty() && receivers.iter().all(|receiver| names.contains(&receiver.name))
 }
 
 fn is_runner(view: &ClusterView, reference: &str) -> bool {
@@ -211,6 +220,7 @@ fn result(command: &Noun) -> Option<String> {
             format!("deployed stack {}; its state shows when every task runs", it.name)
         }
         Noun::Stack(arguments::Stack::Rm { names }) => format!("removed stack {}", names.join(", ")),
+        Noun::Alert(Alert::Rm { names }) => format!("removed receiver {}", names.join(", ")),
         Noun::Team(Team::Create { name, .. }) => format!("created team {name}; a adds a member"),
         Noun::Team(Team::Update(it)) => format!("changed team {}", it.name),
         Noun::Team(Team::Rm { names }) => format!("removed team {}", names.join(", ")),
@@ -247,13 +257,14 @@ fn what_happens(command: &Noun) -> Option<&'static str> {
         Noun::Operator(Operator::Add(_)) => "writes a key and its certificate into a new file, for you to hand over",
         Noun::Source(arguments::Sources::Add(_)) => "a manager tests the login, and stores it only if it works",
         Noun::Secret(arguments::Secret::Exposure(_)) => "writes the report into a new file; it contains no value",
-        Noun::Backup(Backup::Verify(_)) => "decrypts the whole file in memory, checks it, and counts what it contains",
+        Noun::Backup(Backup::Verify(_)) => "decrypts the whole file and every secret in it, in memory only",
         Noun::Backup(Backup::Export(_)) => {
             "writes EVERY value in plain text; no audit or revocation reaches those files"
         }
         Noun::Backup(Backup::Schedule(it)) if it.off => "the leader writes no more backups; the files stay",
         Noun::Backup(Backup::Schedule(_)) => "the leader writes a backup now, and then one at each interval",
         Noun::Alert(Alert::Add(_)) => "the leader sends a test message, and stores the receiver only if it arrives",
+        Noun::Alert(Alert::Rm { .. }) => "sends it no more messages, and destroys its address",
         Noun::Alert(Alert::Mute(_)) => "hides it from the overview, the metrics and the alerts until then",
         Noun::Stack(arguments::Stack::Rm { .. }) => "ends its services, and destroys its secrets and configs",
         _ => return None,

@@ -45,6 +45,8 @@ pub struct Page {
     /// Without one, the title says what the command does.
     title: Option<String>,
     value: Option<FieldRef<Hidden>>,
+    /// Whether the hidden input is the likely cause when the command fails, so that it has to be typed again.
+    pub suspects_value: bool,
     passphrase: Option<PassphraseFields>,
     /// For a page that edits an object: the command lines of the form as it was opened.
     unchanged: Option<Vec<Vec<String>>>,
@@ -69,6 +71,7 @@ impl Page {
             console_change: None,
             title: None,
             value: None,
+            suspects_value: false,
             passphrase: None,
             unchanged: None,
             objects: objects.len(),
@@ -108,6 +111,11 @@ impl Page {
     /// Names the field for the value of a secret, if the form has one.
     pub fn with_value(self, value: Option<FieldRef<Hidden>>) -> Self {
         Self { value, ..self }
+    }
+
+    /// The same for a passphrase or an address that only the command can check.
+    pub fn with_unchecked_value(self, value: FieldRef<Hidden>) -> Self {
+        Self { value: Some(value), suspects_value: true, ..self }
     }
 
     pub fn with_passphrase(self, fields: PassphraseFields) -> Self {

@@ -6,14 +6,16 @@ use wardroom_view::plan_text::PlanLine;
 
 use super::Canvas;
 use crate::effect::PathFacts;
+use crate::keymap::{self, Action};
 use crate::model::size::WIDE;
 use crate::model::{Model, OperationPage};
 use crate::operations::ConsoleChange;
-use crate::operations::form::{Field, Input};
+use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong, toned, warning, wrap};
 
 const TITLE: &str = "What will happen";
+const TYPE_A_NAME: &str = "; or type a name   ";
 /// The widest column for the subject of a step.
 const SUBJECT: usize = 26;
 /// The most options that are shown behind the chosen one.
@@ -124,8 +126,22 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPa
     }
     if let Some((level, text)) = &page.note {
         y = canvas.paragraph(below(area, y - area.y), text, level.tone()).y;
+    } else if let Some(offer) = offer_to_run(model, page).filter(|_| y < area.bottom()) {
+        canvas.text((area.x + 1, y), width, offer);
+        canvas.select(Rect { y, height: 1, ..area });
+        y += 1;
     }
     y
+}
+
+/// The row that has the focus after the last field, so that the user sees where it has gone.
+fn offer_to_run(model: &Model, page: &OperationPage) -> Option<Text> {
+    let form = &page.page.form;
+    if form.fields.is_empty() || form.focus < form.visible().len() {
+        return None;
+    }
+    let (pressed, _, label) = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::Run)?;
+    Some(key(pressed.name()) + strong(format!(" {label}")))
 }
 
 /// The text beside a field: what it contains, without showing a value, or else how to fill it.
@@ -138,6 +154,9 @@ fn hint(model: &Model, page: &OperationPage, field: &Field) -> Text {
         _ => None,
     };
     match found {
+        Some(PathFacts { file: Ok(_), .. }) if field.path == Some(PathUse::New) => {
+            bad(sign::BAD) + plain(" exists already")
+        }
         Some(PathFacts { file: Ok(description), .. }) => good(sign::GOOD) + plain(format!(" {description}")),
         Some(PathFacts { names, .. }) if !names.is_empty() => key("tab") + dim(format!(" {}", names.join("  "))),
         // Beside what the user has typed, an example would look like a part of it.
@@ -160,6 +179,9 @@ fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field,
         Input::Hidden(_) => {
             canvas.text((x, y), width, hint);
         }
+        Input::Choice { .. } if field.search.has_failed() => {
+            canvas.text((x, y), width, warning(field.search.shown()) + dim("  no such option"));
+        }
         Input::Choice { options, chosen } => {
             let option = |(at, text): (usize, &String)| {
                 if at == *chosen {
@@ -178,8 +200,10 @@ fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field,
             let place = format!("  {} of {}", chosen + 1, options.len());
             let others = options.iter().skip(chosen + 1).filter(|it| it.to_lowercase().contains(field.search.text()));
             let others: Vec<&str> = others.take(OTHER_OPTIONS).map(String::as_str).collect();
-            let help = if focused { format!("; or type a name   {}", others.join(", ")) } else { String::new() };
-            canvas.text((x, y), width, key("< ") + plain(text) + key(" >") + dim(place) + dim(help));
+            let shown = key("< ") + plain(text) + key(" >") + dim(place);
+            let has_room = shown.width() + TYPE_A_NAME.len() <= usize::from(width);
+            let help = if focused && has_room { format!("{TYPE_A_NAME}{}", others.join(", ")) } else { String::new() };
+            canvas.text((x, y), width, shown + dim(help));
         }
     }
 }
@@ -203,6 +227,9 @@ fn what_happens(page: &OperationPage, width: usize) -> (Text, Vec<Text>) {
         let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
         let again = edited.then(|| key("e") + dim(" opens the text again"));
         return (Text::default(), lines.chain(again).collect());
+    }
+    if let Some((_, mistake)) = page.taken_path().filter(|_| page.sent.is_none()) {
+        return (Text::default(), marked(&bad(sign::BAD), &mistake, width));
     }
     if let Some(problem) = page.page.passphrase_problem().filter(|_| page.sent.is_none()) {
         return (Text::default(), marked(&warning(sign::WAITING), &problem, width));

@@ -95,6 +95,10 @@ impl Play {
     fn press(&mut self, key: Key) {
         self.now_ms += KEY_MS;
         self.send(Msg::Key(key));
+        if let Some(at_ms) = self.model.operation.as_ref().and_then(|page| page.run_at_ms) {
+            self.now_ms = at_ms;
+            self.send(Msg::Tick);
+        }
         self.plan();
     }
 

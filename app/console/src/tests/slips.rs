@@ -95,6 +95,59 @@ fn a_value_that_is_typed_on_the_choice_above_its_field_goes_into_that_field() {
 }
 
 #[test]
+fn a_value_that_begins_with_y_runs_nothing_and_is_not_taken_in_part() {
+    for mut play in [play(""), with_given("db_password")] {
+        play.keys(":db_password<enter>r");
+        play.now_ms += 1_000;
+        play.burst("yellow");
+        play.now_ms += 1_000;
+        play.send(Msg::Tick);
+        play.shows("nothing was typed");
+        play.hides("hidden)");
+        assert_eq!(play.changes(), 0);
+    }
+}
+
+#[test]
+fn a_y_on_the_choice_of_a_value_runs_after_a_moment_or_at_the_next_key_that_is_no_letter() {
+    for next in [Msg::Tick, Msg::Key(Key::script("<esc>")[0])] {
+        let mut play = play(":db_password<enter>r");
+        play.now_ms += 1_000;
+        assert_eq!(play.burst("y").changes(), 0);
+        if matches!(next, Msg::Tick) {
+            play.now_ms = play.model.operation.as_ref().unwrap().run_at_ms.unwrap();
+            assert!(play.model.next_change_ms(play.model.now_ms) <= Some(play.now_ms));
+        }
+        assert_eq!(play.send(next).changes(), 1);
+    }
+}
+
+#[test]
+fn enter_leaves_the_fields_only_when_the_change_can_be_run() {
+    let mut play = play("4n<enter>db_password<enter>2<enter>");
+    assert_eq!(shell(&play), "wardroom secret create db_password2 --generate 32");
+    assert_eq!(play.keys("y").changes(), 1);
+}
+
+#[test]
+fn a_rotation_keeps_the_length_of_a_generated_value() {
+    let mut play = play("");
+    let secret = play.model.cluster.secrets.get_mut("s-db_password").unwrap();
+    secret.versions.iter_mut().for_each(|version| version.size = 40);
+    play.recount();
+    assert!(shell(play.keys(":db_password<enter>r")).contains("--generate 40"));
+}
+
+#[test]
+fn the_address_of_a_receiver_is_checked_while_it_is_typed() {
+    let mut play = play(":alerts<enter>nops<enter>c4n4ry<enter>");
+    play.shows("Address: it begins with https://");
+    assert_no_canary(&mut play);
+    play.keys("<ctrl-u>https://c4n4ry<enter>y");
+    assert_eq!(play.changes(), 1);
+}
+
+#[test]
 fn a_typed_name_chooses_its_service_and_an_unknown_one_grants_nothing() {
     let mut play = with_given("db_password");
     play.keys(":db_password<enter>agateway<enter>y");

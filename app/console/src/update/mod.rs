@@ -103,6 +103,7 @@ fn dispatch(model: &mut Model, msg: Msg) {
 /// Updates ages, countdowns and waits.
 fn tick(model: &mut Model) {
     catch_up::accept_older_view(model);
+    operation::letters::tick(model);
     reveal::tick(model);
     lock::tick(model);
     secret_pages::tick(model);

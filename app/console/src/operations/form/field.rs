@@ -2,6 +2,8 @@
 
 use std::slice;
 
+use zeroize::Zeroizing;
+
 use super::search::Search;
 use super::{Form, FormError};
 use crate::input::{LineInput, SecretInput};
@@ -39,7 +41,7 @@ pub struct Field {
     /// The letters that were typed into a choice.
     pub search: Search,
     pub(super) is_required: bool,
-    /// Says what is wrong with a text that is not empty.
+    /// Says what is wrong with a text that is not empty. That of a hidden field must not repeat the text.
     pub(super) rule: Option<Rule>,
     /// Whether the user has changed the text since the field got the focus.
     pub(super) touched: bool,
@@ -75,12 +77,22 @@ impl Field {
 
     /// Refuses a text that is missing or wrong.
     pub(super) fn check(&self) -> Result<(), FormError> {
-        let label = self.label;
         if self.search.has_failed() {
-            return Err(FormError::NoSuchOption { label });
+            return Err(FormError::NoSuchOption { label: self.label });
         }
-        let Input::Line(line) = &self.input else { return Ok(()) };
-        match line.text().trim() {
+        match &self.input {
+            Input::Line(line) => self.check_text(line.text()),
+            Input::Hidden(secret) if self.is_required || self.rule.is_some() => {
+                let bytes = Zeroizing::new(secret.copy(false));
+                self.check_text(std::str::from_utf8(&bytes).unwrap_or("?"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_text(&self, text: &str) -> Result<(), FormError> {
+        let label = self.label;
+        match text.trim() {
             "" if self.is_required => Err(FormError::Missing { label }),
             "" => Ok(()),
             text if self.has_words && shlex::split(text).is_none() => Err(FormError::OpenQuote { label }),

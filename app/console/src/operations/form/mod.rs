@@ -78,6 +78,23 @@ impl Form {
         is_empty_value && self.decides_on_value(visible[self.focus])
     }
 
+    /// Whether the focus is on a choice of where a value comes from.
+    pub fn chooses_value(&self) -> bool {
+        self.focused().is_some_and(|at| self.decides_on_value(at))
+    }
+
+    pub fn takes_digits(&self) -> bool {
+        self.focused().is_some_and(|at| matches!(self.fields[at].input, Input::Number(_)))
+    }
+
+    /// The files that the change would create, each with the place of its field.
+    pub fn new_paths(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.visible().into_iter().enumerate().filter_map(|(place, at)| match &self.fields[at] {
+            Field { input: Input::Line(line), path: Some(PathUse::New), .. } => Some((place, line.text().trim())),
+            _ => None,
+        })
+    }
+
     /// Whether this choice shows or hides a hidden field. Letters never search it, because they may be the value.
     fn decides_on_value(&self, choice: usize) -> bool {
         let depends = |field: &Field| match &field.visibility {
@@ -209,8 +226,10 @@ impl Form {
         };
     }
 
-    /// Moves the focus to the next field that has to be filled in, or else past the last one. It stays on a mistake.
-    pub fn go_on(&mut self) {
+    /// Moves the focus to the next field that has to be filled in. Without one it goes past the last field if it
+    /// `may_leave` them, and otherwise to the first mistake. It stays on a mistake.
+    pub fn go_on(&mut self, may_leave: bool) {
+        let before = self.focus;
         let checked = self.focused().map(|at| self.fields[at].check());
         if matches!(checked, Some(Err(error)) if !matches!(error, FormError::Missing { .. })) {
             return;
@@ -225,6 +244,9 @@ impl Form {
             if self.focused().is_some_and(|at| is_missing(&self.fields[at])) {
                 return;
             }
+        }
+        if !may_leave {
+            self.focus = self.visible().iter().position(|at| self.fields[*at].check().is_err()).unwrap_or(before);
         }
     }
 

@@ -72,7 +72,7 @@ pub fn backup(model: &Model, backup: &BackupRecord) -> Details {
         ("file", plain(backups::place(backup))),
         ("made", when(model, backup.at_ms) + plain(format!(", by {}", monitoring::backups::by(model, backup)))),
         ("size", plain(format::size(backup.bytes))),
-        ("lacks", plain(format!("{changes} since then"))),
+        ("lacks", plain(format!("{changes} since then, with those of tasks and nodes"))),
         ("verified", monitoring::backups::verified(model, backup) + dim(unverified)),
         ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),
     ];

@@ -52,7 +52,7 @@ pub fn keeps_page(page: &mut OperationPage, output: &CommandOutput) -> bool {
     if !output.is_success {
         page.note = Some((Level::Bad, output.error()));
         page.printed = printed(output);
-        if ["passphrase", "does not open"].iter().any(|words| output.error().contains(words)) {
+        if page.page.suspects_value {
             page.page.form.ask_again();
         }
     }

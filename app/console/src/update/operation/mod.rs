@@ -3,6 +3,7 @@
 pub mod command;
 pub mod edit;
 pub mod grants;
+pub mod letters;
 pub mod paths;
 mod value;
 
@@ -30,9 +31,6 @@ use value::{typed_value_warnings, warn_about_value};
 /// How long a plan must be on the screen before it can be run, so that a key that was meant for the previous page does
 /// not run it.
 const GUARD_MS: i64 = 300;
-
-/// A letter that follows one that no field took within this time is the same word, and not a key of the page.
-const SAME_WORD_MS: i64 = 1_500;
 
 /// Opens the page of an operation for the selected or marked rows.
 pub fn open_selected(model: &mut Model, id: OperationId) {
@@ -123,6 +121,9 @@ fn refresh(model: &mut Model) {
 }
 
 pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
+    if letters::continues_word(model, key) {
+        return letters::refuse_stray(model);
+    }
     let Some(page) = &mut model.operation else { return };
     let names = page.name_to_confirm().is_some();
     let action =
@@ -138,20 +139,13 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
         return;
     }
     page.note = None;
-    let stray_ms = page.stray_letter_ms.take();
-    if key.typed().is_some() && stray_ms.is_some_and(|at_ms| model.now_ms.saturating_sub(at_ms) < SAME_WORD_MS) {
-        return refuse_stray_letter(model);
-    }
     match action {
-        Some(Action::Run) => return run(model),
+        Some(Action::Run) => return letters::run_unless_word(model, key),
         Some(Action::Edit) => return edit::again(model),
         Some(Action::Copy) => return copy(model),
         Some(Action::Accept) if names => return run(model),
         Some(Action::Next) if key.code == Code::Tab && paths::complete(page) => {}
-        Some(Action::Accept) => match paths::mistake(page) {
-            Some(mistake) => page.note = Some((Level::Warn, mistake)),
-            None => page.page.form.go_on(),
-        },
+        Some(Action::Accept) => go_on(page),
         Some(Action::Next) => page.page.form.step(true),
         Some(Action::Previous) => page.page.form.step(false),
         Some(Action::PageDown) => page.top = (page.top + 5).min(page.last_top),
@@ -163,19 +157,23 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
             if let Err(error) = page.page.form.key(key) {
                 page.note = Some((Level::Warn, error.to_string()));
             } else if key.typed().is_some_and(char::is_alphabetic) && !page.takes_text() {
-                return refuse_stray_letter(model);
+                return letters::refuse_stray(model);
             }
         }
     }
     refresh(model);
 }
 
-/// Keeps the `y` of a word that is typed outside a text field from running the change.
-fn refuse_stray_letter(model: &mut Model) {
-    if let Some(page) = &mut model.operation {
-        page.stray_letter_ms = Some(model.now_ms);
+/// Moves the focus to what has to be typed next. It leaves the fields only if the change can be run.
+fn go_on(page: &mut OperationPage) {
+    if let Some(mistake) = paths::mistake(page) {
+        page.note = Some((Level::Warn, mistake));
+        return;
     }
-    refuse(model, "letters go nowhere here; tab leads to the next field");
+    // The plan of a command is made again after the fields are left.
+    let is_blocked = !page.runs_command() && page.plan.as_ref().is_some_and(|plan| !plan.runnable);
+    let may_leave = page.operation.is_ok() && !is_blocked;
+    page.page.form.go_on(may_leave);
 }
 
 /// Copies the equivalent command lines.
@@ -200,6 +198,7 @@ fn leave(model: &mut Model) {
 
 pub fn paste(model: &mut Model, text: &str) {
     let Some(page) = &mut model.operation else { return };
+    page.run_at_ms = None;
     let refusal = if page.name_to_confirm().is_some() {
         Some("type the name: a paste does not confirm".to_owned())
     } else {
@@ -223,7 +222,10 @@ fn refusal(model: &Model, page: &OperationPage) -> Option<String> {
         None => Some("the plan has not arrived yet: read it first".to_owned()),
         Some(plan) if !plan.runnable => Some("this cannot be done now, see the reason below".to_owned()),
         Some(_) => match (&operation.confirm_name, &operation.value) {
-            (Some(name), _) if page.confirmation.text().trim() != name => Some(format!("type {name}, and press enter")),
+            (Some(name), _) if page.confirmation.text().is_empty() => Some(format!("type {name}, and press enter")),
+            (Some(name), _) if page.confirmation.text().trim() != name => {
+                Some(format!("that is not the name: type {name}, and press enter"))
+            }
             (_, Some(ValueFrom::Typed)) if page.page.typed_value().is_none_or(SecretInput::is_empty) => {
                 Some("type or paste the value first; tab leads to its field".to_owned())
             }
@@ -245,6 +247,12 @@ fn run(model: &mut Model) {
         return paths::look(model);
     }
     let Some(page) = &model.operation else { return };
+    if let Some((place, mistake)) = page.taken_path() {
+        if let Some(page) = &mut model.operation {
+            page.page.form.focus = place;
+        }
+        return refuse(model, mistake);
+    }
     if let Some(text) = refusal(model, page) {
         // If the name has not been typed yet, move the focus to its field.
         let at_end = page.page.form.visible().len();

@@ -64,7 +64,7 @@ pub fn mistake(page: &OperationPage) -> Option<String> {
     let typed = page.page.form.focused_path()?;
     match (page.page.form.focused_path_use()?, &page.found_at(typed)?.file) {
         (PathUse::Existing, Err(error)) => Some(error.to_string()),
-        (PathUse::New, Ok(_)) => Some(format!("{typed} exists already; name a new file")),
+        (PathUse::New, Ok(_)) => page.taken_path().map(|(_, mistake)| mistake),
         _ => None,
     }
 }

@@ -11,6 +11,15 @@ use crate::operations::form::{Form, choice, hidden, line, path, proposal};
 use crate::operations::page::{option, words};
 use crate::operations::{Page, PageError, Selected};
 
+/// The managers check the address in full.
+fn is_web_address(text: &str) -> Result<(), String> {
+    let rest = text.split_once("://").filter(|(scheme, _)| ["https", "http"].contains(&&*scheme.to_lowercase()));
+    match rest {
+        Some((_, rest)) if !rest.is_empty() && !rest.contains(char::is_whitespace) => Ok(()),
+        _ => Err("it begins with https:// or http://, and has no blanks; ctrl-u erases it".to_owned()),
+    }
+}
+
 /// `known` gets a new address.
 pub fn add_page(known: Option<&Receiver>) -> Page {
     let mut form = Form::default();
@@ -22,7 +31,7 @@ pub fn add_page(known: Option<&Receiver>) -> Page {
         (ReceiverKind::Hook, "hook"),
     ];
     let kind = form.add(choice("Kind", kinds).choose(&known.map_or(ReceiverKind::Slack, Receiver::kind)));
-    let address = hidden("Address").hint("https://...; stored as a secret");
+    let address = hidden("Address").required().checked(is_web_address).hint("https://...; stored as a secret");
     let address = form.add(address.only_without(&kind, &ReceiverKind::Hook));
     let program = line("Program", "").required().hint("its name in the managers' hooks folder");
     let program = form.add(program.only_with(&kind, &ReceiverKind::Hook));
@@ -42,15 +51,18 @@ pub fn add_page(known: Option<&Receiver>) -> Page {
         line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
         line
     });
-    page.titled(if replaces { "New address of a receiver" } else { "New receiver of alerts" }).with_value(Some(address))
+    page.titled(if replaces { "New address of a receiver" } else { "New receiver of alerts" })
+        .with_unchecked_value(address)
 }
 
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
-    Ok(Page::of_line(match (selected.receiver, selected.forwarder) {
-        (Some(receiver), _) => words(["alert", "rm", &receiver.name]),
-        (None, Some(forwarder)) => words(["alert", "update", "--forwarder-gone", &forwarder.name]),
-        (None, None) => return Err(PageError::NoReceiverSelected),
-    }))
+    match (selected.receiver, selected.forwarder) {
+        (Some(Receiver { name, .. }), _) => {
+            Ok(Page::of_line(words(["alert", "rm", name])).titled(format!("Remove receiver {name}")))
+        }
+        (None, Some(forwarder)) => Ok(Page::of_line(words(["alert", "update", "--forwarder-gone", &forwarder.name]))),
+        (None, None) => Err(PageError::NoReceiverSelected),
+    }
 }
 
 /// For a finding that is muted already, the page ends that.
