@@ -94,7 +94,7 @@ fn a_worker_that_holds_a_value_leaves_no_core_file() {
     let folder = machines.folder.path().to_owned();
     for name in ["w1", "m1"] {
         let daemon = machines.named_mut(name);
-        let pid = daemon.pid();
+        let pid = daemon.pid_to_kill();
         if name == "w1" {
             let scan = scan(pid, &Canary::new(VALUE)).unwrap();
             assert!(!scan.hits.is_empty(), "the worker holds the value");

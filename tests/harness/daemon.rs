@@ -113,6 +113,12 @@ impl Daemon {
         std::fs::read_to_string(self.log_file()).unwrap_or_default()
     }
 
+    /// The pid for a signal that leaves the process no time to remove its folders.
+    pub fn pid_to_kill(&mut self) -> u32 {
+        self.killed.note(self.pid());
+        self.pid()
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.as_ref().map(Child::id).expect("the daemon runs")
     }
