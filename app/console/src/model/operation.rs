@@ -155,6 +155,12 @@ impl OperationPage {
         Some((place, format!("{path} exists already; name a new file")))
     }
 
+    /// Whether the change needs a typed value, and has none yet.
+    pub fn lacks_value(&self) -> bool {
+        let is_typed = self.operation.as_ref().is_ok_and(|operation| operation.value == Some(ValueFrom::Typed));
+        is_typed && self.page.typed_value().is_none_or(SecretInput::is_empty)
+    }
+
     /// Returns the name that still has to be typed, if the focus is on its field.
     pub fn name_to_confirm(&self) -> Option<&str> {
         let at_end = self.page.form.focus >= self.page.form.visible().len();

@@ -152,7 +152,13 @@ pub fn operation(words: &[String], view: &ClusterView) -> Result<Operation, Oper
     let creates = Created::by(&command);
     let tracked = TrackedChange::Command(StartedCommand { line: words.join(" "), changes, prints, creates });
     let title = title_of(&path.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
-    let mut operation = Operation::new(title, "run it", Call::Command(job), tracked);
+    let verb = match &command {
+        Noun::Alert(Alert::Add(_)) => "test it, and store it",
+        Noun::Backup(Backup::Verify(_)) => "verify it",
+        _ if path.last() == Some(&"rm") => "remove it",
+        _ => "run it",
+    };
+    let mut operation = Operation::new(title, verb, Call::Command(job), tracked);
     if !has_plan {
         let mut steps =
             vec![step(PlanAction::Create, path.join(" "), what_happens(&command).unwrap_or(title).to_owned())];

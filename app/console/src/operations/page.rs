@@ -26,6 +26,9 @@ pub enum ConsoleChange {
     FindLeak,
 }
 
+/// The managers refuse a passphrase with fewer characters.
+const PASSPHRASE_MIN: usize = 12;
+
 /// A new passphrase, which is typed twice.
 #[derive(Clone, Copy, Debug)]
 pub struct PassphraseFields {
@@ -113,7 +116,7 @@ impl Page {
         Self { value, ..self }
     }
 
-    /// The same for a passphrase or an address that only the command can check.
+    /// The same for a passphrase that only the command can check.
     pub fn with_unchecked_value(self, value: FieldRef<Hidden>) -> Self {
         Self { value: Some(value), suspects_value: true, ..self }
     }
@@ -138,15 +141,30 @@ impl Page {
 
     /// What is wrong with the new passphrase, if the form asks for one.
     pub fn passphrase_problem(&self) -> Option<String> {
-        let fields = self.passphrase()?;
-        let first = fields.first.secret(&self.form);
-        let repeated = fields.repeated.secret(&self.form);
-        match () {
-            () if first.is_empty() => Some("type a passphrase, or choose recipients".to_owned()),
-            () if repeated.is_empty() => Some("type the passphrase once more".to_owned()),
-            () if !first.same_as(repeated) => Some("the two passphrases are not the same".to_owned()),
-            () => check_new_passphrase(&Zeroizing::new(first.copy(false))).err().map(|report| report.message),
+        self.wrong_passphrase_field().map(|(_, problem)| problem)
+    }
+
+    /// The first field of the new passphrase that has to be corrected, and why.
+    pub fn wrong_passphrase_field(&self) -> Option<(FieldRef<Hidden>, String)> {
+        let PassphraseFields { first, repeated } = self.passphrase()?;
+        let typed = Zeroizing::new(first.secret(&self.form).copy(false));
+        if let Err(report) = check_new_passphrase(&typed) {
+            return Some((first, report.message));
         }
+        if std::str::from_utf8(&typed).map_or(0, |text| text.chars().count()) < PASSPHRASE_MIN {
+            return Some((first, format!("type a passphrase of at least {PASSPHRASE_MIN} characters")));
+        }
+        let problem = match repeated.secret(&self.form) {
+            again if again.is_empty() => "type the passphrase once more",
+            again if again.same_as(first.secret(&self.form)) => return None,
+            _ => "the two passphrases are not the same",
+        };
+        Some((repeated, problem.to_owned()))
+    }
+
+    /// The field for the value of a secret, if it is shown.
+    pub fn value_field(&self) -> Option<FieldRef<Hidden>> {
+        self.value.filter(|field| field.is_visible(&self.form))
     }
 
     /// The title while the command line is not valid yet.

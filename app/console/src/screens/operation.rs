@@ -179,8 +179,9 @@ fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field,
         Input::Hidden(_) => {
             canvas.text((x, y), width, hint);
         }
-        Input::Choice { .. } if field.search.has_failed() => {
-            canvas.text((x, y), width, warning(field.search.shown()) + dim("  no such option"));
+        Input::Choice { options, .. } if field.search.has_failed() => {
+            let some: Vec<&str> = options.iter().take(OTHER_OPTIONS).map(String::as_str).collect();
+            canvas.text((x, y), width, warning("no such option") + dim(format!("   {}", some.join(", "))));
         }
         Input::Choice { options, chosen } => {
             let option = |(at, text): (usize, &String)| {

@@ -321,6 +321,22 @@ fn a_backup_needs_its_passphrase_twice() {
 }
 
 #[test]
+fn enter_stays_on_a_passphrase_until_it_is_long_enough_and_repeated() {
+    let mut play = play("1{back up}<enter><enter>short<enter>");
+    play.shows("at least 12 characters");
+    play.keys(" but longer<enter>a slip<enter>");
+    play.shows("the two passphrases are not the same");
+    assert_eq!(play.keys("short but longer<enter>y").changes(), 1);
+}
+
+#[test]
+fn enter_stays_on_a_value_that_is_still_empty() {
+    let mut play = play("4r<right><enter><enter>hunter2<enter>");
+    play.shows("(7 bytes, hidden)");
+    assert_eq!(play.keys("y").changes(), 1);
+}
+
+#[test]
 fn a_typed_backup_asks_for_its_passphrase() {
     let mut play = play(":backup create mine.age<enter>");
     play.shows("wardroom backup create mine.age");

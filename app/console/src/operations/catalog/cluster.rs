@@ -129,10 +129,6 @@ pub fn lock(attached: Option<&str>, is_whole: bool, view: &ClusterView) -> Resul
     })
 }
 
-/// The minimum length of a passphrase without a warning. An attacker who has the file can try passphrases without a
-/// limit.
-const PASSPHRASE_SHORT: usize = 16;
-
 #[derive(PartialEq, Eq)]
 enum BackupKey {
     Passphrase,
@@ -170,7 +166,7 @@ pub fn backup_page(view: &ClusterView, file: Option<&str>) -> Page {
 pub fn backup(line: &BackupCreate) -> Operation {
     let path = line.file.display().to_string();
     let by = match line.recipients.len() {
-        0 => format!("opened by the passphrase, which should have {PASSPHRASE_SHORT} characters or more"),
+        0 => "opened by the passphrase; anybody with the file can guess without a limit, so make it long".to_owned(),
         _ => format!("opened by {}", line.recipients.join(", ")),
     };
     let no_path = path.is_empty().then(|| blocked("type the path of the file to write".to_owned()));

@@ -277,7 +277,12 @@ impl<T: PartialEq> NewField<Choice<T>> {
 
 impl<K> FieldRef<K> {
     pub fn is_visible(&self, form: &Form) -> bool {
-        form.visible().contains(&self.index)
+        self.place(form).is_some()
+    }
+
+    /// Its position among the visible fields.
+    pub fn place(&self, form: &Form) -> Option<usize> {
+        form.visible().iter().position(|at| *at == self.index)
     }
 
     fn input<'a>(&self, form: &'a Form) -> &'a Input {

@@ -21,11 +21,6 @@ impl Search {
         &self.found
     }
 
-    /// What was typed, with a question mark for each letter that no option has.
-    pub fn shown(&self) -> String {
-        format!("{}{}", self.found, "?".repeat(self.unmatched))
-    }
-
     /// Returns the option that the letters mean now.
     pub fn push(&mut self, letter: char, options: &[String]) -> Option<usize> {
         let longer = format!("{}{}", self.found, letter.to_lowercase());

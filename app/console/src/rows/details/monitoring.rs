@@ -66,13 +66,11 @@ pub fn receiver(model: &Model, key: &str) -> Option<Details> {
 }
 
 pub fn backup(model: &Model, backup: &BackupRecord) -> Details {
-    let changes = format::count(model.cluster.index.saturating_sub(backup.index), "change");
     let unverified = if backup.verified_at_ms == 0 { "; v opens it with its key" } else { "" };
     let facts = vec![
         ("file", plain(backups::place(backup))),
         ("made", when(model, backup.at_ms) + plain(format!(", by {}", monitoring::backups::by(model, backup)))),
         ("size", plain(format::size(backup.bytes))),
-        ("lacks", plain(format!("{changes} since then, with those of tasks and nodes"))),
         ("verified", monitoring::backups::verified(model, backup) + dim(unverified)),
         ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),
     ];

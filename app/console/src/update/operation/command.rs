@@ -52,9 +52,7 @@ pub fn keeps_page(page: &mut OperationPage, output: &CommandOutput) -> bool {
     if !output.is_success {
         page.note = Some((Level::Bad, output.error()));
         page.printed = printed(output);
-        if page.page.suspects_value {
-            page.page.form.ask_again();
-        }
+        super::focus::after_failure(page);
     }
     !output.is_success
 }

@@ -2,6 +2,7 @@
 
 pub mod command;
 pub mod edit;
+mod focus;
 pub mod grants;
 pub mod letters;
 pub mod paths;
@@ -15,8 +16,7 @@ use wardroom_view::{format, keys};
 
 use super::{feed, lock, navigation};
 use crate::effect::{Effect, Ticket};
-use crate::input::Code;
-use crate::input::{Key, SecretInput};
+use crate::input::{Code, Key};
 use crate::keymap::Action;
 use crate::model::{ChangeProgress, Dirty, Level, Model, OperationPage, Overlay, Reveal, RevealKind, ScreenId};
 use crate::operations::{
@@ -145,7 +145,7 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
         Some(Action::Copy) => return copy(model),
         Some(Action::Accept) if names => return run(model),
         Some(Action::Next) if key.code == Code::Tab && paths::complete(page) => {}
-        Some(Action::Accept) => go_on(page),
+        Some(Action::Accept) => focus::go_on(page),
         Some(Action::Next) => page.page.form.step(true),
         Some(Action::Previous) => page.page.form.step(false),
         Some(Action::PageDown) => page.top = (page.top + 5).min(page.last_top),
@@ -162,18 +162,6 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
         }
     }
     refresh(model);
-}
-
-/// Moves the focus to what has to be typed next. It leaves the fields only if the change can be run.
-fn go_on(page: &mut OperationPage) {
-    if let Some(mistake) = paths::mistake(page) {
-        page.note = Some((Level::Warn, mistake));
-        return;
-    }
-    // The plan of a command is made again after the fields are left.
-    let is_blocked = !page.runs_command() && page.plan.as_ref().is_some_and(|plan| !plan.runnable);
-    let may_leave = page.operation.is_ok() && !is_blocked;
-    page.page.form.go_on(may_leave);
 }
 
 /// Copies the equivalent command lines.
@@ -226,9 +214,7 @@ fn refusal(model: &Model, page: &OperationPage) -> Option<String> {
             (Some(name), _) if page.confirmation.text().trim() != name => {
                 Some(format!("that is not the name: type {name}, and press enter"))
             }
-            (_, Some(ValueFrom::Typed)) if page.page.typed_value().is_none_or(SecretInput::is_empty) => {
-                Some("type or paste the value first; tab leads to its field".to_owned())
-            }
+            _ if page.lacks_value() => Some("type or paste the value first; tab leads to its field".to_owned()),
             (_, None) if matches!(operation.call, Call::Backup(_)) => page.page.passphrase_problem(),
             _ if model.now_ms.saturating_sub(page.planned_ms) < GUARD_MS => {
                 Some("the plan has just appeared: read it, then press the key again".to_owned())
@@ -376,7 +362,7 @@ pub fn on_response(model: &mut Model, ticket: Ticket, response: Result<Response,
         }
         Err(error) if error.kind() == CallKind::Conflict && !was_plan => {
             plan(model);
-            refuse(model, "the cluster has changed meanwhile: this is the new plan");
+            refuse(model, "the cluster has changed meanwhile: this is the new plan; confirm it again");
         }
         Err(error) if was_plan => {
             let refusal = PlanCheck { level: CheckLevel::Blocked.into(), text: feed::error_with_hint(&error) };

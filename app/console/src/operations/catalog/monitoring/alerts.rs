@@ -51,8 +51,7 @@ pub fn add_page(known: Option<&Receiver>) -> Page {
         line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
         line
     });
-    page.titled(if replaces { "New address of a receiver" } else { "New receiver of alerts" })
-        .with_unchecked_value(address)
+    page.titled(if replaces { "New address of a receiver" } else { "New receiver of alerts" }).with_value(Some(address))
 }
 
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
