@@ -8,6 +8,7 @@ use tokio::runtime::Runtime;
 use wardroom_api::Client;
 
 use crate::console::{cpu, memory_mib, quit, spin};
+use crate::size::ALL_READ;
 use crate::store::{BYTES, Store, create_all};
 use crate::{binary, ms, row};
 
@@ -64,7 +65,7 @@ fn letter(manager: &Daemon) -> Duration {
     let host = format!("unix://{}", manager.socket.display());
     let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
     terminal.keys("4");
-    terminal.shows(" in all");
+    terminal.shows(ALL_READ);
     terminal.keys("/s");
     terminal.shows("/s");
     let before = cpu(terminal.pid());

@@ -20,7 +20,7 @@ const ROUNDS: usize = 11;
 const CALLS: usize = 25;
 const PAGE: u32 = 1_000;
 /// What the title of the secrets says once they are all read.
-const ALL_READ: &str = "4 again";
+pub(crate) const ALL_READ: &str = "4 again";
 /// A console that writes nothing for so long has drawn its answer.
 const DRAWN: Duration = Duration::from_millis(150);
 
