@@ -140,8 +140,8 @@ fn a_rotation_keeps_the_length_of_a_generated_value() {
 
 #[test]
 fn the_address_of_a_receiver_is_checked_while_it_is_typed() {
-    let mut play = play(":alerts<enter>nops<enter>c4n4ry<enter>");
-    play.shows("Address: it begins with https://");
+    let mut play = play(":alerts<enter>n<enter>ops<enter>c4n4ry<enter>");
+    play.shows("Address: it must begin with https://");
     assert_no_canary(&mut play);
     play.keys("<ctrl-u>https://c4n4ry<enter>y");
     assert_eq!(play.changes(), 1);

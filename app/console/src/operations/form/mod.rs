@@ -227,11 +227,10 @@ impl Form {
     }
 
     /// Moves the focus to the next field that has to be filled in. Without one it goes past the last field if it
-    /// `may_leave` them, and otherwise to the first mistake. It stays on a mistake.
+    /// `may_leave` them, and otherwise to the first mistake. It stays on a field that is empty or wrong.
     pub fn go_on(&mut self, may_leave: bool) {
         let before = self.focus;
-        let checked = self.focused().map(|at| self.fields[at].check());
-        if matches!(checked, Some(Err(error)) if !matches!(error, FormError::Missing { .. })) {
+        if self.focused().is_some_and(|at| self.fields[at].check().is_err()) {
             return;
         }
         let is_missing = |field: &Field| match &field.input {

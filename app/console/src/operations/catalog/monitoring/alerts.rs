@@ -16,7 +16,7 @@ fn is_web_address(text: &str) -> Result<(), String> {
     let rest = text.split_once("://").filter(|(scheme, _)| ["https", "http"].contains(&&*scheme.to_lowercase()));
     match rest {
         Some((_, rest)) if !rest.is_empty() && !rest.contains(char::is_whitespace) => Ok(()),
-        _ => Err("it begins with https:// or http://, and has no blanks; ctrl-u erases it".to_owned()),
+        _ => Err("it must begin with https:// or http://, without blanks; ctrl-u erases it".to_owned()),
     }
 }
 
