@@ -43,8 +43,7 @@ use zeroizing_alloc::ZeroAlloc;
 
 /// Values and keys pass through buffers of gRPC, TLS and protobuf, which free them without wiping. This allocator wipes
 /// each block before it frees it. A buffer that grows leaves nothing behind either, because the allocator always copies
-/// it to a new block and wipes the old one. That costs 6 ns for a block of 64 bytes, 20 ns for 1 KiB, 150 ns for 16 KiB
-/// (measured on the machine of README's figures).
+/// it to a new block and wipes the old one. That costs about 20 ns for a block of 1 KiB.
 #[global_allocator]
 static WIPES_WHAT_IS_FREED: ZeroAlloc<System> = ZeroAlloc(System);
 
