@@ -49,6 +49,8 @@ pub struct OperationPage {
     pub confirmation: LineInput,
     /// When a letter was last typed that no field took, if no other key has followed.
     pub stray_letter_ms: Option<i64>,
+    /// The same for the letter that runs the change, if it was refused where it may also begin a value.
+    pub refused_run_ms: Option<i64>,
     /// When the change runs, unless another letter shows that its key was the first of a word.
     pub run_at_ms: Option<i64>,
     pub note: Option<(Level, String)>,
@@ -105,6 +107,7 @@ impl OperationPage {
             confirmation: LineInput::default(),
             note: None,
             stray_letter_ms: None,
+            refused_run_ms: None,
             run_at_ms: None,
             was_asked_to_leave: false,
             top: 0,

@@ -123,6 +123,17 @@ fn a_y_on_the_choice_of_a_value_runs_after_a_moment_or_at_the_next_key_that_is_n
 }
 
 #[test]
+fn a_y_that_is_pressed_again_and_again_runs_the_change_once() {
+    let mut play = play(":db_password<enter>r");
+    for _ in 0..10 {
+        play.burst("y");
+        play.now_ms += 200;
+        play.send(Msg::Tick);
+    }
+    assert_eq!(play.changes(), 1);
+}
+
+#[test]
 fn enter_leaves_the_fields_only_when_the_change_can_be_run() {
     let mut play = play("4n<enter>db_password<enter>2<enter>");
     assert_eq!(shell(&play), "wardroom secret create db_password2 --generate 32");

@@ -2,6 +2,7 @@
 
 use super::{refusal, refuse, run};
 use crate::input::Key;
+use crate::keymap::Action;
 use crate::model::Model;
 
 /// A letter that follows one that no field took within this time is the same word, and not a key of the page.
@@ -10,10 +11,17 @@ const SAME_WORD_MS: i64 = 1_500;
 /// How long a change waits for a second letter, where the letter that runs it may also begin a value.
 const SECOND_LETTER_MS: i64 = 400;
 
-/// Returns whether the key is a further letter of a word. Any other key starts a change that still waits.
-pub fn continues_word(model: &mut Model, key: Key) -> bool {
+/// Returns whether the key is a further letter of a word. A key that is no letter starts a change that still waits.
+pub fn continues_word(model: &mut Model, action: Option<Action>, key: Key) -> bool {
+    let now_ms = model.now_ms;
+    let is_recent = |at_ms: i64| now_ms.saturating_sub(at_ms) < SAME_WORD_MS;
     let Some(page) = &mut model.operation else { return false };
-    let stray_ms = page.stray_letter_ms.take();
+    let follows_stray = page.stray_letter_ms.take().is_some_and(is_recent);
+    let follows_refused_run = page.refused_run_ms.take().is_some_and(is_recent);
+    // Somebody who presses the key again wants the change.
+    if action == Some(Action::Run) && key.typed().is_some() {
+        return follows_stray;
+    }
     let was_waiting = page.run_at_ms.take().is_some();
     if key.typed().is_none() {
         if was_waiting {
@@ -21,7 +29,7 @@ pub fn continues_word(model: &mut Model, key: Key) -> bool {
         }
         return false;
     }
-    was_waiting || stray_ms.is_some_and(|at_ms| model.now_ms.saturating_sub(at_ms) < SAME_WORD_MS)
+    was_waiting || follows_stray || follows_refused_run
 }
 
 /// Keeps the `y` of a word that is typed outside a text field from running the change.
@@ -50,8 +58,8 @@ pub fn run_unless_word(model: &mut Model, key: Key) {
     }
     match &mut model.operation {
         // Otherwise the rest of the word would become the value.
-        Some(page) if is_refused => page.stray_letter_ms = Some(model.now_ms),
-        Some(page) => page.run_at_ms = Some(model.now_ms.saturating_add(SECOND_LETTER_MS)),
+        Some(page) if is_refused => page.refused_run_ms = Some(model.now_ms),
+        Some(page) => page.run_at_ms = page.run_at_ms.or(Some(model.now_ms.saturating_add(SECOND_LETTER_MS))),
         None => {}
     }
 }

@@ -121,7 +121,7 @@ fn refresh(model: &mut Model) {
 }
 
 pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
-    if letters::continues_word(model, key) {
+    if letters::continues_word(model, action, key) {
         return letters::refuse_stray(model);
     }
     let Some(page) = &mut model.operation else { return };
