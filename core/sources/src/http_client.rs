@@ -104,7 +104,7 @@ impl Web {
             Some("http") => false,
             _ => return Err(format!("{} is not an address; write https://HOST", shown(&uri.to_string())).into()),
         };
-        let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
+        let port = port_of(&uri, if is_secure { 443 } else { 80 })?;
         let stream = match proxy::of(&uri, &|name| std::env::var(name).ok())? {
             Some(proxy) if is_secure => proxy::tunnel(&proxy, &uri).await?,
             Some(proxy) => return exchange(proxy::connect(proxy.uri()).await?, request, Some(&proxy)).await,
@@ -172,6 +172,15 @@ fn with_roots(mut store: RootCertStore, pem: &str) -> Result<RootCertStore, Sour
 
 fn host_of(uri: &Uri) -> Result<&str, SourceError> {
     uri.host().ok_or_else(|| format!("{} has no host", shown(&uri.to_string())).into())
+}
+
+/// `Uri` reports a port that is out of range as absent, so the request would go to the default one.
+pub(crate) fn port_of(uri: &Uri, default: u16) -> Result<u16, SourceError> {
+    let host = host_of(uri)?;
+    let authority = uri.authority().map_or("", http::uri::Authority::as_str);
+    let has_no_port = authority.trim_end_matches(':').ends_with(host);
+    let port = uri.port_u16().or(has_no_port.then_some(default));
+    port.ok_or_else(|| format!("the port of {host} is not a number up to 65535").into())
 }
 
 pub(crate) async fn connect(host: &str, port: u16) -> Result<TcpStream, SourceError> {
@@ -246,6 +255,20 @@ pub(crate) fn encoded(path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wrong_port_is_not_replaced_by_the_default() {
+        for (address, port) in [
+            ("http://vault/x", Some(80)),
+            ("http://vault:/x", Some(80)),
+            ("http://ada:pw@[::1]", Some(80)),
+            ("http://[::1]:8200", Some(8200)),
+            ("http://vault:99999/x", None),
+            ("http://vault:82oo", None),
+        ] {
+            assert_eq!(port_of(&Uri::from_static(address), 80).ok(), port, "{address}");
+        }
+    }
 
     #[test]
     fn a_path_is_escaped_for_an_address() {

@@ -37,7 +37,7 @@ pub(crate) fn of(address: &Uri, variable: &dyn Fn(&str) -> Option<String>) -> Re
 }
 
 pub(crate) async fn connect(proxy: &Uri) -> Result<TcpStream, SourceError> {
-    http_client::connect(proxy.host().unwrap_or_default(), proxy.port_u16().unwrap_or(80)).await
+    http_client::connect(proxy.host().unwrap_or_default(), http_client::port_of(proxy, 80)?).await
 }
 
 pub(crate) async fn tunnel(proxy: &Intercept, address: &Uri) -> Result<TcpStream, SourceError> {
