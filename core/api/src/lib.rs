@@ -52,6 +52,8 @@ pub const SOURCE: &str = "source/";
 pub const CONFIG: &str = "config/";
 /// The format of the state from which a cluster has a [`v1::Monitoring`] and [`v1::Teams`].
 pub const MONITORING_FORMAT: u32 = 6;
+/// The fewest characters of the passphrase of a backup.
+pub const PASSPHRASE_MIN: usize = 12;
 /// The label of a service whose program renders its secrets into other files. The managers record those files as
 /// copies.
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use wardroom_api::PASSPHRASE_MIN;
 use wardroom_commands::advice::{complete, quoted};
 use wardroom_commands::backup::check_new_passphrase;
 use wardroom_commands::command::{COMMANDS, Command};
@@ -25,9 +26,6 @@ pub enum ConsoleChange {
     /// Find the secret that has the typed value.
     FindLeak,
 }
-
-/// The managers refuse a passphrase with fewer characters.
-const PASSPHRASE_MIN: usize = 12;
 
 /// A new passphrase, which is typed twice.
 #[derive(Clone, Copy, Debug)]

@@ -8,11 +8,11 @@ use age::armor::ArmoredReader;
 use age::secrecy::SecretString;
 use age::{DecryptError, Decryptor, Encryptor, scrypt, x25519};
 use unicode_normalization::UnicodeNormalization;
+use wardroom_api::PASSPHRASE_MIN;
 use wardroom_keys::SecretBytes;
 
 use super::BackupError;
 
-pub const PASSPHRASE_MIN: usize = 12;
 /// scrypt's work factor for a passphrase, as a power of two. 17 takes about 0.4 s and 128 MiB on one core. Tests of
 /// this crate check formats and errors, which do not depend on it.
 const WORK: u8 = if cfg!(test) { 8 } else { 17 };

@@ -27,7 +27,7 @@ use wardroom_state::model::node::Role;
 use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::{DecodeError, State};
 
-pub use encryption::{BackupEncryption, BackupKey, PASSPHRASE_MIN};
+pub use encryption::{BackupEncryption, BackupKey};
 
 pub struct Content<'a> {
     pub cluster_id: &'a str,
@@ -69,7 +69,7 @@ pub enum BackupError {
     Recipient { text: String },
     #[error("a recipient is a private key; give its public key, `age1...`, which `age-keygen -y FILE` prints")]
     RecipientIsPrivate,
-    #[error("a backup's passphrase must have at least {PASSPHRASE_MIN} characters")]
+    #[error("a backup's passphrase must have at least {} characters", wardroom_api::PASSPHRASE_MIN)]
     PassphraseShort,
     #[error("a backup's passphrase must be text in UTF-8")]
     PassphraseText,
