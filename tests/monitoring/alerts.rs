@@ -65,6 +65,18 @@ fn an_address_is_a_secret_and_is_tested_before_it_is_stored() {
     assert_eq!(Canary::new(TOKEN.as_bytes()).found_below(folder.path()), Vec::<String>::new());
 }
 
+#[test]
+fn a_replaced_receiver_keeps_its_address_unless_its_kind_changes() {
+    let folder = scratch();
+    let manager = &cluster(folder.path(), 1)[0];
+    let receiver = Receiver::start();
+    line(manager, &format!("alert add pager webhook --heartbeat 0 --url {}", receiver.url("/")));
+    manager.run(&["alert", "add", "pager", "slack", "--replace"]).refused(2, &["needs an address"]);
+    manager.run(&["alert", "add", "other", "webhook", "--replace"]).refused(2, &["needs an address"]);
+    assert!(line(manager, "alert add pager webhook --replace --heartbeat 1s").contains("at the same address"));
+    until("a heartbeat arrives", || receiver.accepted().iter().any(|it| it.body["type"] == "heartbeat").then_some(()));
+}
+
 fn add_hook(manager: &Daemon, folder: &std::path::Path) -> std::path::PathBuf {
     let told = folder.join("told");
     let hooks = folder.join("m1/hooks");

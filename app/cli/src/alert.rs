@@ -1,5 +1,6 @@
 //! `wardroom alert`: adds, tests, lists and removes the receivers of alerts, mutes findings, and changes the settings.
 
+use std::io::IsTerminal;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -30,28 +31,37 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
     let request = v1::AddReceiverRequest {
         name: add.name.clone(),
         kind: add.kind.into(),
-        address: Some(address(add)?),
+        address: address(add)?,
         key: add.key_file.as_deref().map(line_of).transpose()?,
         ca_pem: add.ca_file.as_deref().map(text_file::read).transpose()?.map(|pem| pem.to_string()).unwrap_or_default(),
         heartbeat_ms: add.heartbeat.map(duration::millis),
         replace: add.replace,
     };
+    let kept = if request.address.is_none() { " at the same address" } else { "" };
     let index = session.call(request).await?.index;
-    let text = format!("{} has accepted a test message, and gets alerts from now on", add.name);
+    let text = format!("{} has accepted a test message{kept}, and gets alerts from now on", add.name);
     session.output.line_or_json(&text, &json!({ "name": add.name, "index": index }))
 }
 
-fn address(add: &AlertAdd) -> Result<v1::Confidential, Report> {
-    let given = |text: &str| Ok(v1::Confidential::new(text.trim().as_bytes().to_vec()));
+/// `None` keeps the address of the receiver that is replaced.
+fn address(add: &AlertAdd) -> Result<Option<v1::Confidential>, Report> {
+    const HINT: &str = "give --url-file FILE|- or --url URL";
+    let given = |text: &str| Ok(Some(v1::Confidential::new(text.trim().as_bytes().to_vec())));
     match (add.kind, &add.program, &add.url, &add.url_file) {
         (ReceiverKind::Hook, Some(program), ..) => given(program),
+        (ReceiverKind::Hook, None, None, None) if add.replace => Ok(None),
         (ReceiverKind::Hook, None, ..) => {
             Err(Report::usage("a hook needs the name of its program").hint("add --program NAME"))
         }
         (_, Some(_), ..) => Err(Report::usage("--program is only for a hook").hint("give --url-file FILE instead")),
         (_, _, Some(url), _) => given(url),
-        (_, _, _, Some(file)) => line_of(file),
-        _ => Ok(bare(&password_prompt::ask("Address (not shown): ", "give --url-file FILE|- or --url URL")?)),
+        (_, _, _, Some(file)) => line_of(file).map(Some),
+        _ if !add.replace => Ok(Some(bare(&password_prompt::ask("Address (not shown): ", HINT)?))),
+        _ if !std::io::stdin().is_terminal() => Ok(None),
+        _ => {
+            let typed = password_prompt::ask("Address (not shown; enter keeps the present one): ", HINT)?;
+            Ok((!typed.is_empty()).then(|| bare(&typed)))
+        }
     }
 }
 

@@ -17,6 +17,7 @@ mod method;
 pub mod net;
 mod objects;
 pub mod patterns;
+pub mod receiver;
 mod redact;
 pub mod reference;
 pub mod scan;

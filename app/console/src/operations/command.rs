@@ -6,7 +6,7 @@ use wardroom_api::{ClusterView, Word};
 use wardroom_commands::arguments::{self, Alert, Audit, Backup, Context, Env, Noun, Operator, Service, Swarm, Team};
 
 use super::page::title_of;
-use super::plan::{plan, plan_without_quorum, step};
+use super::plan::{blocked, plan, plan_without_quorum, step};
 use super::{Call, Created, Operation, OperationError, TrackedChange, ValueFrom};
 
 /// A command line for the runtime.
@@ -164,6 +164,8 @@ pub fn operation(words: &[String], view: &ClusterView) -> Result<Operation, Oper
             vec![step(PlanAction::Create, path.join(" "), what_happens(&command).unwrap_or(title).to_owned())];
         steps.extend(super::catalog::operators::effects(&command, view));
         let mut checks = super::catalog::operators::overlaps(&command, view);
+        let taken = Created::taken_name(&command, view);
+        checks.extend(taken.map(|name| blocked(format!("the name {name} is taken: choose another one"))));
         if let Some((step, check)) = super::catalog::operators::renewal(&command, view) {
             steps.push(step);
             checks.extend(check);
@@ -270,7 +272,7 @@ fn what_happens(command: &Noun) -> Option<&'static str> {
         Noun::Backup(Backup::Schedule(it)) if it.off => "the leader writes no more backups; the files stay",
         Noun::Backup(Backup::Schedule(_)) => "the leader writes a backup now, and then one at each interval",
         Noun::Alert(Alert::Add(_)) => "the leader sends a test message, and stores the receiver only if it arrives",
-        Noun::Alert(Alert::Rm { .. }) => "sends it no more messages, and destroys its address",
+        Noun::Alert(Alert::Rm { .. }) => "sends it no more messages; to add it again, you need its address",
         Noun::Alert(Alert::Mute(_)) => "hides it from the overview, the metrics and the alerts until then",
         Noun::Stack(arguments::Stack::Rm { .. }) => "ends its services, and destroys its secrets and configs",
         _ => return None,

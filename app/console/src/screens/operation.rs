@@ -101,7 +101,7 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPa
         if focused {
             canvas.select(Rect { y, height: 1, ..area });
         }
-        input(canvas, (x, y), width, field, hint(model, page, field), focused);
+        input(canvas, (x, y), width, field, hint(model, page, field, focused), focused);
         y += 1;
     }
     if let Some(name) = page.operation.as_ref().ok().and_then(|operation| operation.confirm_name.as_deref())
@@ -145,9 +145,13 @@ fn offer_to_run(model: &Model, page: &OperationPage) -> Option<Text> {
 }
 
 /// The text beside a field: what it contains, without showing a value, or else how to fill it.
-fn hint(model: &Model, page: &OperationPage, field: &Field) -> Text {
+fn hint(model: &Model, page: &OperationPage, field: &Field, focused: bool) -> Text {
     let found = match &field.input {
-        Input::Hidden(secret) if !secret.is_empty() => return plain(secret.shown(model.now_ms)),
+        Input::Hidden(secret) if !secret.is_empty() => {
+            // While the user types, a secret part may still look like the public one.
+            let public_part = field.public_part().filter(|_| !focused).map(|part| format!("{part}  "));
+            return plain(public_part.unwrap_or_default()) + plain(secret.shown(model.now_ms));
+        }
         Input::Hidden(_) if field.hint.is_empty() => return dim("(typed or pasted, never shown)"),
         Input::Hidden(_) => return dim(format!("({})", field.hint)),
         Input::Line(line) if field.path.is_some() && !line.text().is_empty() => page.found_at(line.text().trim()),

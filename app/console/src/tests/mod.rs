@@ -17,6 +17,7 @@ mod open_copies;
 pub mod play;
 mod random;
 mod read_only;
+mod receivers;
 mod scale;
 mod screens;
 mod slips;

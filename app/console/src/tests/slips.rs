@@ -150,15 +150,6 @@ fn a_rotation_keeps_the_length_of_a_generated_value() {
 }
 
 #[test]
-fn the_address_of_a_receiver_is_checked_while_it_is_typed() {
-    let mut play = play(":alerts<enter>n<enter>ops<enter>c4n4ry<enter>");
-    play.shows("Address: it must begin with https://");
-    assert_no_canary(&mut play);
-    play.keys("<ctrl-u>https://c4n4ry<enter>y");
-    assert_eq!(play.changes(), 1);
-}
-
-#[test]
 fn a_typed_name_chooses_its_service_and_an_unknown_one_grants_nothing() {
     let mut play = with_given("db_password");
     play.keys(":db_password<enter>agateway<enter>y");

@@ -101,6 +101,7 @@ pub fn select_created(model: &mut Model) {
         CreatedKind::Operator => &[ListId::People],
         CreatedKind::Team => &[ListId::Teams],
         CreatedKind::Stack => &[ListId::Stacks],
+        CreatedKind::Receiver => &[ListId::Alerts],
     };
     model.created = None;
     for list in lists {

@@ -5134,7 +5134,7 @@ pub struct AddReceiverRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(enumeration = "ReceiverKind", tag = "2")]
     pub kind: i32,
-    /// http:// or <https://;> for a hook, its name
+    /// http:// or <https://;> for a hook, its name; absent with replace: as before
     #[prost(message, optional, tag = "3")]
     pub address: ::core::option::Option<Confidential>,
     /// signs the messages of a webhook

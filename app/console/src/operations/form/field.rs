@@ -43,6 +43,8 @@ pub struct Field {
     pub(super) is_required: bool,
     /// Says what is wrong with a text that is not empty. That of a hidden field must not repeat the text.
     pub(super) rule: Option<Rule>,
+    /// Describes the part of a hidden text that is no secret.
+    public_part: Option<PublicPart>,
     /// Whether the user has changed the text since the field got the focus.
     pub(super) touched: bool,
     /// Whether the user has ever typed or pasted into it.
@@ -56,8 +58,16 @@ pub enum PathUse {
 }
 
 pub type Rule = fn(&str) -> Result<(), String>;
+pub type PublicPart = fn(&str) -> Option<String>;
 
 impl Field {
+    /// What may be shown of a hidden text, once it is complete.
+    pub fn public_part(&self) -> Option<String> {
+        let (Input::Hidden(secret), Some(describe)) = (&self.input, self.public_part) else { return None };
+        let bytes = Zeroizing::new(secret.copy(false));
+        describe(std::str::from_utf8(&bytes).ok()?.trim())
+    }
+
     /// Removes a proposed text before the first input, unless another key has begun to edit it.
     pub(super) fn begin_input(&mut self, is_text: bool) {
         self.is_edited |= is_text && matches!(self.input, Input::Line(_) | Input::Hidden(_));
@@ -218,6 +228,7 @@ impl<K> NewField<K> {
             search: Search::default(),
             is_required: false,
             rule: None,
+            public_part: None,
             touched: false,
             is_edited: false,
         };
@@ -255,6 +266,13 @@ impl<K> NewField<K> {
     /// Hides the field while that value is chosen.
     pub fn only_without<T: PartialEq>(mut self, choice: &FieldRef<Choice<T>>, value: &T) -> Self {
         self.field.visibility = Visibility::Without(choice.options(slice::from_ref(value)));
+        self
+    }
+}
+
+impl NewField<Hidden> {
+    pub fn showing(mut self, public_part: PublicPart) -> Self {
+        self.field.public_part = Some(public_part);
         self
     }
 }

@@ -1,9 +1,10 @@
 //! Adds, tests and removes the receivers of alerts. The leader handles the first two, because it sends the alerts.
 
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use http::Uri;
-use wardroom_api::v1;
+use wardroom_api::{receiver, v1};
 use wardroom_keys::SecretBytes;
 use wardroom_state::command::MonitoringChange;
 use wardroom_state::model::monitoring::{Delivery, Destination, ReceiverKind};
@@ -29,11 +30,11 @@ pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> Call
     check_format(&call)?;
     validate::secret_name(&request.name)?;
     let before = call.replica.read(|state| Some(state.monitoring().receivers.get(&request.name)?.destination.clone()));
+    if before.is_some() && !request.replace {
+        return Err(Refusal::NameTaken { noun: Noun::Receiver, name: request.name }.into());
+    }
     let destination = destination(&call, &mut request, before)?;
     let v1::AddReceiverRequest { name, replace, .. } = request;
-    if !replace && call.replica.read(|state| state.monitoring().receivers.contains_key(&name)) {
-        return Err(Refusal::NameTaken { noun: Noun::Receiver, name }.into());
-    }
     let tested = delivery::test(&call, &destination).await;
     tested
         .map_err(|error| Failure::precondition(format!("{}; nothing was stored", unreached(&call, &name, &error))))?;
@@ -54,28 +55,33 @@ fn destination(
 ) -> Result<Destination, Failure> {
     let kind =
         ReceiverKind::from_wire(request.kind()).ok_or_else(|| Failure::invalid("name the kind of the receiver"))?;
-    let address = SecretBytes::new(request.address.take().map(|mut it| it.take()).unwrap_or_default());
+    let address = request.address.take().map(|mut address| SecretBytes::new(address.take()));
     let key = request.key.take().map(|mut key| SecretBytes::new(key.take()));
-    if address.len() > ADDRESS_MAX || key.as_ref().is_some_and(|key| key.len() > ADDRESS_MAX) {
+    if address.iter().chain(&key).any(|text| text.len() > ADDRESS_MAX) {
         return Err(Failure::invalid(format!("an address and a key have at most {ADDRESS_MAX} bytes each")));
     }
     if request.ca_pem.len() > CA_MAX || request.ca_pem.contains("PRIVATE KEY") {
         return Err(Failure::invalid("the CA file must have no private key, and at most 16 KiB"));
     }
-    let (target, address) = if kind == ReceiverKind::Hook {
-        (String::from_utf8_lossy(address.expose()).into_owned(), SecretBytes::default())
-    } else {
-        web_address(kind, address)?
-    };
-    check_text("the name of a hook", &target)?;
     let seal =
         |plain: &SecretBytes| call.keyring.sealing_root().seal_forwarded(&*call.random, &call.config.cluster_id, plain);
     let before = before.filter(|before| before.kind == kind);
+    let (target, sealed_address) = match (address, &before) {
+        (Some(program), _) if kind == ReceiverKind::Hook => {
+            (String::from_utf8_lossy(program.expose()).into_owned(), seal(&SecretBytes::default()))
+        }
+        (Some(address), _) => web_address(kind, address).map(|(host, address)| (host, seal(&address)))?,
+        (None, Some(before)) => (before.target.clone(), before.sealed_address.clone()),
+        (None, None) => {
+            return Err(Failure::invalid("a new receiver, or one of another kind, needs an address or a program"));
+        }
+    };
+    check_text("the name of a hook", &target)?;
     let ca_pem = Some(std::mem::take(&mut request.ca_pem)).filter(|pem| !pem.is_empty());
     Ok(Destination {
         kind,
         target,
-        sealed_address: seal(&address),
+        sealed_address,
         sealed_key: key.as_ref().map(seal).or_else(|| before.as_ref()?.sealed_key.clone()),
         ca_pem: ca_pem.or_else(|| Some(before.as_ref()?.ca_pem.clone())).unwrap_or_default(),
         heartbeat_ms: heartbeat_ms(kind, request.heartbeat_ms.or(before.map(|before| before.heartbeat_ms)))?,
@@ -84,11 +90,10 @@ fn destination(
 
 /// The host, and the whole address to post to. No error repeats the address, because its path may be a secret.
 fn web_address(kind: ReceiverKind, address: SecretBytes) -> Result<(String, SecretBytes), Failure> {
-    let uri = Uri::try_from(address.expose()).ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
-    let Some((host, uri)) = uri.as_ref().and_then(|uri| Some((uri.host()?.to_owned(), uri))) else {
-        return Err(Failure::invalid("this is not an address; give one line that begins with https:// or http://"));
-    };
-    let host = uri.port().map_or_else(|| host.clone(), |port| format!("{host}:{port}"));
+    let invalid = |cause: &dyn Display| Failure::invalid(format!("this is not an address: {cause}"));
+    let text = std::str::from_utf8(address.expose()).map_err(|_| invalid(&"it is not UTF-8 text"))?;
+    let host = receiver::host(text).map_err(|cause| invalid(&cause))?;
+    let uri = Uri::try_from(text).map_err(|cause| invalid(&cause))?;
     if kind != ReceiverKind::Alertmanager || uri.path().ends_with(ALERTS_PATH) {
         return Ok((host, address));
     }

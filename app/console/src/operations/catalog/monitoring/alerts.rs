@@ -1,29 +1,33 @@
 //! Adds and removes receivers, mutes findings, and changes the settings of alerts.
 
 use wardroom_api::v1::{Receiver, ReceiverKind};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, Word, receiver};
 use wardroom_commands::time::{End, now_ms};
 use wardroom_spec::duration;
 use wardroom_view::alerts::or_any;
 use wardroom_view::attention::Attention;
 
-use crate::operations::form::{Form, choice, hidden, line, path, proposal};
+use crate::operations::form::{Form, Hidden, NewField, choice, hidden, line, path, proposal};
 use crate::operations::page::{option, words};
 use crate::operations::{Page, PageError, Selected};
 
-/// The managers check the address in full.
 fn is_web_address(text: &str) -> Result<(), String> {
-    let rest = text.split_once("://").filter(|(scheme, _)| ["https", "http"].contains(&&*scheme.to_lowercase()));
-    match rest {
-        Some((_, rest)) if !rest.is_empty() && !rest.contains(char::is_whitespace) => Ok(()),
-        _ => Err("it must begin with https:// or http://, without blanks; ctrl-u erases it".to_owned()),
+    receiver::host(text).map(drop).map_err(|cause| format!("{cause}; ctrl-u erases it"))
+}
+
+fn address_field(known: Option<&Receiver>) -> NewField<Hidden> {
+    let field = hidden("Address").checked(is_web_address);
+    let field = field.showing(|address| Some(format!("to {}", receiver::host(address).ok()?)));
+    match known.filter(|known| known.kind() != ReceiverKind::Hook) {
+        Some(known) => field.hint(format!("empty: as before, to {}", known.target)),
+        None => field.required().hint("https://...; stored as a secret"),
     }
 }
 
-/// `known` gets a new address.
+/// With `known`, the page edits that receiver.
 pub fn add_page(known: Option<&Receiver>) -> Page {
     let mut form = Form::default();
-    let name = form.add(line("Name", known.map_or("", |it| &it.name)).required().hint("such as on-call"));
+    let new_name = known.is_none().then(|| form.add(line("Name", "").required().hint("such as on-call")));
     let kinds = [
         (ReceiverKind::Slack, "Slack or Mattermost"),
         (ReceiverKind::Webhook, "webhook"),
@@ -31,9 +35,9 @@ pub fn add_page(known: Option<&Receiver>) -> Page {
         (ReceiverKind::Hook, "hook"),
     ];
     let kind = form.add(choice("Kind", kinds).choose(&known.map_or(ReceiverKind::Slack, Receiver::kind)));
-    let address = hidden("Address").required().checked(is_web_address).hint("https://...; stored as a secret");
-    let address = form.add(address.only_without(&kind, &ReceiverKind::Hook));
-    let program = line("Program", "").required().hint("its name in the managers' hooks folder");
+    let address = form.add(address_field(known).only_without(&kind, &ReceiverKind::Hook));
+    let known_program = known.filter(|known| known.kind() == ReceiverKind::Hook).map_or("", |hook| &hook.target);
+    let program = line("Program", known_program).required().hint("its name in the managers' hooks folder");
     let program = form.add(program.only_with(&kind, &ReceiverKind::Hook));
     let hint =
         |text: &str, default: &str| format!("{text}; empty: {}", if known.is_some() { "as before" } else { default });
@@ -42,16 +46,21 @@ pub fn add_page(known: Option<&Receiver>) -> Page {
     let ca = form
         .add(path("CA file", "").hint(hint("in PEM", "the managers' roots")).only_without(&kind, &ReceiverKind::Hook));
     let heartbeat = form.add(line("Heartbeat", "").hint(hint("such as 5m, or 0 for none", "by kind")));
-    let replaces = known.is_some();
+    let known_name = known.map(|known| known.name.clone()).unwrap_or_default();
     let page = Page::new(form, move |form| {
-        let replace = if replaces { "--replace" } else { "" };
-        let mut line = words(["alert", "add", name.text(form), kind.chosen(form).word(), replace]);
-        line.extend(option("--url-file", if address.is_visible(form) { "-" } else { "" }));
+        let (name, replace) = new_name.map_or((known_name.as_str(), "--replace"), |name| (name.text(form), ""));
+        let mut line = words(["alert", "add", name, kind.chosen(form).word(), replace]);
+        let keeps_address = new_name.is_none() && address.secret(form).is_empty();
+        line.extend(option("--url-file", if address.is_visible(form) && !keeps_address { "-" } else { "" }));
         let options = [("--program", program), ("--key-file", key), ("--ca-file", ca), ("--heartbeat", heartbeat)];
         line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
         line
     });
-    page.titled(if replaces { "New address of a receiver" } else { "New receiver of alerts" }).with_value(Some(address))
+    let page = page.with_value(Some(address));
+    match known {
+        Some(known) => page.titled(format!("Edit receiver {}", known.name)).editing(),
+        None => page.titled("New receiver of alerts"),
+    }
 }
 
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
