@@ -237,6 +237,9 @@ fn tls_words(host: &str, error: &std::io::Error, untrusted: &str) -> String {
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         )) => format!("cannot open a TLS connection to {host}: {error}; use a name of the certificate as the address"),
+        Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+            format!("{host} does not answer with TLS at this port; check the port, and whether it expects http://")
+        }
         // rustls has no kind of its own for this error of its certificate library.
         Some(error) if error.to_string().contains("CaUsedAsEndEntity") => format!(
             "{host}'s certificate is that of a CA, which cannot be a server's; create it again with \
