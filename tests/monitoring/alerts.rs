@@ -71,8 +71,11 @@ fn a_replaced_receiver_keeps_its_address_unless_its_kind_changes() {
     let manager = &cluster(folder.path(), 1)[0];
     let receiver = Receiver::start();
     line(manager, &format!("alert add pager webhook --heartbeat 0 --url {}", receiver.url("/")));
-    manager.run(&["alert", "add", "pager", "slack", "--replace"]).refused(2, &["needs an address"]);
-    manager.run(&["alert", "add", "other", "webhook", "--replace"]).refused(2, &["needs an address"]);
+    let add = |words: &str| manager.run(&["alert", "add"].into_iter().chain(words.split(' ')).collect::<Vec<_>>());
+    add("pager webhook").refused(7, &["already exists", "--replace"]);
+    for without_address in ["pager slack --heartbeat 1s", "other webhook --heartbeat 1s", "pager webhook"] {
+        add(&format!("{without_address} --replace")).refused(2, &["--url-file"]);
+    }
     assert!(line(manager, "alert add pager webhook --replace --heartbeat 1s").contains("at the same address"));
     until("a heartbeat arrives", || receiver.accepted().iter().any(|it| it.body["type"] == "heartbeat").then_some(()));
 }

@@ -1,6 +1,5 @@
 //! `wardroom alert`: adds, tests, lists and removes the receivers of alerts, mutes findings, and changes the settings.
 
-use std::io::IsTerminal;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -11,7 +10,7 @@ use wardroom_commands::object;
 use wardroom_commands::output::Table;
 use wardroom_commands::time::{self, End};
 use wardroom_keys::SecretBytes;
-use wardroom_report::{Report, sanitize};
+use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::duration;
 use wardroom_view::alerts;
 
@@ -24,14 +23,19 @@ const FEATURE: &str = "alerts";
 const LINE_BYTES_MAX: usize = 4 * 1024;
 
 pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
-    session.monitoring(FEATURE).await?;
+    let receivers = session.monitoring(FEATURE).await?.receivers;
+    let known = receivers.iter().find(|receiver| receiver.name == add.name);
+    if known.is_some() && !add.replace {
+        let text = format!("receiver {} already exists", add.name);
+        return Err(Report::new(Exit::Conflict, text).hint("add --replace to change it, or choose another name"));
+    }
     if add.key_file.is_some() && add.kind != ReceiverKind::Webhook {
         return Err(Report::usage("only the messages of a webhook are signed").hint("leave out --key-file"));
     }
     let request = v1::AddReceiverRequest {
         name: add.name.clone(),
         kind: add.kind.into(),
-        address: address(add)?,
+        address: if keeps_address(add, known) { None } else { Some(address(add)?) },
         key: add.key_file.as_deref().map(line_of).transpose()?,
         ca_pem: add.ca_file.as_deref().map(text_file::read).transpose()?.map(|pem| pem.to_string()).unwrap_or_default(),
         heartbeat_ms: add.heartbeat.map(duration::millis),
@@ -43,25 +47,24 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
     session.output.line_or_json(&text, &json!({ "name": add.name, "index": index }))
 }
 
-/// `None` keeps the address of the receiver that is replaced.
-fn address(add: &AlertAdd) -> Result<Option<v1::Confidential>, Report> {
-    const HINT: &str = "give --url-file FILE|- or --url URL";
-    let given = |text: &str| Ok(Some(v1::Confidential::new(text.trim().as_bytes().to_vec())));
+/// Whether the command only changes other settings of a receiver. Without any, it is meant to give a new address.
+fn keeps_address(add: &AlertAdd, known: Option<&v1::Receiver>) -> bool {
+    let has_address = add.url.is_some() || add.url_file.is_some() || add.program.is_some();
+    let has_setting = add.heartbeat.is_some() || add.key_file.is_some() || add.ca_file.is_some();
+    known.is_some_and(|known| known.kind() == add.kind) && has_setting && !has_address
+}
+
+fn address(add: &AlertAdd) -> Result<v1::Confidential, Report> {
+    let given = |text: &str| Ok(v1::Confidential::new(text.trim().as_bytes().to_vec()));
     match (add.kind, &add.program, &add.url, &add.url_file) {
         (ReceiverKind::Hook, Some(program), ..) => given(program),
-        (ReceiverKind::Hook, None, None, None) if add.replace => Ok(None),
         (ReceiverKind::Hook, None, ..) => {
             Err(Report::usage("a hook needs the name of its program").hint("add --program NAME"))
         }
         (_, Some(_), ..) => Err(Report::usage("--program is only for a hook").hint("give --url-file FILE instead")),
         (_, _, Some(url), _) => given(url),
-        (_, _, _, Some(file)) => line_of(file).map(Some),
-        _ if !add.replace => Ok(Some(bare(&password_prompt::ask("Address (not shown): ", HINT)?))),
-        _ if !std::io::stdin().is_terminal() => Ok(None),
-        _ => {
-            let typed = password_prompt::ask("Address (not shown; enter keeps the present one): ", HINT)?;
-            Ok((!typed.is_empty()).then(|| bare(&typed)))
-        }
+        (_, _, _, Some(file)) => line_of(file),
+        _ => Ok(bare(&password_prompt::ask("Address (not shown): ", "give --url-file FILE|- or --url URL")?)),
     }
 }
 

@@ -81,7 +81,7 @@ pub struct AlertAdd {
     /// Set the time between heartbeats; 0 for none (default: by kind)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub heartbeat: Option<Duration>,
-    /// Replace the receiver with this name; omitted settings stay
+    /// Change this receiver; with the same kind, omitted settings stay
     #[arg(long)]
     pub replace: bool,
 }

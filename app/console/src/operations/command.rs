@@ -263,6 +263,7 @@ fn what_happens(command: &Noun) -> Option<&'static str> {
         Noun::Operator(Operator::Update(_)) => "changes what this operator reaches, at once",
         Noun::Team(Team::Create { .. } | Team::Update(_)) => "its members reach the names that match, and no others",
         Noun::Operator(Operator::Add(_)) => "writes a key and its certificate into a new file, for you to hand over",
+        Noun::Config(arguments::Config::Create(_)) => "stores the data as version 1; no service has it yet",
         Noun::Source(arguments::Sources::Add(_)) => "a manager tests the login, and stores it only if it works",
         Noun::Secret(arguments::Secret::Exposure(_)) => "writes the report into a new file; it contains no value",
         Noun::Backup(Backup::Verify(_)) => "decrypts the whole file and every secret in it, in memory only",

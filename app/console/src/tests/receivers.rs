@@ -37,6 +37,15 @@ fn only_the_host_of_a_finished_address_is_shown() {
 }
 
 #[test]
+fn a_pasted_address_replaces_the_one_before() {
+    let mut play = with_receiver();
+    play.keys("npager<enter>");
+    play.paste("https://wrong.example/c4n4ry").paste("\"https://pager.example/c4n4ry\"\r");
+    play.keys("<enter>");
+    play.shows("to pager.example");
+}
+
+#[test]
 fn a_taken_name_is_refused_before_the_change_runs() {
     let mut play = with_receiver();
     play.keys("nops<enter>https://pager.example<enter>");
@@ -50,7 +59,7 @@ fn an_edit_needs_no_address() {
     let mut play = with_receiver();
     play.keys("e");
     play.shows("empty: as before, to chat.example");
-    play.keys("<tab><tab><tab>1h<enter>");
+    play.keys("<tab>1h<enter>");
     play.shows("$ wardroom alert add ops slack --replace --heartbeat 1h");
     play.keys("y");
     assert_eq!(play.changes(), 1);

@@ -13,7 +13,7 @@ const HAND_OVER_NOTED_MS: i64 = 10_000;
 
 /// The text for each audited action, which is followed by the object.
 const VERBS: &[(&str, &str)] = &[
-    ("alert.add", "added the receiver"),
+    ("alert.add", "stored the receiver"),
     ("alert.mute", "muted"),
     ("alert.rm", "removed the receiver"),
     ("alert.unmute", "unmuted"),

@@ -59,7 +59,7 @@ pub fn page(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["backup", "verify"] => backups::verify_page(view, selected.backup, selected.is_read_only),
         ["backup", "export"] => backups::export_page(view, selected.backup),
         ["backup", "schedule"] => backups::schedule_page(view),
-        ["alert", "add"] => alerts::add_page(None),
+        ["alert", "add"] => alerts::add_page(),
         ["alert", "mute", name] => alerts::mute_page(name),
         ["alert", "update"] => alerts::settings_page(view),
         ["secret", "prune", name] => revoke::prune_page(&secret_name(name)?),

@@ -312,7 +312,14 @@ impl Form {
         }
         let field = &mut self.fields[at];
         match &mut field.input {
-            Input::Hidden(secret) => return Ok(secret.paste(text)?),
+            Input::Hidden(secret) => {
+                // The user cannot see the old text, and two complete ones in a row are never meant.
+                let is_complete = field.rule.is_some_and(|rule| rule(text.trim()).is_ok());
+                if is_complete {
+                    secret.clear();
+                }
+                return Ok(secret.paste(text)?);
+            }
             Input::Choice { .. } | Input::Switch(_) => return Err(FormError::TakesNoPaste),
             _ if has_private_key(text) => return Err(FormError::PrivateKey),
             _ if text.trim_end().contains(['\r', '\n']) => {

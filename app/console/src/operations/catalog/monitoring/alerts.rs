@@ -1,66 +1,82 @@
-//! Adds and removes receivers, mutes findings, and changes the settings of alerts.
+//! Adds, edits and removes receivers, mutes findings, and changes the settings of alerts.
 
 use wardroom_api::v1::{Receiver, ReceiverKind};
 use wardroom_api::{ClusterView, Word, receiver};
 use wardroom_commands::time::{End, now_ms};
 use wardroom_spec::duration;
-use wardroom_view::alerts::or_any;
+use wardroom_view::alerts::{self, or_any};
 use wardroom_view::attention::Attention;
 
-use crate::operations::form::{Form, Hidden, NewField, choice, hidden, line, path, proposal};
+use crate::operations::form::{Form, Hidden, Line, NewField, choice, hidden, line, path, proposal};
 use crate::operations::page::{option, words};
 use crate::operations::{Page, PageError, Selected};
 
-fn is_web_address(text: &str) -> Result<(), String> {
-    receiver::host(text).map(drop).map_err(|cause| format!("{cause}; ctrl-u erases it"))
+const KINDS: [(ReceiverKind, &str); 4] = [
+    (ReceiverKind::Slack, "Slack or Mattermost"),
+    (ReceiverKind::Webhook, "webhook"),
+    (ReceiverKind::Alertmanager, "Alertmanager"),
+    (ReceiverKind::Hook, "hook"),
+];
+
+/// The command removes the quotes around an address.
+fn host(address: &str) -> Result<String, receiver::AddressError> {
+    receiver::host(address.trim_matches(['"', '\'']))
 }
 
-fn address_field(known: Option<&Receiver>) -> NewField<Hidden> {
-    let field = hidden("Address").checked(is_web_address);
-    let field = field.showing(|address| Some(format!("to {}", receiver::host(address).ok()?)));
-    match known.filter(|known| known.kind() != ReceiverKind::Hook) {
-        Some(known) => field.hint(format!("empty: as before, to {}", known.target)),
-        None => field.required().hint("https://...; stored as a secret"),
-    }
+fn address_field() -> NewField<Hidden> {
+    let is_address = |text: &str| host(text).map(drop).map_err(|cause| format!("{cause}; ctrl-u erases it"));
+    hidden("Address").checked(is_address).showing(|address| Some(format!("to {}", host(address).ok()?)))
 }
 
-/// With `known`, the page edits that receiver.
-pub fn add_page(known: Option<&Receiver>) -> Page {
+fn program_field(program: &str) -> NewField<Line> {
+    line("Program", program).required().hint("its name in the managers' hooks folder")
+}
+
+pub fn add_page() -> Page {
     let mut form = Form::default();
-    let new_name = known.is_none().then(|| form.add(line("Name", "").required().hint("such as on-call")));
-    let kinds = [
-        (ReceiverKind::Slack, "Slack or Mattermost"),
-        (ReceiverKind::Webhook, "webhook"),
-        (ReceiverKind::Alertmanager, "Alertmanager"),
-        (ReceiverKind::Hook, "hook"),
-    ];
-    let kind = form.add(choice("Kind", kinds).choose(&known.map_or(ReceiverKind::Slack, Receiver::kind)));
-    let address = form.add(address_field(known).only_without(&kind, &ReceiverKind::Hook));
-    let known_program = known.filter(|known| known.kind() == ReceiverKind::Hook).map_or("", |hook| &hook.target);
-    let program = line("Program", known_program).required().hint("its name in the managers' hooks folder");
-    let program = form.add(program.only_with(&kind, &ReceiverKind::Hook));
-    let hint =
-        |text: &str, default: &str| format!("{text}; empty: {}", if known.is_some() { "as before" } else { default });
-    let key = form
-        .add(path("Key file", "").hint(hint("signs the messages", "none")).only_with(&kind, &ReceiverKind::Webhook));
-    let ca = form
-        .add(path("CA file", "").hint(hint("in PEM", "the managers' roots")).only_without(&kind, &ReceiverKind::Hook));
-    let heartbeat = form.add(line("Heartbeat", "").hint(hint("such as 5m, or 0 for none", "by kind")));
-    let known_name = known.map(|known| known.name.clone()).unwrap_or_default();
+    let name = form.add(line("Name", "").required().hint("such as on-call"));
+    let kind = form.add(choice("Kind", KINDS));
+    let address = address_field().required().hint("https://...; stored as a secret");
+    let address = form.add(address.only_without(&kind, &ReceiverKind::Hook));
+    let program = form.add(program_field("").only_with(&kind, &ReceiverKind::Hook));
+    let key = path("Key file", "").hint("signs the messages; empty: none");
+    let key = form.add(key.only_with(&kind, &ReceiverKind::Webhook));
+    let ca = path("CA file", "").hint("in PEM; empty: the managers' roots");
+    let ca = form.add(ca.only_without(&kind, &ReceiverKind::Hook));
+    let heartbeat = form.add(line("Heartbeat", "").hint("such as 5m, or 0 for none; empty: by kind"));
     let page = Page::new(form, move |form| {
-        let (name, replace) = new_name.map_or((known_name.as_str(), "--replace"), |name| (name.text(form), ""));
-        let mut line = words(["alert", "add", name, kind.chosen(form).word(), replace]);
-        let keeps_address = new_name.is_none() && address.secret(form).is_empty();
-        line.extend(option("--url-file", if address.is_visible(form) && !keeps_address { "-" } else { "" }));
+        let mut line = words(["alert", "add", name.text(form), kind.chosen(form).word()]);
+        line.extend(option("--url-file", if address.is_visible(form) { "-" } else { "" }));
         let options = [("--program", program), ("--key-file", key), ("--ca-file", ca), ("--heartbeat", heartbeat)];
         line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.text(form))));
         line
     });
-    let page = page.with_value(Some(address));
-    match known {
-        Some(known) => page.titled(format!("Edit receiver {}", known.name)).editing(),
-        None => page.titled("New receiver of alerts"),
-    }
+    page.titled("New receiver of alerts").with_value(Some(address))
+}
+
+/// The kind is not offered, because a receiver of another kind keeps no setting.
+pub fn edit_page(known: &Receiver) -> Page {
+    let kind = known.kind();
+    let is_hook = kind == ReceiverKind::Hook;
+    let mut form = Form::default();
+    let address = (!is_hook).then(|| form.add(address_field().hint(format!("empty: as before, to {}", known.target))));
+    let program = is_hook.then(|| form.add(program_field(&known.target)));
+    let heartbeat = format!("such as 5m, or 0 for none; empty: as before, {}", alerts::heartbeat(known));
+    let heartbeat = form.add(line("Heartbeat", "").hint(heartbeat));
+    let key = path("Key file", "").hint("signs the messages; empty: as before");
+    let key = (kind == ReceiverKind::Webhook).then(|| form.add(key));
+    let ca = (!is_hook).then(|| form.add(path("CA file", "").hint("in PEM; empty: as before")));
+    let name = known.name.clone();
+    let page = Page::new(form, move |form| {
+        let mut line = words(["alert", "add", &name, kind.word(), "--replace"]);
+        let has_address = address.is_some_and(|address| !address.secret(form).is_empty());
+        line.extend(option("--url-file", if has_address { "-" } else { "" }));
+        let options =
+            [("--program", program), ("--key-file", key), ("--ca-file", ca), ("--heartbeat", Some(heartbeat))];
+        line.extend(options.into_iter().flat_map(|(name, field)| option(name, field.map_or("", |it| it.text(form)))));
+        line
+    });
+    page.titled(format!("Edit receiver {}", known.name)).with_value(address).editing()
 }
 
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
