@@ -35,6 +35,8 @@ jobs:
           persist-credentials: false
       - name: Check that the tag is the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Install micromamba, because Ubuntu's qemu is too old for the program for arm64
+        uses: mamba-org/setup-micromamba@v2
       - run: .ci/release
       - name: Attach the files to a draft
         env:
