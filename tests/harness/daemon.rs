@@ -123,9 +123,12 @@ impl Daemon {
         self.child.as_ref().map(Child::id).expect("the daemon runs")
     }
 
-    /// The path at which this process can read the daemon's `path`. A daemon on a host of a lab has its own mounts.
-    /// While it is not running, the path does not exist.
+    /// The path at which this process can read the daemon's `path`. A daemon on a host of a lab has its own mounts,
+    /// which only root can reach, and only while it runs.
     pub fn sees(&self, path: &Path) -> PathBuf {
+        if self.host.is_none() {
+            return path.to_owned();
+        }
         let pid = self.child.as_ref().map_or(0, Child::id);
         let below = path.strip_prefix("/").expect("paths of tasks are absolute");
         PathBuf::from(format!("/proc/{pid}/root")).join(below)

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use portable_pty::{CommandBuilder, MasterPty, NativePtySystem, PtySize, PtySystem};
 
+use crate::killed::KilledWorkers;
 use crate::until::until;
 
 /// How long the last output of a program that has ended may take to be read.
@@ -184,6 +185,10 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
+        let mut killed = KilledWorkers::default();
+        if let (Ok(None), Some(pid)) = (self.child.try_wait(), self.child.process_id()) {
+            killed.note(pid);
+        }
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
