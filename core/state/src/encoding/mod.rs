@@ -9,6 +9,8 @@
 //! [`crate::store::Format5`].
 //!
 //! Format 6 added `Command::CloseCopies` and the commands after it, and [`crate::store::Format6`].
+//!
+//! Format 7 added [`crate::store::Format7`].
 
 pub(crate) mod bytes;
 pub(crate) mod text;
@@ -16,7 +18,7 @@ pub(crate) mod text;
 use serde::Serialize;
 
 /// The newest format of proposals and states that this program reads and writes.
-pub const FORMAT: u8 = 6;
+pub const FORMAT: u8 = 7;
 /// The oldest format that this program reads. Managers that do not report a format use it.
 pub const OLDEST_FORMAT: u8 = 3;
 

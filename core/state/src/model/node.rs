@@ -54,6 +54,7 @@ pub fn newest_format(version: &str) -> u8 {
         "0.1.0" => 3,
         "0.2.0" => 4,
         "0.3.0" => 5,
+        "0.4.0" => 6,
         _ => FORMAT,
     }
 }

@@ -44,6 +44,7 @@ pub struct State {
     pub(crate) format4: Format4,
     pub(crate) format5: Format5,
     pub(crate) format6: Format6,
+    pub(crate) format7: Format7,
     pub(crate) indexes: Indexes,
 }
 
@@ -116,6 +117,10 @@ pub(crate) struct Format6 {
     pub(crate) refusals: u64,
     pub(crate) teams: Teams,
 }
+
+/// The part of the state that format 7 added. It keeps its default until every manager supports that format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Format7 {}
 
 impl State {
     /// Index of the last applied entry, even if it changed nothing.
