@@ -23,10 +23,18 @@ pub(crate) type UnsentVersion = (v1::SecretAssignment, SealedValue);
 pub(crate) struct Sent {
     /// Every task of the worker that the state lists, including ended ones. The worker may have output of each.
     tasks: BTreeMap<TaskId, SentTask>,
-    /// The versions that the worker has, and how many files of its tasks need each.
-    versions: BTreeMap<VersionId, usize>,
+    /// The versions that the worker has.
+    versions: BTreeMap<VersionId, SentVersion>,
     /// `results_in` of the last message. 0 before the first message, which is complete.
     sequence: u64,
+}
+
+#[derive(Debug, Default)]
+struct SentVersion {
+    /// How many files of the worker's tasks need it.
+    files: usize,
+    /// The lease that it was last sent with. `None` until it is sent.
+    lease_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +120,10 @@ fn may_stay_open(state: &State, task: &Task, file: &SecretFile, replaced: &Holdi
     version.is_some() && (is_rotated || is_replaced_soon())
 }
 
+fn lease_ms(state: &State, node: &NodeId, secret: &SecretId) -> u64 {
+    runner::lease_ms(state, node, state.secrets().get(secret).map_or(0, |secret| secret.lease_ms))
+}
+
 /// The version of a file without its value, and the value. Every file of a live task has one.
 fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<UnsentVersion> {
     let secret = state.secrets().get(&file.secret)?;
@@ -121,7 +133,7 @@ fn unsent_version(state: &State, node: &NodeId, file: &SecretFile) -> Option<Uns
         secret_id: file.secret.to_string(),
         number: file.version,
         sealed: Vec::new(),
-        lease_ms: runner::lease_ms(state, node, secret.lease_ms),
+        lease_ms: lease_ms(state, node, &file.secret),
         template_driver: wire::template_driver(secret.template).to_owned(),
     };
     Some((assignment, sealed))
@@ -170,7 +182,7 @@ impl Sent {
         let before = tasks.iter().filter_map(|id| self.tasks.get(id)?.assignment.as_ref());
         let before: Vec<VersionId> = before.flat_map(versions).collect();
         for version in &before {
-            self.versions.entry(version.clone()).and_modify(|files| *files -= 1);
+            self.versions.entry(version.clone()).and_modify(|sent| sent.files -= 1);
         }
         for id in tasks {
             if let Some(task) = state.tasks().get(id).filter(|task| task.node.as_ref() == Some(node)) {
@@ -181,7 +193,7 @@ impl Sent {
             }
         }
         for version in before {
-            if self.versions.get(&version) == Some(&0) {
+            if self.versions.get(&version).is_some_and(|sent| sent.files == 0) {
                 self.versions.remove(&version);
                 update.versions_removed.push(version);
             }
@@ -205,11 +217,13 @@ impl Sent {
         }
         let assignment = assignment(state, task);
         for (version, file) in versions(&assignment).zip(&task.files) {
-            let files = self.versions.entry(version).or_insert_with(|| {
+            let sent = self.versions.entry(version).or_default();
+            sent.files += 1;
+            // The lease travels with the value, so the value is sent again when its lease changes.
+            let lease_ms = lease_ms(state, node, &file.secret);
+            if sent.lease_ms.replace(lease_ms) != Some(lease_ms) {
                 update.versions.extend(unsent_version(state, node, file));
-                0
-            });
-            *files += 1;
+            }
         }
         if update.complete && task.is_live() && task.status.state >= TaskState::Starting {
             update.started.insert(task.id.clone());
