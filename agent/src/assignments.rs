@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thiserror::Error;
+use wardroom_api::Insertion;
 use wardroom_api::v1::RunSpec;
 
 use crate::ids::{SecretId, TaskId, VersionId};
@@ -74,6 +75,12 @@ pub(crate) struct FileKey {
 impl AssignedFile {
     pub(crate) fn key(&self) -> FileKey {
         FileKey { secret: self.secret.clone(), version: self.version, target: self.target.clone() }
+    }
+
+    /// The copy of this file's value inside the file of `template`. A change of it is a change of the template.
+    pub(crate) fn inserted_into(&self, template: &Self) -> Self {
+        let target = Insertion { template: &template.target, input: &self.target }.target();
+        Self { target, signal: template.signal.clone(), ..self.clone() }
     }
 }
 

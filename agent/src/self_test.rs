@@ -141,7 +141,9 @@ impl Delivery {
             value: &SecretBytes::new(CONTENT.to_vec()),
             kept_in: None,
         };
-        files.0.publish_and(&task, Reach::Host, &[file], &mut |written| reads.written(&assigned, written.handle))?;
+        files
+            .0
+            .publish_and(&task, Reach::Host, &[file], &mut |written| reads.written(&assigned, &[], written.handle))?;
         let job =
             Job { secrets_dir: files.0.directory(&task), hidden: files.0.hidden(), task, reads, ..Job::default() };
         Ok(Self { name, files, job, reading })

@@ -7,11 +7,12 @@
 //! Errors contain the template engine's message, in which every value of the task is masked. All templates of a set
 //! of files share the limits of `template_engine`, as do those of a run spec.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use gotmpl::{MissingKey, Template, TemplateError, ToValue, Value, tmap};
+use parking_lot::Mutex;
 use thiserror::Error;
 use wardroom_api::v1::{Executor, RunSpec};
 use wardroom_keys::SecretBytes;
@@ -46,6 +47,13 @@ pub(crate) enum ExpandError {
     Driver(String),
 }
 
+/// The result of a template.
+pub(crate) struct Expanded {
+    pub(crate) text: Result<SecretBytes, ExpandError>,
+    /// The targets whose values it has asked for, also those that the task does not have.
+    pub(crate) inputs: BTreeSet<String>,
+}
+
 impl Context {
     pub(crate) fn of(task: &AssignedTask, node: &Node) -> Self {
         let service = &task.service;
@@ -71,13 +79,15 @@ impl Context {
         template: &SecretBytes,
         others: &BTreeMap<String, Arc<Secret>>,
         budget: &Budget,
-    ) -> Result<SecretBytes, ExpandError> {
-        let expanded = self.execute(template.expose(), others, budget).map_err(|error| ExpandError::Template {
+    ) -> Expanded {
+        let targets = Targets::new(template.expose(), others.clone());
+        let text = self.execute(template.expose(), &targets, budget).map_err(|error| ExpandError::Template {
             target: target.escape_default().to_string(),
             // The message may contain a value.
             reason: masked(reason(&error).as_bytes(), others.values().cloned()),
-        })?;
-        Ok(SecretBytes::new(expanded))
+        });
+        let inputs = std::mem::take(&mut *targets.requested.lock());
+        Expanded { text: text.map(SecretBytes::new), inputs }
     }
 
     /// Expands the templates in a container's variables, hostname and mounts.
@@ -99,7 +109,7 @@ impl Context {
             texts.extend(mount.volume_labels.iter_mut().map(named("the volume label")));
         }
         for (target, text) in texts.into_iter().filter(|(_, text)| text.contains("{{")) {
-            let expanded = self.execute(text.as_bytes(), &BTreeMap::new(), budget);
+            let expanded = self.execute(text.as_bytes(), &Targets::new(text.as_bytes(), BTreeMap::new()), budget);
             let expanded = expanded.map_err(|error| ExpandError::Template { target, reason: reason(&error) })?;
             *text = String::from_utf8_lossy(&expanded).into_owned();
         }
@@ -107,15 +117,10 @@ impl Context {
     }
 
     /// The error may contain a value.
-    fn execute(
-        &self,
-        template: &[u8],
-        others: &BTreeMap<String, Arc<Secret>>,
-        budget: &Budget,
-    ) -> Result<Vec<u8>, TemplateError> {
+    fn execute(&self, template: &[u8], targets: &Arc<Targets>, budget: &Budget) -> Result<Vec<u8>, TemplateError> {
         let env = Arc::clone(&self.env);
-        let secrets = Arc::new(Targets { files: others.clone(), source: binary::encode(template).into_owned() });
-        let configs = Arc::clone(&secrets);
+        let secrets = Arc::clone(targets);
+        let configs = Arc::clone(targets);
         let functions = Template::new("")
             .missing_key(MissingKey::Error)
             .func("index", index)
@@ -158,12 +163,18 @@ fn index(args: &[Value]) -> Result<Value, TemplateError> {
 struct Targets {
     files: BTreeMap<String, Arc<Secret>>,
     source: String,
+    requested: Mutex<BTreeSet<String>>,
 }
 
 impl Targets {
+    fn new(template: &[u8], files: BTreeMap<String, Arc<Secret>>) -> Arc<Self> {
+        Arc::new(Self { files, source: binary::encode(template).into_owned(), requested: Mutex::default() })
+    }
+
     /// Returns the secret or config that the task has at a target.
     fn value(&self, function: &str, args: &[Value]) -> Result<Value, TemplateError> {
         let target = argument(function, args)?;
+        self.requested.lock().insert(target.to_owned());
         let value = self.files.get(target).ok_or_else(|| {
             let name = name_in_error(&self.source, target);
             TemplateError::Exec(format!("{function} {name} is not a target of this task"))
@@ -231,7 +242,7 @@ mod tests {
 
     fn expand(template: &str) -> Result<String, String> {
         let template = SecretBytes::new(template.as_bytes().to_vec());
-        let expanded = context().expand("app.conf", &template, &others(), &Budget::default());
+        let expanded = context().expand("app.conf", &template, &others(), &Budget::default()).text;
         expanded.map(|bytes| String::from_utf8_lossy(bytes.expose()).into_owned()).map_err(|error| error.to_string())
     }
 
@@ -268,7 +279,7 @@ mod tests {
     fn a_slot_is_a_text_and_that_of_a_global_task_is_its_node() {
         assert_eq!(expand("{{ if eq .Task.Slot \"3\" }}third{{ end }}").as_deref(), Ok("third"));
         let template = SecretBytes::new(b"{{ .Task.Slot }}".to_vec());
-        let expanded = context_of(0).expand("app.conf", &template, &others(), &Budget::default()).unwrap();
+        let expanded = context_of(0).expand("app.conf", &template, &others(), &Budget::default()).text.unwrap();
         assert_eq!(expanded.expose(), b"n1");
     }
 
@@ -318,7 +329,7 @@ mod tests {
     #[test]
     fn a_value_that_is_not_text_is_included_as_it_is() {
         let template = SecretBytes::new(b"\xe4={{ secret \"binary\" }}".to_vec());
-        let expanded = context().expand("app.conf", &template, &others(), &Budget::default()).unwrap();
+        let expanded = context().expand("app.conf", &template, &others(), &Budget::default()).text.unwrap();
         assert_eq!(expanded.expose(), b"\xe4=\xff\xfe");
     }
 

@@ -55,18 +55,18 @@ impl EventThread {
     }
 
     /// Watches a file. If that fails, nothing is reported for the file, which means that its readers are unknown.
-    pub(super) fn watch(&self, file: BorrowedFd<'_>, key: ReceiptKey, readers: &Arc<Readers>) {
+    pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>) {
         let files = &self.0.files;
         // Keep the lock until the file is registered, so that events about it wait for that.
         let mut watched = files.watched.lock();
         match self.0.events.watch(file) {
             Ok(id) => {
-                let replaced = watched.add(id, key.clone(), Arc::clone(readers), Instant::now());
+                let replaced = watched.add(id, &keys, Arc::clone(readers), Instant::now());
                 drop(watched);
                 files.report(replaced);
-                files.report([(key, Reading::Watched)]);
+                files.report(keys.into_iter().map(|key| (key, Reading::Watched)));
             }
-            Err(error) => tracing::debug!(%error, target = key.target, "cannot watch a file for readers"),
+            Err(error) => tracing::debug!(%error, ?keys, "cannot watch a file for readers"),
         }
     }
 
@@ -170,8 +170,7 @@ impl Files {
         let opened = self.watched.lock().opened_by(id, by, reader, Instant::now(), &self.processes);
         match opened {
             Opened::Again => return false,
-            Opened::Nothing => {}
-            Opened::Report(report) => self.report([report]),
+            Opened::News(reports) => self.report(reports),
         }
         true
     }

@@ -108,11 +108,18 @@ impl TaskReads {
         Self { all: Arc::clone(all), task: task.to_string(), readers }
     }
 
-    /// Starts watching `file`, which is not visible yet. Simulated files have no `handle`.
-    pub(crate) fn written(&self, file: &AssignedFile, handle: Option<BorrowedFd<'_>>) {
+    /// Starts watching `file`, which is not visible yet. A read of a template is also one of the `inputs` that it has
+    /// inserted. Simulated files have no `handle`.
+    pub(crate) fn written(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
+        let mut keys = vec![self.key(file)];
+        keys.extend(inputs.iter().map(|input| self.key(&input.inserted_into(file))));
         match (&*self.all, handle) {
-            (Reads::Simulated(callback), _) => callback(self.key(file), Reading::Read(Instant::now())),
-            (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, self.key(file), &self.readers),
+            (Reads::Simulated(callback), _) => {
+                for key in keys {
+                    callback(key, Reading::Read(Instant::now()));
+                }
+            }
+            (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, keys, &self.readers),
             _ => {}
         }
     }

@@ -37,7 +37,7 @@ impl Watching {
         let path = home.path().join("pw");
         let mut file = File::create_new(&path).unwrap();
         file.write_all(b"value").unwrap();
-        reads.written(&wanted(), Some(file.as_fd()));
+        reads.written(&wanted(), &[], Some(file.as_fd()));
         drop(file);
         let watching = Self { _home: home, path, reads, readings };
         assert_eq!(watching.next(), Reading::Watched);
@@ -49,7 +49,7 @@ impl Watching {
         let next = self.path.with_file_name("next");
         let mut file = File::create_new(&next).unwrap();
         file.write_all(b"other").unwrap();
-        self.reads.written(&AssignedFile { version: 2, ..wanted() }, Some(file.as_fd()));
+        self.reads.written(&AssignedFile { version: 2, ..wanted() }, &[], Some(file.as_fd()));
         drop(file);
         std::fs::rename(next, &self.path).unwrap();
         assert_eq!(self.next(), Reading::Watched);
@@ -195,7 +195,7 @@ fn simulated_programs_read_at_once() {
     let sender = Mutex::new(sender);
     let all =
         Reads::begin(Watcher::Simulated, Arc::new(move |key, reading| sender.lock().send((key, reading)).unwrap()));
-    TaskReads::new(&all, &TaskId::new("t"), Kind::Process).written(&wanted(), None);
+    TaskReads::new(&all, &TaskId::new("t"), Kind::Process).written(&wanted(), &[], None);
     let (ReceiptKey { task, version, target, .. }, reading) = readings.try_recv().unwrap();
     assert_eq!((task.as_str(), version, target.as_str()), ("t", 1, "pw"));
     assert!(matches!(reading, Reading::Read(_)));
@@ -227,7 +227,7 @@ fn what_watching_costs() {
         for ((_, reads), times) in watchers.iter().zip(&mut times) {
             let begun = std::time::Instant::now();
             for (task, reads) in tasks.iter().zip(reads) {
-                let written = &mut |written: crate::files::Written<'_>| reads.written(&wanted(), written.handle);
+                let written = &mut |written: crate::files::Written<'_>| reads.written(&wanted(), &[], written.handle);
                 files.publish_and(task, Reach::Task, &[file], written).unwrap();
             }
             times.push(begun.elapsed());

@@ -24,7 +24,8 @@ pub(super) type Report = (ReceiptKey, Reading);
 
 #[derive(Default)]
 pub(super) struct Watched {
-    files: HashMap<FileId, (ReceiptKey, Arc<Readers>)>,
+    /// The file of a template has a key for each value that it has inserted, besides its own.
+    files: HashMap<FileId, (Vec<ReceiptKey>, Arc<Readers>)>,
     ids: BTreeMap<ReceiptKey, FileId>,
     /// What processes have read.
     targets: BTreeMap<TargetKey, TargetReads>,
@@ -47,27 +48,39 @@ impl TargetKey {
 pub(super) enum Opened {
     /// The same process has read this version before.
     Again,
-    Nothing,
-    Report(Report),
+    /// With what the managers have to know of it, which may be nothing.
+    News(Vec<Report>),
 }
 
 impl Watched {
     /// Adds a file that replaces the one at its target. Returns what that changes for the replaced one: if only some
     /// processes have read it, the managers have to know when an earlier version returns.
-    pub(super) fn add(&mut self, id: FileId, key: ReceiptKey, readers: Arc<Readers>, now: Instant) -> Option<Report> {
-        self.forget(&key);
-        if let Some((before, _)) = self.files.insert(id, (key.clone(), readers)) {
-            self.ids.remove(&before);
+    pub(super) fn add(&mut self, id: FileId, keys: &[ReceiptKey], readers: Arc<Readers>, now: Instant) -> Vec<Report> {
+        for key in keys {
+            self.forget(key);
         }
-        self.ids.insert(key.clone(), id);
-        let reads = self.targets.entry(TargetKey::of(&key)).or_default();
-        let (secret, version) = reads.replace((key.secret, key.version))?;
-        Some((ReceiptKey { secret, version, ..key }, Reading::Read(now)))
+        if let Some((before, _)) = self.files.insert(id, (keys.to_vec(), readers)) {
+            for key in &before {
+                self.ids.remove(key);
+            }
+        }
+        let mut reports = Vec::new();
+        for key in keys {
+            self.ids.insert(key.clone(), id);
+            let reads = self.targets.entry(TargetKey::of(key)).or_default();
+            if let Some((secret, version)) = reads.replace((key.secret.clone(), key.version)) {
+                reports.push((ReceiptKey { secret, version, ..key.clone() }, Reading::Read(now)));
+            }
+        }
+        reports
     }
 
     /// Stops watching a file. What processes have read stays known, because they still have the value.
     pub(super) fn forget(&mut self, key: &ReceiptKey) {
-        if let Some(id) = self.ids.remove(key) {
+        let Some(id) = self.ids.remove(key) else { return };
+        let Some((keys, _)) = self.files.get_mut(&id) else { return };
+        keys.retain(|other| other != key);
+        if keys.is_empty() {
             self.files.remove(&id);
         }
     }
@@ -88,10 +101,10 @@ impl Watched {
 
     /// Whether the opening of this file leads to a search among all processes.
     pub(super) fn needs_search(&self, id: FileId) -> bool {
-        let Some((key, _)) = self.files.get(&id) else {
+        let Some((keys, _)) = self.files.get(&id) else {
             return false;
         };
-        self.targets.get(&TargetKey::of(key)).is_some_and(TargetReads::needs_search)
+        keys.iter().any(|key| self.targets.get(&TargetKey::of(key)).is_some_and(TargetReads::needs_search))
     }
 
     /// Handles the opening of a file. `reader` is `None` if that process is unknown or has ended. A version counts as
@@ -104,27 +117,32 @@ impl Watched {
         now: Instant,
         processes: &impl ProcessTable,
     ) -> Opened {
-        let Some((key, readers)) = self.files.get(&id) else {
-            return Opened::Nothing;
+        let Some((keys, readers)) = self.files.get(&id) else {
+            return Opened::News(Vec::new());
         };
-        let version: Version = (key.secret.clone(), key.version);
-        let reads = self.targets.entry(TargetKey::of(key)).or_default();
-        if by == Opener::Unsure && reader.is_none() && reads.counts_as_read(&version) {
-            return Opened::Again;
+        let mut is_news = false;
+        let mut reports = Vec::new();
+        for key in keys {
+            let version: Version = (key.secret.clone(), key.version);
+            let reads = self.targets.entry(TargetKey::of(key)).or_default();
+            if by == Opener::Unsure && reader.is_none() && reads.counts_as_read(&version) {
+                continue;
+            }
+            match readers.count(by) {
+                Some(false) => {}
+                None => reports.push((key.clone(), Reading::Unknown)),
+                Some(true) => {
+                    if !reads.opened(&version, reader, processes) {
+                        continue;
+                    }
+                    if reads.is_read_now(&version, reader, &key.task, processes) {
+                        reports.push((key.clone(), reading(reads, now)));
+                    }
+                }
+            }
+            is_news = true;
         }
-        match readers.count(by) {
-            Some(false) => return Opened::Nothing,
-            None => return Opened::Report((key.clone(), Reading::Unknown)),
-            Some(true) => {}
-        }
-        if !reads.opened(&version, reader, processes) {
-            return Opened::Again;
-        }
-        if reads.is_read_now(&version, reader, &key.task, processes) {
-            Opened::Report((key.clone(), reading(reads, now)))
-        } else {
-            Opened::Nothing
-        }
+        if is_news { Opened::News(reports) } else { Opened::Again }
     }
 
     /// The processes whose end may make a version count as read.

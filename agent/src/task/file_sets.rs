@@ -6,24 +6,26 @@
 //!
 //! A removed target is erased from every set at once, even from the visible set if no new one can be published. A file
 //! counts as erased when no set contains it any more, and then its receipt is sent.
+//!
+//! The file of a template is a copy of each value that it has inserted. It is erased with any of them, and the file of
+//! such a value counts as existing for as long as the template's does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::sync::Arc;
 
-use thiserror::Error;
 use tokio::time::Instant;
-use wardroom_keys::{SecretBytes, receipt_digest};
+use wardroom_keys::hex;
 
+use super::contents::{Content, Contents, PublishError, Withheld};
 use super::{Shared, TaskTimings};
 use crate::assignments::{AssignedFile, AssignedTask, FileKey};
 use crate::executor::IdOffsets;
 use crate::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target};
-use crate::ids::TaskId;
+use crate::ids::{TaskId, VersionId};
 use crate::reads::TaskReads;
-use crate::template::{Context, ExpandError};
-use crate::template_engine::Budget;
-use crate::values::{Driver, Value};
+use crate::template::Context;
+use crate::values::Value;
 
 /// A file whose bytes exist.
 #[derive(Clone)]
@@ -36,6 +38,9 @@ struct Stored {
     state: FileState,
     /// The digest of those bytes, with the key of its version.
     content: [u8; 32],
+    /// The files whose values its template has inserted.
+    inputs: Vec<AssignedFile>,
+    text_to_mask: Option<Arc<Value>>,
     stage: Stage,
 }
 
@@ -53,46 +58,47 @@ impl Stored {
     fn is_visible(&self) -> bool {
         matches!(self.stage, Stage::Visible)
     }
+
+    /// The file, and the files whose values it contains.
+    fn sources(&self) -> impl Iterator<Item = &AssignedFile> {
+        std::iter::once(&self.file).chain(&self.inputs)
+    }
+
+    fn insertions(&self) -> impl Iterator<Item = AssignedFile> {
+        self.inputs.iter().map(|input| input.inserted_into(&self.file))
+    }
 }
 
 /// A file that is to be visible.
 struct Planned {
     target: Target,
-    value: Arc<Value>,
-    /// The expanded text of a template.
-    expanded: Option<SecretBytes>,
+    content: Content,
     /// `None` until it was written.
     stored: Option<Stored>,
 }
 
 impl Planned {
-    fn content(&self) -> &SecretBytes {
-        self.expanded.as_ref().unwrap_or(&self.value.bytes)
-    }
-
-    fn digest(&self, bytes: &SecretBytes) -> [u8; 32] {
-        receipt_digest(self.value.digest_key.expose(), bytes.expose())
+    fn written(&self, home: &SetName, state: FileState, content: [u8; 32], stage: Stage) -> Stored {
+        Stored {
+            file: self.content.file.clone(),
+            target: self.target.clone(),
+            home: home.clone(),
+            state,
+            content,
+            inputs: self.content.inputs(),
+            text_to_mask: self.content.text_to_mask(),
+            stage,
+        }
     }
 }
 
 /// A new file, as it was read back.
 struct ReadBack {
-    /// Its index among the wanted files.
+    /// Its index among the planned files.
     place: usize,
     state: FileState,
     /// The digest of its bytes.
     content: [u8; 32],
-}
-
-/// Why a set was not published.
-#[derive(Debug, Error)]
-pub(super) enum PublishError {
-    #[error("a secret value is missing; the manager sends it again with the next session")]
-    Missing,
-    #[error(transparent)]
-    Template(#[from] ExpandError),
-    #[error(transparent)]
-    Files(#[from] FilesError),
 }
 
 pub(super) struct FileSets {
@@ -109,6 +115,10 @@ pub(super) struct FileSets {
     /// The files of the last set that was read back completely. If it differs from the visible set, the visible set is
     /// not trusted.
     proven: Vec<AssignedFile>,
+    /// The templates among those files that were left out.
+    withheld: Vec<Withheld>,
+    /// The targets that templates have inserted so far, and those whose lease has expired.
+    known_inputs: BTreeSet<String>,
     pub(super) context: Context,
     /// Detects whether the task's program reads its files.
     reads: Arc<TaskReads>,
@@ -128,14 +138,39 @@ impl FileSets {
             replaced_sets: Vec::new(),
             withdrawn: Vec::new(),
             proven: Vec::new(),
+            withheld: Vec::new(),
+            known_inputs: BTreeSet::new(),
             reads,
             id_offsets: IdOffsets::default(),
         }
     }
 
-    /// Whether exactly the files of `wanted` are visible and were read back.
+    /// Whether exactly the files of `wanted` are visible and were read back, except for withheld templates.
     pub(super) fn shows(&self, wanted: &[AssignedFile]) -> bool {
-        self.visible_set.is_some() && self.proven == wanted && self.visible().map(|stored| &stored.file).eq(wanted)
+        let expected = wanted.iter().filter(|file| self.withheld.iter().all(|withheld| withheld.file != **file));
+        self.visible_set.is_some() && self.proven == wanted && self.visible().map(|stored| &stored.file).eq(expected)
+    }
+
+    pub(super) fn withheld(&self) -> &[Withheld] {
+        &self.withheld
+    }
+
+    /// The values that the visible templates have inserted.
+    pub(super) fn insertions(&self) -> Vec<AssignedFile> {
+        self.visible().flat_map(Stored::insertions).collect()
+    }
+
+    /// The expanded texts of all existing files that the task's output must not show, each under an id of its own.
+    pub(super) fn texts_to_mask(&self) -> impl Iterator<Item = (VersionId, Arc<Value>)> {
+        self.stored.iter().filter_map(|stored| {
+            let text = stored.text_to_mask.clone()?;
+            Some((VersionId::new(hex(&stored.content)), text))
+        })
+    }
+
+    /// Notes files that are missing because of their lease. Templates that need them wait for them, too.
+    pub(super) fn note_expired(&mut self, files: &[AssignedFile]) {
+        self.known_inputs.extend(files.iter().map(|file| file.target.clone()));
     }
 
     /// Returns the files of `wanted` whose version differs from the last one that was read back at the same target.
@@ -146,108 +181,80 @@ impl FileSets {
         wanted.iter().filter(is_new).cloned().collect()
     }
 
-    /// Publishes `wanted` in one step, and reads the files back. Returns their digests in the same order.
+    /// Publishes `wanted` in one step, and reads the files back. Returns the digests for the receipts of the files, and
+    /// of the values that templates have inserted.
     pub(super) fn publish(
         &mut self,
         reach: Reach,
         wanted: &[AssignedFile],
         shared: &Shared,
-    ) -> Result<Vec<[u8; 32]>, PublishError> {
-        let mut files = shared.templates.spend(|budget| self.plan(reach, wanted, shared, budget))?;
-        let new = wanted.iter().zip(&files).map(|(file, planned)| NewFile {
-            target: &planned.target,
-            uid: file.uid.saturating_add(self.id_offsets.uid),
-            gid: file.gid.saturating_add(self.id_offsets.gid),
-            mode: file.mode,
-            value: planned.content(),
-            kept_in: planned.stored.as_ref().map(|stored| &stored.home),
+    ) -> Result<Vec<(AssignedFile, [u8; 32])>, PublishError> {
+        let expand = |budget: &_| Contents::of(wanted, &self.known_inputs, &shared.values, &self.context, budget);
+        let Contents { files, withheld } = shared.templates.spend(expand)?;
+        let mut files = files.into_iter().map(|content| self.plan(reach, content)).collect::<Result<Vec<_>, _>>()?;
+        let new = files.iter().map(|Planned { target, content, stored }| NewFile {
+            target,
+            uid: content.file.uid.saturating_add(self.id_offsets.uid),
+            gid: content.file.gid.saturating_add(self.id_offsets.gid),
+            mode: content.file.mode,
+            value: content.bytes(),
+            kept_in: stored.as_ref().map(|stored| &stored.home),
         });
         let new: Vec<NewFile<'_>> = new.collect();
         // Read the files back before they are visible, so that every later read is by another program.
         let mut written = Vec::new();
         let published = self.files.publish_and(&self.task, reach, &new, &mut |file| {
-            self.reads.written(&wanted[file.place], file.handle);
-            let content = files[file.place].digest(&file.read_back);
-            written.push(ReadBack { place: file.place, state: file.state, content });
+            let content = &files[file.place].content;
+            self.reads.written(&content.file, &content.inputs(), file.handle);
+            written.push(ReadBack { place: file.place, state: file.state, content: content.digest(&file.read_back) });
         });
         if let Err(FilesError::Abandoned { set, .. }) = &published {
-            self.abandon(set, wanted, &files);
+            self.abandon(set, &files);
         }
         let name = published?;
         for ReadBack { place, state, content } in written {
-            let file = wanted[place].clone();
-            let target = files[place].target.clone();
-            let stored = Stored { file, target, home: name.clone(), state, content, stage: Stage::Visible };
-            files[place].stored = Some(stored);
+            files[place].stored = Some(files[place].written(&name, state, content, Stage::Visible));
         }
         self.replace(name, files.iter().filter_map(|planned| planned.stored.clone()).collect());
-        let mut digests = Vec::new();
+        let mut proofs = Vec::new();
         for planned in &files {
             let Some(stored) = &planned.stored else { continue };
+            self.known_inputs.extend(stored.inputs.iter().map(|input| input.target.clone()));
             self.files.check_visible(&self.task, &planned.target, stored.state)?;
-            // For a template, the receipt contains the digest of the template itself, because the manager does not know
-            // the expanded text.
-            let is_as_expanded = planned.expanded.as_ref().is_some_and(|text| planned.digest(text) == stored.content);
-            digests.push(if is_as_expanded { planned.digest(&planned.value.bytes) } else { stored.content });
+            proofs.extend(planned.content.proofs(stored.content));
         }
         self.proven = wanted.to_vec();
-        Ok(digests)
+        self.withheld = withheld;
+        Ok(proofs)
     }
 
     /// Counts the new files of a set that was left half written as existing, until they are erased.
-    fn abandon(&mut self, set: &SetName, wanted: &[AssignedFile], files: &[Planned]) {
+    fn abandon(&mut self, set: &SetName, files: &[Planned]) {
         let now = Instant::now();
-        let new = wanted.iter().zip(files).filter(|(_, planned)| planned.stored.is_none());
-        self.stored.extend(new.map(|(file, planned)| Stored {
-            file: file.clone(),
-            target: planned.target.clone(),
-            home: set.clone(),
-            // These two are compared only for visible files.
-            state: FileState::default(),
-            content: [0; 32],
-            stage: Stage::Unwanted { retry_at: now },
-        }));
+        for planned in files.iter().filter(|planned| planned.stored.is_none()) {
+            // The state and the digest are compared only for visible files.
+            self.stored.push(planned.written(set, FileState::default(), [0; 32], Stage::Unwanted { retry_at: now }));
+        }
         self.replaced_sets.push((set.clone(), now));
     }
 
-    /// Finds the value of each file, expands templates, and finds the visible files that stay as they are.
-    fn plan(
-        &self,
-        reach: Reach,
-        wanted: &[AssignedFile],
-        shared: &Shared,
-        budget: &Budget,
-    ) -> Result<Vec<Planned>, PublishError> {
-        let find = |file: &AssignedFile| {
-            let value = shared.values.find(&file.version_id).ok_or(PublishError::Missing)?;
-            Ok((file.target.clone(), value))
-        };
-        let by_target: BTreeMap<String, Arc<Value>> = wanted.iter().map(find).collect::<Result<_, PublishError>>()?;
-        let mut files = Vec::new();
-        for file in wanted {
-            let target = Target::parse(&file.target).map_err(FilesError::from)?;
-            target.check(reach).map_err(FilesError::from)?;
-            let value = Arc::clone(&by_target[&file.target]);
-            let expanded = match &value.driver {
-                Driver::Plain => None,
-                Driver::Golang => Some(self.context.expand(&file.target, &value.bytes, &by_target, budget)?),
-                Driver::Unknown(name) => return Err(ExpandError::Driver(name.clone()).into()),
-            };
-            let mut planned = Planned { target, value, expanded, stored: None };
-            planned.stored = self.unchanged(file, &planned);
-            files.push(planned);
-        }
-        Ok(files)
+    /// Checks the target of a file, and finds out whether the visible file can stay as it is.
+    fn plan(&self, reach: Reach, content: Content) -> Result<Planned, FilesError> {
+        let target = Target::parse(&content.file.target)?;
+        target.check(reach)?;
+        Ok(Planned { stored: self.unchanged(&target, &content), target, content })
     }
 
-    /// Returns the visible file at the same target, if its version, owner, mode and bytes are the same.
-    fn unchanged(&self, file: &AssignedFile, planned: &Planned) -> Option<Stored> {
+    /// Returns the visible file at the target, if its version, inputs, owner, mode and bytes are the same.
+    fn unchanged(&self, target: &Target, content: &Content) -> Option<Stored> {
+        let file = &content.file;
+        let inputs = content.inputs();
         let shape = |file: &AssignedFile| (file.version_id.clone(), file.uid, file.gid, file.mode);
-        let same =
-            self.visible().find(|stored| stored.target == planned.target && shape(&stored.file) == shape(file))?;
-        let is_untouched = self.files.check_visible(&self.task, &planned.target, same.state).is_ok();
-        let is_same = planned.digest(planned.content()) == same.content;
-        (is_untouched && is_same).then(|| Stored { file: file.clone(), ..same.clone() })
+        let same = self.visible().find(|stored| stored.target == *target && shape(&stored.file) == shape(file))?;
+        let is_untouched = self.files.check_visible(&self.task, target, same.state).is_ok();
+        let is_same = content.digest(content.bytes()) == same.content
+            && same.inputs.iter().map(AssignedFile::key).eq(inputs.iter().map(AssignedFile::key));
+        (is_untouched && is_same).then(|| Stored { file: file.clone(), inputs, ..same.clone() })
     }
 
     fn replace(&mut self, name: SetName, files: Vec<Stored>) {
@@ -255,7 +262,8 @@ impl FileSets {
         let erase_at = at + self.timings.swap_grace;
         self.stored.retain(|stored| !files.iter().any(|new| new.home == stored.home && new.target == stored.target));
         for stored in &mut self.stored {
-            if !files.iter().any(|new| new.target == stored.target) {
+            let is_removed = |source: &AssignedFile| files.iter().all(|new| new.file.target != source.target);
+            if stored.sources().any(is_removed) {
                 stored.stage = Stage::Unwanted { retry_at: at };
             } else if stored.is_visible() {
                 stored.stage = Stage::Replaced { at, erase_at };
@@ -280,11 +288,11 @@ impl FileSets {
     pub(super) fn erase_due(&mut self) -> (Vec<AssignedFile>, Option<FilesError>) {
         let now = Instant::now();
         for stored in &mut self.stored {
+            let is_withdrawn = stored.sources().any(|source| self.withdrawn.contains(&source.key()));
             let Stage::Replaced { at, erase_at } = &mut stored.stage else { continue };
             if *erase_at > now {
                 continue;
             }
-            let is_withdrawn = self.withdrawn.contains(&stored.file.key());
             if is_withdrawn || !self.files.is_open(&self.task, &stored.home, &stored.target) {
                 stored.stage = Stage::Unwanted { retry_at: now };
             } else {
@@ -312,9 +320,11 @@ impl FileSets {
     /// exist any more.
     pub(super) fn erase_unwanted(&mut self, wanted: &[AssignedFile]) -> (Vec<AssignedFile>, Option<FilesError>) {
         self.proven.retain(|file| is_of_use(file, wanted));
-        let unwanted = self.visible().filter(|stored| !is_of_use(&stored.file, wanted));
+        let is_unwanted = |stored: &Stored| stored.sources().any(|source| !is_of_use(source, wanted));
+        let unwanted = self.visible().filter(|stored| is_unwanted(stored));
         let targets: Vec<Target> = unwanted.map(|stored| stored.target.clone()).collect();
-        for stored in self.stored.iter_mut().filter(|stored| targets.contains(&stored.target)) {
+        let has_unwanted_input = |stored: &Stored| stored.inputs.iter().any(|input| !is_of_use(input, wanted));
+        for stored in self.stored.iter_mut().filter(|it| targets.contains(&it.target) || has_unwanted_input(it)) {
             stored.stage = Stage::Unwanted { retry_at: Instant::now() };
         }
         // The visible set may contain only a link to a file.
@@ -364,6 +374,7 @@ impl FileSets {
         self.visible_set = None;
         self.replaced_sets.clear();
         self.proven.clear();
+        self.withheld.clear();
         Ok(all.into_values().collect())
     }
 
@@ -372,14 +383,14 @@ impl FileSets {
         self.visible().filter_map(|stored| stored.target.absolute().map(ToOwned::to_owned)).collect()
     }
 
-    /// The files that exist, visible or not.
+    /// The files whose values exist, visible or not, and the values that templates have inserted.
     pub(super) fn held(&self) -> Vec<AssignedFile> {
         self.all().into_values().collect()
     }
 
     fn all(&self) -> BTreeMap<FileKey, AssignedFile> {
-        let files = self.stored.iter().map(|stored| &stored.file);
-        files.map(|file| (file.key(), file.clone())).collect()
+        let files = self.stored.iter().flat_map(|stored| stored.sources().cloned().chain(stored.insertions()));
+        files.map(|file| (file.key(), file)).collect()
     }
 
     fn visible(&self) -> impl Iterator<Item = &Stored> {

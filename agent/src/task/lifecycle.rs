@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep};
 use wardroom_api::v1::TaskState;
 use wardroom_keys::failpoint::reach;
 
-use super::file_sets::{FileSets, PublishError};
+use super::contents::PublishError;
+use super::file_sets::FileSets;
 use super::receipts::Receipts;
 use super::{End, Order, Shared, Withdrawn, report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
@@ -192,17 +193,21 @@ impl TaskRunner {
         files: &[AssignedFile],
         attempt: Attempt,
     ) -> PublishOutcome {
-        let changed = self.file_sets.changed(files);
+        let mut changed = self.file_sets.changed(files);
+        let inserted_before = self.file_sets.insertions();
         self.receipts.begin_file_change();
         reach(FAILPOINT);
         self.file_sets.id_offsets = executor.id_offsets();
+        self.file_sets.note_expired(&self.receipts.expired);
         let placed = match self.file_sets.publish(executor.reach(), files, &self.shared) {
-            Ok(digests) => {
+            Ok(proofs) => {
                 reach(FAILPOINT);
                 self.update_mask();
-                for (file, digest) in files.iter().zip(digests) {
-                    self.receipts.present(file, digest);
+                for (file, digest) in proofs {
+                    self.receipts.present(&file, digest);
                 }
+                let is_new = |now: &AssignedFile| inserted_before.iter().all(|before| before.key() != now.key());
+                changed.extend(self.file_sets.insertions().into_iter().filter(is_new));
                 PublishOutcome::Done { changed }
             }
             Err(PublishError::Missing) if self.orders.has_changed().unwrap_or(false) => PublishOutcome::Overtaken,
@@ -218,6 +223,10 @@ impl TaskRunner {
             }
         };
         self.erase_due();
+        // After the receipts of their erasure, so that the managers keep the reason.
+        for withheld in self.file_sets.withheld().iter().filter(|withheld| files.contains(&withheld.file)) {
+            self.receipts.failed(std::slice::from_ref(&withheld.file), &withheld.to_string());
+        }
         self.receipts.end_file_change();
         placed
     }
@@ -254,7 +263,7 @@ impl TaskRunner {
             let value = value.or_else(|| self.shared.values.find(&file.version_id))?;
             Some((file.version_id.clone(), value))
         };
-        let values: BTreeMap<_, _> = held.iter().filter_map(value).collect();
+        let values: BTreeMap<_, _> = held.iter().filter_map(value).chain(self.file_sets.texts_to_mask()).collect();
         if !values.keys().eq(known.keys()) {
             self.log.know(values);
         }

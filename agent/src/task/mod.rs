@@ -11,6 +11,7 @@
 //! expires, the file is removed from a running task, and restored when its value is received again. A task that has not
 //! started waits for the value.
 
+mod contents;
 mod file_sets;
 mod lifecycle;
 mod receipts;
@@ -177,5 +178,7 @@ mod lease_tests;
 mod panic_tests;
 #[cfg(test)]
 mod refused_tests;
+#[cfg(test)]
+mod template_tests;
 #[cfg(test)]
 mod tests;

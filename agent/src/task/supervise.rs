@@ -172,7 +172,8 @@ impl TaskRunner {
                     problems.notification.clear();
                     // The workload may not know of earlier changes yet.
                     let unnotified = problems.unnotified.get_or_insert_default();
-                    unnotified.retain(|file| wanted.files.contains(file));
+                    let insertions = self.file_sets.insertions();
+                    unnotified.retain(|file| wanted.files.contains(file) || insertions.contains(file));
                     unnotified.extend(changed);
                 }
                 PublishOutcome::Overtaken => {}
@@ -182,7 +183,7 @@ impl TaskRunner {
                 }
             }
         }
-        problems.files.clear();
+        problems.files = self.file_sets.withheld().iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         let Some(unnotified) = problems.unnotified.take() else { return };
         let had_failed = !problems.notification.is_empty();
         let Some(failure) = self.notify(running, &unnotified).await else {

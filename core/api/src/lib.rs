@@ -43,7 +43,7 @@ pub use host::{EngineHost, Host, HostError, PORT, SOCKET, manager_address};
 pub use method::{Method, Outcome, Plaintext, Written};
 pub use methods::METHODS;
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
-pub use objects::{ClusterObject, LEFT};
+pub use objects::{ClusterObject, Insertion, LEFT};
 pub use view::{ClusterView, Grouped};
 pub use words::{MODES, Word, Words, value_of, word_of};
 

@@ -63,6 +63,36 @@ impl Holding {
         let Self { node_id, task_id, secret_id, version, target, .. } = self;
         format!("{node_id}/{task_id}/{secret_id}/{version}/{target}")
     }
+
+    /// `Some` if the holding is about a value inside the file of a template.
+    pub fn insertion(&self) -> Option<Insertion<'_>> {
+        let (template, input) = self.target.split_once(Insertion::SEPARATOR)?;
+        Some(Insertion { template, input })
+    }
+
+    /// The target of the file that contains the value.
+    pub fn file_target(&self) -> &str {
+        self.insertion().map_or(&self.target, |insertion| insertion.template)
+    }
+}
+
+/// A value that a template has inserted into its file. It is a copy of the value, with receipts of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Insertion<'a> {
+    /// The target of the template.
+    pub template: &'a str,
+    /// The target whose value was inserted.
+    pub input: &'a str,
+}
+
+impl Insertion<'_> {
+    /// No target of a file contains this.
+    const SEPARATOR: &'static str = "/../";
+
+    /// The target of its receipts and its holding.
+    pub fn target(self) -> String {
+        [self.template, self.input].join(Self::SEPARATOR)
+    }
 }
 
 /// The status message of a node that has left the cluster by itself.

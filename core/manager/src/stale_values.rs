@@ -60,12 +60,16 @@ fn uses_at(state: &State, task: &Task, target: &str, is_present: impl Fn(&Holdin
     }
 }
 
-/// Whether a program with `on-change=auto` uses an old value of the file, or may do so. Its task is replaced unless the
-/// program reads the new value.
+/// Whether a program uses an old value of the file, or may do so, and has it from a file or a template with
+/// `on-change=auto`. Its task is replaced unless the program reads the new value.
 pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
     let is_replaceable = !service.spec.one_off && service.spec.run.executor != Executor::Files;
-    let uses_old = || matches!(uses(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown);
-    file.on_change == OnChange::Auto && is_replaceable && uses_old()
+    let is_stale = |copy: &SecretFile| copy.on_change == OnChange::Auto && may_be_stale(state, task, copy);
+    is_replaceable && state.with_insertions(task, file).iter().any(is_stale)
+}
+
+fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {
+    matches!(uses(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown)
 }
 
 /// When a running task that may use an old value is to be replaced: after the monitor time.
@@ -84,7 +88,7 @@ pub(crate) fn user_of_earlier<'a>(state: &'a State, secret: &SecretId) -> Option
     live.find(|task| {
         let mut files = task.files.iter().filter(|file| file.secret == *secret);
         files.any(|file| {
-            let uses_old = matches!(uses(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown);
+            let uses_old = state.with_insertions(task, file).iter().any(|copy| may_be_stale(state, task, copy));
             uses_old || Some(file.version) != current
         })
     })
@@ -96,6 +100,6 @@ pub(crate) fn uses_failed_version(state: &State, task: &Task) -> bool {
         let version = state.version(&key.secret, key.version);
         version.is_some_and(|version| version.state == VersionState::Failed)
     };
-    let mut files = task.files.iter();
-    files.any(|file| matches!(uses(state, task, file), VersionInUse::Earlier(key, _) if failed(&key)))
+    let mut files = task.files.iter().flat_map(|file| state.with_insertions(task, file));
+    files.any(|file| matches!(uses(state, task, &file), VersionInUse::Earlier(key, _) if failed(&key)))
 }

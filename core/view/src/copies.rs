@@ -27,7 +27,7 @@ impl<'a> Copies<'a> {
         let is_meant = |holding: &&Holding| version == 0 || holding.version == version;
         let open = view.open_copies.of(secret_id).filter(is_meant);
         let (mut awaited, lost): (Vec<_>, Vec<_>) = open.partition(|copy| is_watched(view, copy));
-        let files = view.holdings_of_secret(secret_id).filter(is_meant);
+        let files = view.holdings_of_secret(secret_id).chain(view.insertions.of(secret_id)).filter(is_meant);
         awaited.extend(files.filter(|file| file.owed || file.state() != HoldingState::Erased));
         Self { awaited, lost }
     }

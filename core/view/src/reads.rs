@@ -7,14 +7,16 @@ use wardroom_api::v1::{Executor, Holding, HoldingState, Reading, ServiceSpec, Ta
 
 use crate::secrets;
 
-/// The values that the task's program uses: the version that it has read last from each file.
+/// The values that the task's program uses: the version that it has read last from each file, also inside a
+/// template.
 pub fn used<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a Holding> {
     let mut last: BTreeMap<&str, &Holding> = BTreeMap::new();
     let hook = view.services.get(&task.service_id).and_then(|it| it.spec.as_ref()?.run.as_ref()?.reload.as_ref());
     // Such a unit is stopped before a file is erased, so it keeps nothing that it has read before.
     let is_restarted = hook.is_some_and(|hook| hook.restarted_unit().is_some());
     let is_kept = |holding: &Holding| !is_restarted || holding.state() != HoldingState::Erased;
-    for read in secrets::holdings_of(view, task).filter(|it| it.reading() == Reading::Read && is_kept(it)) {
+    let holdings = secrets::holdings_of(view, task).chain(secrets::insertions_of(view, task));
+    for read in holdings.filter(|it| it.reading() == Reading::Read && is_kept(it)) {
         let known = last.entry(&read.target).or_insert(read);
         if read.read_at_ms >= known.read_at_ms {
             *known = read;

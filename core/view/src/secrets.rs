@@ -1,10 +1,10 @@
 //! Determines the state of a secret, and which tasks have proved its current version.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{
     Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, Version, VersionState,
 };
+use wardroom_api::{ClusterView, Grouped};
 
 use crate::{format, keys, time};
 
@@ -153,17 +153,22 @@ pub fn holding<'a>(view: &'a ClusterView, task: &Task, file: &SecretFile) -> Opt
 }
 
 pub fn holdings_on<'a>(view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a Holding> + use<'a> {
-    holdings_below(view, format!("{node_id}/"))
+    below(&view.holdings, format!("{node_id}/"))
 }
 
 /// The current and past holdings of a task.
 pub fn holdings_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a Holding> + use<'a> {
-    holdings_below(view, format!("{}/{}/", task.node_id, task.id))
+    below(&view.holdings, format!("{}/{}/", task.node_id, task.id))
+}
+
+/// The current and past holdings of the values that the task's templates have inserted.
+pub fn insertions_of<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a Holding> + use<'a> {
+    below(&view.insertions, format!("{}/{}/", task.node_id, task.id))
 }
 
 /// The holdings whose key has this prefix. Keys begin with the node, then the task.
-fn holdings_below(view: &ClusterView, prefix: String) -> impl Iterator<Item = &Holding> {
-    let from = view.holdings.range(prefix.clone()..);
+fn below(holdings: &Grouped<Holding>, prefix: String) -> impl Iterator<Item = &Holding> {
+    let from = holdings.range(prefix.clone()..);
     from.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, holding)| holding)
 }
 

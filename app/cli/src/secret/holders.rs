@@ -68,7 +68,7 @@ pub fn table(holdings: &[v1::Holding], view: &ClusterView, now_ms: i64) -> Table
 fn target(holding: &v1::Holding) -> &str {
     match &holding.copy {
         Some(copy) if copies::is_rendered(holding) => &copy.rendered_files,
-        _ => &holding.target,
+        _ => holding.file_target(),
     }
 }
 
@@ -86,6 +86,9 @@ fn state(holding: &v1::Holding) -> &'static str {
 fn receipt(holding: &v1::Holding) -> String {
     if let Some(copy) = holding.copy.as_ref().filter(|_| !copies::is_rendered(holding)) {
         return format!("erasure never confirmed ({})", copy.place);
+    }
+    if holding.insertion().is_some() && wardroom_view::secrets::is_proof(holding) {
+        return "inserted by its template".to_owned();
     }
     let word = match v1::HoldingState::try_from(holding.state) {
         _ if holding.owed => "erasure not confirmed",

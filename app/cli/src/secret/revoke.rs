@@ -98,7 +98,13 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
     let never_confirmed = copies::places(&view, Copies::of(&view, &secret.id, version).lost);
     let is_complete = has_all_receipts && never_confirmed.is_empty();
     let rows = holders::sorted(
-        view.holdings.values().chain(view.open_copies.values()).filter(concerns).cloned().collect(),
+        view.holdings
+            .values()
+            .chain(view.insertions.values())
+            .chain(view.open_copies.values())
+            .filter(concerns)
+            .cloned()
+            .collect(),
         &view,
     );
     let erased = rows.iter().filter(|row| row.state() == HoldingState::Erased && !row.owed).count();

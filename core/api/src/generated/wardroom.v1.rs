@@ -1373,6 +1373,7 @@ pub struct Holding {
     pub secret_name: ::prost::alloc::string::String,
     #[prost(uint32, tag = "5")]
     pub version: u32,
+    /// TEMPLATE/../TARGET for a value that a template has inserted into its file
     #[prost(string, tag = "6")]
     pub target: ::prost::alloc::string::String,
     #[prost(enumeration = "HoldingState", tag = "7")]

@@ -36,6 +36,8 @@ pub struct ClusterView {
     pub holdings: Grouped<Holding>,
     /// The holdings whose erasure no worker will confirm. They are not among `holdings`.
     pub open_copies: Grouped<Holding>,
+    /// The holdings of values inside the files of templates. They are not among `holdings`, which has one for each file.
+    pub insertions: Grouped<Holding>,
     pub audit: BTreeMap<u64, AuditRecord>,
     pub operators: BTreeMap<String, Operator>,
     /// `None` on a Docker Swarm, and until all managers support format 6.
@@ -134,7 +136,11 @@ impl ClusterView {
             Some(Kind::Operator(operator)) => drop(self.operators.insert(operator.id.clone(), operator)),
             Some(Kind::Holding(holding)) if holding.never_confirmed => {
                 self.holdings.remove(&holding.id());
+                self.insertions.remove(&holding.id());
                 self.open_copies.insert(holding.id(), holding);
+            }
+            Some(Kind::Holding(holding)) if holding.insertion().is_some() => {
+                self.insertions.insert(holding.id(), holding);
             }
             Some(Kind::Holding(holding)) => self.holdings.insert(holding.id(), holding),
             Some(Kind::Audit(record)) => drop(self.audit.insert(record.sequence, record)),
@@ -162,6 +168,7 @@ impl ClusterView {
             Kind::Rotation => self.rotations.remove(id),
             Kind::Holding => {
                 self.holdings.remove(id);
+                self.insertions.remove(id);
                 self.open_copies.remove(id);
             }
             Kind::Operator => drop(self.operators.remove(id)),

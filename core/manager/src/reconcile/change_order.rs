@@ -40,7 +40,7 @@ impl<'a> ChangeOrder<'a> {
                 change_order.hold(rotation, None);
             } else if let Some(update) = change_order.blocking_update(rotation) {
                 change_order.hold(rotation, Some(update));
-            } else if is_stepwise(service, rotation) {
+            } else if is_stepwise(state, service, rotation) {
                 match active {
                     Some(first) => {
                         let secret = state.secret_name(&first.secret);
@@ -66,7 +66,7 @@ impl<'a> ChangeOrder<'a> {
     fn blocking_update(&self, rotation: &Rotation) -> Option<String> {
         let status = self.service.update_status.as_ref()?;
         let name = &self.service.spec.name;
-        let replaces = || follows(self.service, rotation).any(|grant| grant.on_change == OnChange::Restart);
+        let replaces = || on_changes(self.state, self.service, rotation).contains(&OnChange::Restart);
         match status.state {
             UpdateState::Updating => Some(format!("waits for the update of service {name}")),
             UpdateState::RollbackStarted => Some(format!("waits for the rollback of service {name}")),
@@ -183,7 +183,8 @@ impl<'a> ChangeOrder<'a> {
     /// The task's files after all changes that need no restart. A task without a node gets all new files. A task of an
     /// earlier generation keeps its own files, in their newest versions.
     pub(crate) fn in_place(&self, task: &Task) -> Vec<SecretFile> {
-        let wanted = self.files_for(task);
+        let wanted = self.files_for(task).into_iter().filter_map(|file| self.until_template_restarts(task, file));
+        let wanted: Vec<SecretFile> = wanted.collect();
         if self.has_older_generation(task) {
             let newest = |file: &SecretFile| {
                 let mut same = wanted.iter().filter(|new| new.target == file.target);
@@ -206,12 +207,24 @@ impl<'a> ChangeOrder<'a> {
         files.into_values().cloned().collect()
     }
 
+    /// What the task has in place of `wanted` for now. A value that a template with `on-change=restart` inserts changes
+    /// only with the task.
+    fn until_template_restarts(&self, task: &Task, wanted: SecretFile) -> Option<SecretFile> {
+        let present = task.file_at(&wanted.target);
+        let is_same_value = present.is_some_and(|file| file.version_id == wanted.version_id);
+        if is_same_value || self.service.spec.one_off || !self.state.insertions(task, &wanted).iter().any(restarts) {
+            return Some(wanted);
+        }
+        present.cloned()
+    }
+
     /// The files after those changes in place that need no order: plain swaps, new and removed files, and returns from
     /// a failed version.
     pub(crate) fn files_to_change_now(&self, task: &Task) -> Vec<SecretFile> {
         let in_its_turn = |new: SecretFile| {
             let before = find(&task.files, &new.target).filter(|before| **before != new);
-            let watched = |before: &&SecretFile| is_watched(self.service, before) || is_watched(self.service, &new);
+            let is_watched = |file: &SecretFile| is_watched(self.state, self.service, task, file);
+            let watched = |before: &&SecretFile| is_watched(before) || is_watched(&new);
             let waits = before.filter(watched).filter(|before| !has_failed_value(self.state, before));
             waits.cloned().unwrap_or(new)
         };
@@ -232,15 +245,20 @@ fn rotations<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Rotation> {
     rotations
 }
 
-fn follows<'a>(service: &'a Service, rotation: &'a Rotation) -> impl Iterator<Item = &'a Grant> {
-    let grants = service.spec.grants.iter();
-    grants.filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none())
+/// The `on-change` of each grant that follows the rotation, and of each template that inserts such a grant's value.
+fn on_changes(state: &State, service: &Service, rotation: &Rotation) -> Vec<OnChange> {
+    let mut all = Vec::new();
+    for grant in service.spec.grants.iter().filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none()) {
+        all.push(grant.on_change.clone());
+        all.extend(state.templates_with(service, grant).into_iter().map(|template| template.on_change.clone()));
+    }
+    all
 }
 
 /// Whether the rotation has to wait for others. Rotations with `auto` run together, so that a task with two new
 /// versions is replaced once.
-fn is_stepwise(service: &Service, rotation: &Rotation) -> bool {
-    follows(service, rotation).any(|grant| match grant.on_change {
+fn is_stepwise(state: &State, service: &Service, rotation: &Rotation) -> bool {
+    on_changes(state, service, rotation).iter().any(|on_change| match on_change {
         OnChange::Auto => false,
         OnChange::Swap => has_health_check(service),
         OnChange::Restart | OnChange::Signal(_) => true,

@@ -184,7 +184,7 @@ fn failure(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String
         let refused = holdings.find(|(key, holding)| {
             key.secret == rotation.secret && key.version == rotation.to && holding.state == HoldingState::Failed
         });
-        refused.map(|(key, holding)| format!("task {}: file {}: {}", task.name, key.target, holding.message))
+        refused.map(|(key, holding)| format!("task {}: file {}: {}", task.name, key.file_target(), holding.message))
     })
 }
 

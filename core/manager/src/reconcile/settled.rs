@@ -10,11 +10,12 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::change_order::ChangeOrder;
 use crate::stale_values::{may_use_old_value, proven_since_ms};
 
-/// Whether the task runs, its reload hook does not, and every file of it has a receipt that matches its version.
+/// Whether the task runs, its reload hook does not, and every file of it has a receipt that matches its version. A
+/// template that has lost one of its values does not count, because it would hold up every other change of the task.
 pub(crate) fn is_well(state: &State, task: &Task) -> bool {
     let mut files = task.files.iter();
     let runs = task.is_live() && task.status.state == TaskState::Running && task.status.message != RELOADING;
-    runs && files.all(|file| proven_since_ms(state, task, file).is_some())
+    runs && files.all(|file| proven_since_ms(state, task, file).is_some() || state.is_failed_template(task, file))
 }
 
 /// Whether the service has a health check.
@@ -25,8 +26,9 @@ pub(crate) fn has_health_check(service: &Service) -> bool {
 
 /// Whether the next task waits for this one. A signal or a failing health check can affect the task as soon as the file
 /// changes. Otherwise a change matters only when the program reads the file again, so all tasks get it together.
-pub(crate) fn is_watched(service: &Service, file: &SecretFile) -> bool {
-    has_health_check(service) || !matches!(file.on_change, OnChange::Swap | OnChange::Auto)
+pub(crate) fn is_watched(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
+    let affects_at_once = |copy: &SecretFile| !matches!(copy.on_change, OnChange::Swap | OnChange::Auto);
+    has_health_check(service) || state.with_insertions(task, file).iter().any(affects_at_once)
 }
 
 impl ChangeOrder<'_> {
@@ -36,7 +38,7 @@ impl ChangeOrder<'_> {
         if !is_well(self.state, task) {
             return None;
         }
-        let watched = task.files.iter().filter(|file| is_watched(self.service, file));
+        let watched = task.files.iter().filter(|file| is_watched(self.state, self.service, task, file));
         let changed = watched.filter_map(|file| proven_since_ms(self.state, task, file));
         let last = changed.chain([task.status.since_ms]).filter(|at_ms| *at_ms >= began_ms).max();
         Some(last.map_or(0, |at_ms| at_ms.saturating_add_unsigned(monitor_ms)))
@@ -73,7 +75,8 @@ impl ChangeOrder<'_> {
         if files().any(|file| may_use_old_value(state, service, task, file)) {
             return None;
         }
-        let changed = state.holdings_of_task(&task.id).filter(|(key, _)| files().any(|file| key.is_of(file)));
+        let copies: Vec<SecretFile> = files().flat_map(|file| state.with_insertions(task, file)).collect();
+        let changed = state.holdings_of_task(&task.id).filter(|(key, _)| copies.iter().any(|copy| key.is_of(copy)));
         let last = changed.map(|(key, holding)| self.last_affected_ms(key, holding)).max();
         Some(last.map_or(settled, |at_ms| settled.max(at_ms.saturating_add_unsigned(monitor_ms))))
     }

@@ -105,10 +105,15 @@ fn counts(change_order: &ChangeOrder<'_>, status: &UpdateStatus, settings: &Roll
         return false;
     }
     if task.is_live() {
-        // Whether a worker failed to write a file that the update added.
+        // Whether a worker failed to write a file that the update added. A template that has lost a removed secret is
+        // no failure, because a rollback would give that secret back.
+        let is_added = |file: &SecretFile| {
+            let was_granted = service.previous.as_ref().is_some_and(|previous| is_granted(previous, file));
+            !(was_granted && state.is_failed_template(task, file))
+        };
         return state.holdings_of_task(&task.id).any(|(key, holding)| {
             let failed = holding.state == HoldingState::Failed && holding.since_ms >= status.started_at_ms;
-            failed && task.files.iter().any(|file| key.is_of(file))
+            failed && task.files.iter().any(|file| key.is_of(file) && is_added(file))
         });
     }
     let ended_ms = task.status.since_ms;
@@ -128,13 +133,17 @@ fn counts(change_order: &ChangeOrder<'_>, status: &UpdateStatus, settings: &Roll
 
 /// Whether the task's files differ from those that `previous` grants.
 fn has_other_files(task: &Task, previous: &ServiceSpec) -> bool {
-    let gave = |grant: &Grant, file: &SecretFile| {
-        (&grant.target, &grant.secret) == (&file.target, &file.secret)
-            && (grant.uid, grant.gid, grant.mode) == (file.uid, file.gid, file.mode)
-            && grant.pinned.is_none_or(|version| version == file.version)
-    };
     let files = &task.files;
-    let grants = &previous.grants;
-    files.iter().any(|file| !grants.iter().any(|grant| gave(grant, file)))
-        || grants.iter().any(|grant| !files.iter().any(|file| gave(grant, file)))
+    files.iter().any(|file| !is_granted(previous, file))
+        || previous.grants.iter().any(|grant| !files.iter().any(|file| gives(grant, file)))
+}
+
+fn is_granted(spec: &ServiceSpec, file: &SecretFile) -> bool {
+    spec.grants.iter().any(|grant| gives(grant, file))
+}
+
+fn gives(grant: &Grant, file: &SecretFile) -> bool {
+    (&grant.target, &grant.secret) == (&file.target, &file.secret)
+        && (grant.uid, grant.gid, grant.mode) == (file.uid, file.gid, file.mode)
+        && grant.pinned.is_none_or(|version| version == file.version)
 }

@@ -5,6 +5,8 @@
 //!                     -> Failed           -> cut: owed -> Erased
 //!                                         -> owed, and the node is removed -> Unconfirmed (an open copy)
 //! ```
+//!
+//! The holding of a value that a template has inserted begins with its first receipt, and is never pending.
 
 use super::audit::Outcome;
 use super::transaction::Transaction;
@@ -36,12 +38,41 @@ pub(super) fn assign(step: &mut Transaction<'_>, task: &TaskId, node: &NodeId, f
             // The bytes and the path are the same. A new owner or mode needs no new proof.
             Some(holding) if holding.is_live() && !holding.owed => {}
             Some(_) => step.edit_holding(&key, |holding| holding.turn(HoldingState::Pending, "")),
-            None => {
-                let since_ms = step.now_ms;
-                let state = HoldingState::Pending;
-                let message = String::new();
-                step.insert(key, Holding { state, since_ms, proven: false, owed: false, message });
-            }
+            None => insert(step, key, HoldingState::Pending),
+        }
+    }
+}
+
+pub(super) fn insert(step: &mut Transaction<'_>, key: HoldingKey, state: HoldingState) {
+    step.insert(key, Holding { state, since_ms: step.now_ms, proven: false, owed: false, message: String::new() });
+}
+
+/// Whether the holding's task should have what it is about.
+pub(super) fn is_needed(step: &Transaction<'_>, key: &HoldingKey) -> bool {
+    step.state.tasks().get(&key.task).is_some_and(|task| key.is_needed_by(task))
+}
+
+/// Adds the holding of a value that a template has inserted, if the worker was given both the template and the value.
+pub(super) fn add_insertion(step: &mut Transaction<'_>, key: &HoldingKey) {
+    let Some(insertion) = key.insertion().filter(|_| step.state.format() >= 7) else { return };
+    let holdings = step.state.holdings();
+    let input = HoldingKey { target: insertion.input.to_owned(), ..key.clone() };
+    let has_value = holdings.get(&input).is_some_and(Holding::is_live) && input.insertion().is_none();
+    let has_template = step.state.holdings_of_task(&key.task).any(|(other, _)| other.target == insertion.template);
+    if has_value && has_template && !holdings.contains_key(key) {
+        insert(step, key.clone(), HoldingState::Pending);
+        follow_files(step, &key.task);
+    }
+}
+
+/// After the files of a task have changed, orders the erasure of the inserted values that it no longer needs, and takes
+/// that order back for those that it needs again.
+pub(super) fn follow_files(step: &mut Transaction<'_>, task: &TaskId) {
+    for key in step.holding_keys_of(task).iter().filter(|key| key.insertion().is_some()) {
+        if !is_needed(step, key) {
+            cut(step, key);
+        } else if step.state.holdings().get(key).is_some_and(|holding| holding.owed) {
+            step.edit_holding(key, |holding| holding.owed = false);
         }
     }
 }

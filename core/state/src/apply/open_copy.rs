@@ -1,9 +1,10 @@
 //! Opens and closes the records of copies whose erasure no worker will confirm.
 
 use super::audit::shorten;
+use super::holding;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
-use crate::model::holding::{Holding, HoldingKey, HoldingState};
+use crate::model::holding::{HoldingKey, HoldingState};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::open_copy::{Closure, Holder, NAMED_COPIES_MAX, OpenCopy, RENDERED_FILES_LABEL};
 use crate::store::indexes::OPEN_COPIES;
@@ -41,7 +42,7 @@ pub(super) fn open_rendered(step: &mut Transaction<'_>, source: &HoldingKey) {
     // No target of a task contains `..`, so no receipt is about this key.
     let key = HoldingKey { target: "../rendered".to_owned(), ..source.clone() };
     if open(step, &key, Holder::RenderedFiles { paths }) {
-        insert_holding(step, key);
+        holding::insert(step, key, HoldingState::Unconfirmed);
     }
 }
 
@@ -70,12 +71,7 @@ fn count_unnamed(step: &mut Transaction<'_>, copy: &HoldingKey, secret_name: Str
     };
     let holder = Holder::Others { count: before.saturating_add(1) };
     set(step, &key, Some(OpenCopy { secret_name, hostname: String::new(), task_name: String::new(), holder }));
-    insert_holding(step, key);
-}
-
-fn insert_holding(step: &mut Transaction<'_>, key: HoldingKey) {
-    let state = HoldingState::Unconfirmed;
-    step.insert(key, Holding { state, since_ms: step.now_ms, proven: false, owed: false, message: String::new() });
+    holding::insert(step, key, HoldingState::Unconfirmed);
 }
 
 fn set(step: &mut Transaction<'_>, key: &HoldingKey, copy: Option<OpenCopy>) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::audit::{Outcome, shorten};
-use super::holding::{cut_task, erase, erase_unconfirmed};
+use super::holding::{add_insertion, cut_task, erase, erase_unconfirmed, is_needed};
 use super::transaction::Transaction;
 use super::version;
 use crate::command::{ReadReceipt, Receipt, TaskReport};
@@ -25,6 +25,9 @@ pub(super) fn apply(
     step.state.known(node)?;
     let (stuck, others): (Vec<&Receipt>, Vec<&Receipt>) =
         receipts.iter().partition(|receipt| may_be_failed_erasure(receipt, tasks));
+    for receipt in others.iter().filter(|receipt| receipt.state == HoldingState::Present) {
+        add_insertion(step, &key_in(node, receipt));
+    }
     for receipt in others {
         take_receipt(step, node, receipt);
     }
@@ -133,11 +136,11 @@ fn failed(step: &mut Transaction<'_>, key: &HoldingKey, message: &str) {
 /// Records that the file is there, or may be. If its task does not need it, it has to be erased, so a version that was
 /// destroyed because all its files were erased is not destroyed any more.
 fn change(step: &mut Transaction<'_>, key: &HoldingKey, state: HoldingState, message: &str) {
-    let claimed = is_claimed(step, key);
+    let is_needed = is_needed(step, key);
     step.edit_holding(key, |holding| {
         holding.state = state;
         holding.proven = state == HoldingState::Present;
-        holding.owed |= !claimed;
+        holding.owed |= !is_needed;
         message.clone_into(&mut holding.message);
     });
     if step.state.holdings().get(key).is_some_and(|holding| holding.owed) {
@@ -168,7 +171,12 @@ fn apply_inventory(step: &mut Transaction<'_>, node: &NodeId, receipts: &[Receip
     let missing: Vec<HoldingKey> = missing.map(|(key, _)| key.clone()).collect();
     for key in missing {
         let claimed = is_claimed(step, &key);
-        let unseen = step.state.holdings().get(&key).is_some_and(|holding| holding.state == HoldingState::Pending);
+        let state = step.state.holdings().get(&key).map(|holding| holding.state);
+        let unseen = state == Some(HoldingState::Pending);
+        // An inventory does not repeat why a file is missing, so the reason has to stay.
+        if claimed && state == Some(HoldingState::Failed) && step.state.format() >= 7 {
+            continue;
+        }
         // The leader may have sent the file after the worker had listed its files. If it is withdrawn meanwhile, the
         // worker confirms the erasure, or the leader does so for a file that it has not sent.
         if unseen && (claimed || step.state.format() >= 5) {
@@ -182,9 +190,9 @@ fn apply_inventory(step: &mut Transaction<'_>, node: &NodeId, receipts: &[Receip
     }
 }
 
+/// Whether the file is assigned to a live task. What a template inserts is not assigned.
 fn is_claimed(step: &Transaction<'_>, key: &HoldingKey) -> bool {
-    let task = step.state.tasks().get(&key.task).filter(|task| task.is_live());
-    task.is_some_and(|task| task.files.iter().any(|file| key.is_of(file)))
+    key.insertion().is_none() && is_needed(step, key)
 }
 
 fn take_status(step: &mut Transaction<'_>, node: &NodeId, report: &TaskReport) {
@@ -240,7 +248,10 @@ fn describe_erasure(key: &HoldingKey, reason: &str) -> String {
 }
 
 fn describe_target(key: &HoldingKey) -> String {
-    format!("target {}", key.target)
+    match key.insertion() {
+        Some(insertion) => format!("inserted into target {}", insertion.template),
+        None => format!("target {}", key.target),
+    }
 }
 
 /// Records whether programs have read their files. Ignores files that the worker was not given. The first read of a

@@ -113,6 +113,7 @@ fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected
     let tasks: Vec<TaskId> = step.state.tasks_with(id).filter(has_one).map(|task| task.id.clone()).collect();
     for task in &tasks {
         step.edit(task, |task| task.files.retain(|file| file.secret != *id || !is_affected(file.version)));
+        holding::follow_files(step, task);
     }
     let keys = step.state.holdings_of_secret(id).map(|(key, _)| key).filter(|key| is_affected(key.version));
     let keys: Vec<HoldingKey> = keys.cloned().collect();

@@ -89,6 +89,7 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
     let tasks: Vec<TaskId> = step.state.tasks_with(id).map(|task| task.id.clone()).collect();
     for task in tasks {
         step.edit(&task, |task| task.files.retain(|file| file.secret != *id));
+        holding::follow_files(step, &task);
     }
     let rotations: Vec<_> = step.state.rotations_of(id).map(|rotation| rotation.id.clone()).collect();
     for rotation in rotations {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::audit::shorten;
-use super::holding::{assign, cut, cut_task, key_of};
+use super::holding::{assign, cut, cut_task, follow_files, key_of};
 use super::transaction::Transaction;
 use crate::command::{NewTask, TaskChange};
 use crate::model::ids::{NodeId, TaskId};
@@ -235,6 +235,7 @@ fn replace_files(step: &mut Transaction<'_>, id: &TaskId, files: &[SecretFile]) 
             }
         }
         assign(step, id, &node, &files);
+        follow_files(step, id);
     }
 }
 

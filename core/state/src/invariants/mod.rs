@@ -176,7 +176,7 @@ fn check_holding(state: &State, key: &HoldingKey, holding: &Holding, broken: &mu
     unless!(broken, version, "{}: the version is missing", place());
     unless!(broken, !holding.owed || holding.is_live(), "{}: erased and owed", place());
     unless!(broken, !holding.proven || holding.state == HoldingState::Present, "{}: proven, not there", place());
-    let wanted = task.is_some_and(|task| task.is_live() && task.files.iter().any(|file| key.is_of(file)));
+    let wanted = task.is_some_and(|task| key.is_needed_by(task));
     let is_accounted_for = wanted || holding.owed || !holding.is_live();
     unless!(broken, is_accounted_for, "{}: not needed by its task, but no erasure is ordered", place());
     if let Some(version) = secret.and_then(|secret| secret.versions.get(&key.version)) {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::ids::{NodeId, SecretId, TaskId};
-use crate::model::task::SecretFile;
+use crate::model::task::{SecretFile, Task};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HoldingKey {
@@ -26,6 +26,40 @@ impl HoldingKey {
     pub fn is_of(&self, file: &SecretFile) -> bool {
         (&self.secret, self.version, &self.target) == (&file.secret, file.version, &file.target)
     }
+
+    /// `Some` if the holding is about a value inside the file of a template. Since format 7.
+    pub fn insertion(&self) -> Option<Insertion<'_>> {
+        // No target of a file contains `..`.
+        let (template, input) = self.target.split_once("/../")?;
+        Some(Insertion { template, input })
+    }
+
+    /// The target of the file that contains the value.
+    pub fn file_target(&self) -> &str {
+        self.insertion().map_or(&self.target, |insertion| insertion.template)
+    }
+
+    /// Whether the task should have what the holding is about.
+    pub(crate) fn is_needed_by(&self, task: &Task) -> bool {
+        let has = |target: &str| {
+            let mut files = task.files.iter();
+            files.any(|file| file.target == target && file.secret == self.secret && file.version == self.version)
+        };
+        task.is_live()
+            && match self.insertion() {
+                None => has(&self.target),
+                Some(Insertion { template, input }) => has(input) && task.file_at(template).is_some(),
+            }
+    }
+}
+
+/// A value that a template has inserted into its file. It is not assigned: the worker reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Insertion<'a> {
+    /// The target of the template.
+    pub template: &'a str,
+    /// The target whose value was inserted.
+    pub input: &'a str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -91,4 +91,8 @@ impl Task {
     pub fn is_placed_and_live(&self) -> bool {
         self.node.is_some() && self.is_live()
     }
+
+    pub fn file_at(&self, target: &str) -> Option<&SecretFile> {
+        self.files.iter().find(|file| file.target == target)
+    }
 }

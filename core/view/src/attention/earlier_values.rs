@@ -23,8 +23,8 @@ pub(super) fn add_findings(
     let mut old: BTreeMap<(&str, bool), BTreeSet<&str>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
         for read in reads::used(view, task) {
-            let file = task.files.iter().find(|file| file.target == read.target);
-            let Some(file) = file else {
+            let target = read.insertion().map_or(read.target.as_str(), |insertion| insertion.input);
+            let Some(file) = task.files.iter().find(|file| file.target == target) else {
                 old.entry((&read.secret_id, false)).or_default().insert(&task.name);
                 continue;
             };

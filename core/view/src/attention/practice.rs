@@ -49,7 +49,8 @@ fn about_unread(view: &ClusterView, service: &Service, now_ms: i64, findings: &m
         return;
     }
     let is_unread = |secret_id: &str| {
-        let own = || view.holdings_of_secret(secret_id).filter(|holding| tasks.contains_key(holding.task_id.as_str()));
+        let all = || view.holdings_of_secret(secret_id).chain(view.insertions.of(secret_id));
+        let own = || all().filter(|holding| tasks.contains_key(holding.task_id.as_str()));
         own().any(|holding| holding.reading() == Reading::Watched && is_old(holding.since_ms))
             && own().all(|holding| holding.reading() == Reading::Watched)
     };

@@ -144,9 +144,13 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
     let mut affected: Vec<Affected<'_>> = Vec::new();
     for service in view.services.values() {
         let grants = service.spec.iter().flat_map(|spec| &spec.grants);
-        let grants: Vec<&Grant> = grants.filter(|it| it.pinned == 0 && ids.contains(it.secret_id.as_str())).collect();
-        if !grants.is_empty() {
+        let follows = |grant: &Grant| grant.pinned == 0 && ids.contains(grant.secret_id.as_str());
+        let inputs: BTreeSet<&str> = grants.clone().filter(|it| follows(it)).map(|it| it.target.as_str()).collect();
+        if !inputs.is_empty() {
             let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
+            let templates = templates_with(view, tasks, &inputs);
+            let grants: Vec<&Grant> =
+                grants.filter(|it| follows(it) || templates.contains(it.target.as_str())).collect();
             affected.push(of_service(view, service, tasks, &grants, now_ms));
         }
     }
@@ -170,6 +174,13 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
     }
     let stays = rotated.erases_old.then(|| old_values::stay(view, &found, now_ms)).flatten();
     (stays, lines)
+}
+
+/// The targets of the templates that insert one of the `inputs` in any of the tasks.
+fn templates_with<'a>(view: &'a ClusterView, tasks: &[&Task], inputs: &BTreeSet<&str>) -> BTreeSet<&'a str> {
+    let copies = tasks.iter().flat_map(|task| secrets::insertions_of(view, task));
+    let insertions = copies.filter(|copy| secrets::is_proof(copy)).filter_map(|copy| copy.insertion());
+    insertions.filter(|insertion| inputs.contains(insertion.input)).map(|insertion| insertion.template).collect()
 }
 
 /// One line a service. Many that fail alike are one line, and many others are counted by what happens to them.

@@ -205,6 +205,15 @@ fn read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, holding: &v
             Link::yes(Step::Read, format!("{reader} has read v{version}")).short(short).since(holding.read_at_ms)
         }
         Reading::Watched => {
+            let is_copy = |read: &&v1::Holding| {
+                let is_inserted = read.insertion().is_some_and(|insertion| insertion.input == holding.target);
+                is_inserted && read.secret_id == holding.secret_id && read.version == version
+            };
+            if let Some(read) = reads::used(view, task).into_iter().find(is_copy) {
+                let text = format!("{reader} has read v{version} in the template {}", read.file_target());
+                let short = format!("read {}", time::clock(read.read_at_ms));
+                return Link::yes(Step::Read, text).short(short).since(read.read_at_ms);
+            }
             let text = format!("{reader} has not read v{version}");
             let last = reads::version_in_use(view, task, &holding.target);
             match last.filter(|last| last.secret_id == holding.secret_id) {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::USED_BEFORE;
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{Insertion, USED_BEFORE};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
@@ -35,16 +35,24 @@ pub(crate) fn rotation(
     let mut arrives = BTreeSet::new();
     let mut followers = 0;
     for service in state.services_with(&secret.id) {
+        let mut auto_targets = Vec::new();
         for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
             plan.0.steps.push(grant_step(state, service, grant));
             if grant.pinned.is_none() {
                 followers += 1;
                 arrives.extend(nodes_of(&tasks(state, service)));
+                for template in state.templates_with(service, grant) {
+                    plan.0.steps.push(grant_step(state, service, &Grant { pinned: None, ..template.clone() }));
+                    if template.on_change == OnChange::Auto {
+                        auto_targets.push(Insertion { template: &template.target, input: &grant.target }.target());
+                    }
+                }
+                if grant.on_change == OnChange::Auto {
+                    auto_targets.push(grant.target.clone());
+                }
             }
         }
-        let followed = service.spec.grants.iter().filter(|grant| grant.secret == secret.id);
-        let auto = followed.filter(|grant| grant.pinned.is_none() && grant.on_change == OnChange::Auto);
-        let targets: Vec<&str> = auto.map(|grant| grant.target.as_str()).collect();
+        let targets: Vec<&str> = auto_targets.iter().map(String::as_str).collect();
         plan.0.steps.extend(services::reader_steps(state, service, &service.spec, &targets));
     }
     plan.0.steps.extend(kept_and_destroyed(secret, erase_old));
