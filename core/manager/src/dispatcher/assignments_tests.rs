@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_state::command::{Command, Receipt, TaskChange};
+use wardroom_state::command::{Command, Receipt, TaskChange, UpdateSecret};
 use wardroom_state::model::holding::HoldingState;
 use wardroom_state::model::ids::{NodeId, SecretId, VersionId};
 use wardroom_state::model::rotation::RotationPhase;
@@ -257,4 +257,27 @@ fn a_worker_learns_when_an_ended_task_is_no_longer_listed() {
     cluster.apply(Command::ChangeTasks { changes });
     assert_eq!(session.step(&cluster).unwrap().tasks_forgotten, [task]);
     assert_eq!(session.step(&cluster), None);
+}
+
+#[test]
+fn a_changed_lease_is_sent_once_to_the_workers_that_have_the_value() {
+    let mut cluster = cluster();
+    let mut sessions = ["w1", "w2"].map(|node| Session::open(&cluster, node));
+    for session in &mut sessions {
+        session.step(&cluster);
+    }
+    for lease_ms in [10_000, 3_600_000, 0] {
+        cluster.apply(Command::UpdateSecret(UpdateSecret {
+            secret: SecretId::new("key"),
+            labels: None,
+            max_age_ms: None,
+            keep_versions: None,
+            lease_ms: Some(lease_ms),
+            expected: None,
+        }));
+        assert_eq!(sessions[0].step(&cluster), None);
+        let step = sessions[1].step(&cluster).unwrap();
+        assert_eq!(names(&step), (vec!["key-version-1"], vec![]));
+        assert_eq!(step.versions[0].0.lease_ms, lease_ms);
+    }
 }

@@ -33,6 +33,10 @@ pub(crate) enum Programs {
     NeverRead,
 }
 
+/// A secret with this name is a template. It inserts the file [`INPUT`].
+pub(crate) const TEMPLATE: &str = "url";
+pub(crate) const INPUT: &str = "db";
+
 pub(crate) struct TestCluster {
     pub(crate) state: State,
     pub(crate) now_ms: i64,
@@ -224,7 +228,7 @@ impl TestCluster {
             name: name.into(),
             labels: BTreeMap::new(),
             max_age_ms: 0,
-            template: Template::None,
+            template: if name == TEMPLATE { Template::Golang } else { Template::None },
             schedule: None,
             version: Self::version(name, 1),
         })

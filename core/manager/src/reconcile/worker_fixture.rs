@@ -1,12 +1,27 @@
 //! Simulates the workers of a test cluster: their tasks, their files and their reports.
 
+use wardroom_api::Insertion;
 use wardroom_state::command::{Command, ReadReceipt, Receipt, TaskReport};
 use wardroom_state::model::holding::{HoldingKey, HoldingState, Reading};
 use wardroom_state::model::ids::{NodeId, SecretId, TaskId};
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
-use crate::reconcile::cluster_fixture::{Programs, TestCluster, digest};
+use crate::reconcile::cluster_fixture::{INPUT, Programs, TEMPLATE, TestCluster, digest};
+
+/// The files that a worker writes for the task, and the value that it inserts into a template.
+fn written(task: &Task) -> Vec<SecretFile> {
+    let mut files = task.files.clone();
+    match task.file_at(INPUT) {
+        None => files.retain(|file| file.target != TEMPLATE),
+        Some(input) if task.file_at(TEMPLATE).is_some() => {
+            let target = Insertion { template: TEMPLATE, input: INPUT }.target();
+            files.push(SecretFile { target, ..input.clone() });
+        }
+        Some(_) => {}
+    }
+    files
+}
 
 impl TestCluster {
     /// Reports a task's state, as its worker does.
@@ -58,8 +73,11 @@ impl TestCluster {
             if task.is_live() {
                 let starts = task.status.state < TaskState::Running;
                 self.report(&task.id, TaskState::Running);
-                for file in &task.files {
+                for file in &written(&task) {
                     self.receipt_at(&task.id, file.secret.as_str(), &file.target, file.version, HoldingState::Present);
+                }
+                if let (Some(template), None) = (task.file_at(TEMPLATE), task.file_at(INPUT)) {
+                    self.receipt(&task.id, TEMPLATE, template.version, HoldingState::Failed);
                 }
                 self.read_files(&task, starts);
             } else if !ended {
@@ -90,13 +108,18 @@ impl TestCluster {
             secret: file.secret.clone(),
             version: file.version,
             target: file.target.clone(),
-            reading: Some(reading),
+            // A program that has a template takes the value from there.
+            reading: Some(if file.target == INPUT && task.file_at(TEMPLATE).is_some() {
+                Reading::Watched
+            } else {
+                reading
+            }),
         };
         self.apply(Command::ReportWithReads {
             node: task.node.clone().expect("only placed tasks report"),
             tasks: Vec::new(),
             receipts: Vec::new(),
-            reads: task.files.iter().map(read).collect(),
+            reads: written(task).iter().map(read).collect(),
             inventory: false,
         });
     }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{
-    CheckLevel, Executor, Grant, OnChange, Plan, PlanAction, PlanStep, Reading, RollSettings, Secret, Service, Task,
-    TaskState,
+    CheckLevel, Executor, Grant, Holding, OnChange, Plan, PlanAction, PlanStep, Reading, RollSettings, Secret, Service,
+    Task, TaskState,
 };
 use wardroom_api::{ClusterView, USED_BEFORE};
 
@@ -179,7 +179,7 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
 /// The targets of the templates that insert one of the `inputs` in any of the tasks.
 fn templates_with<'a>(view: &'a ClusterView, tasks: &[&Task], inputs: &BTreeSet<&str>) -> BTreeSet<&'a str> {
     let copies = tasks.iter().flat_map(|task| secrets::insertions_of(view, task));
-    let insertions = copies.filter(|copy| secrets::is_proof(copy)).filter_map(|copy| copy.insertion());
+    let insertions = copies.filter(|copy| secrets::is_proof(copy)).filter_map(Holding::insertion);
     insertions.filter(|insertion| inputs.contains(insertion.input)).map(|insertion| insertion.template).collect()
 }
 

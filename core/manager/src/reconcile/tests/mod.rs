@@ -5,5 +5,6 @@ mod restart;
 mod rotation;
 mod steering;
 mod tasks;
+mod templates;
 mod time;
 mod update;
