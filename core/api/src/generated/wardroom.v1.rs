@@ -417,6 +417,32 @@ pub struct Cluster {
     /// users of the socket's group need an operator that names them
     #[prost(bool, tag = "30")]
     pub refuses_group_admins: bool,
+    #[prost(message, repeated, tag = "40")]
+    pub suspect_machines: ::prost::alloc::vec::Vec<SuspectMachine>,
+}
+/// A machine that may have a copy of every value that was created until since_ms, although no holding says so: a former
+/// manager that has not deleted its state, or a worker that has not reported since the cluster was restored.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SuspectMachine {
+    /// the node may have been removed
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub hostname: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub since_ms: i64,
+    /// the disk of the former manager ember
+    #[prost(string, tag = "4")]
+    pub place: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "5")]
+    pub written_off: ::prost::alloc::vec::Vec<SecretValues>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecretValues {
+    #[prost(string, tag = "1")]
+    pub secret_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
 }
 /// A network that a user has created for the services of several stacks.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4716,7 +4742,7 @@ pub struct PruneVersionsResponse {
 /// Closes the records of copies whose erasure no worker will confirm. Nothing is erased.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteOffCopiesRequest {
-    /// a secret, or the name of a removed one
+    /// a secret, or the name of a removed one; empty: all secrets on that machine
     #[prost(string, tag = "1")]
     pub reference: ::prost::alloc::string::String,
     /// 0: all

@@ -8,6 +8,7 @@ use wardroom_state::model::cluster::{Cluster, JoinToken, RetiringRoot};
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::keys::{ManagerKeys, Order, OrderReason};
 use wardroom_state::model::node::{Certificate, Node, Role};
+use wardroom_state::model::open_copy::{SecretValues, SuspectMachine};
 use wardroom_state::model::operator::Operator;
 
 use super::enums::SameNames;
@@ -37,8 +38,19 @@ pub(super) fn cluster(state: &State) -> Option<v1::Object> {
         held_secrets: held_secrets(state),
         refusals: state.refusals(),
         refuses_group_admins: state.teams().refuses_group_admins,
+        suspect_machines: state.suspect_machines().iter().map(|(id, machine)| suspect_machine(id, machine)).collect(),
     });
     Some(shown.into())
+}
+
+fn suspect_machine(id: &NodeId, machine: &SuspectMachine) -> v1::SuspectMachine {
+    let values =
+        |it: &SecretValues| v1::SecretValues { secret_id: it.secret.to_string(), version: it.version.unwrap_or(0) };
+    copied!(machine => v1::SuspectMachine [hostname since_ms] {
+        node_id: id.to_string(),
+        place: machine.place(),
+        written_off: machine.written_off.iter().map(values).collect(),
+    })
 }
 
 fn held_secrets(state: &State) -> Vec<String> {

@@ -176,6 +176,9 @@ pub(super) fn raise_format(step: &mut Transaction<'_>, format: u8) {
     if before < 6 {
         super::open_copy::open_earlier_lost(step);
     }
+    if before < 7 {
+        super::suspect_machine::add_earlier(step);
+    }
     // A new cluster gets the newest format right after its first change, so nothing is upgraded. Formats before 5 have
     // this record in any case, because released managers write it.
     if format < 5 || step.state.audit_length() > 1 {

@@ -17,6 +17,7 @@ mod run_spec_diff;
 mod runner;
 mod secret;
 mod service;
+mod suspect_machine;
 mod task;
 mod time;
 mod transaction;
@@ -167,6 +168,9 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
         Command::SetValueEnd { secret, version, end } => version::set_end(step, secret, version, end.as_ref())?,
         Command::Monitoring(change) => monitoring::apply(step, change)?,
         Command::Team(change) => operator::team::apply(step, change)?,
+        Command::WriteOffMachines { nodes, values, reason } => {
+            suspect_machine::write_off(step, nodes, values.as_ref(), reason);
+        }
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use super::admit::{VERSION_SHOWN, check_raft_id};
 use super::audit::{counted, shorten};
 use super::task::orphan;
 use super::transaction::Transaction;
-use super::{cluster, holding, manager_keys};
+use super::{cluster, holding, manager_keys, suspect_machine};
 use crate::model::holding::HoldingKey;
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
@@ -38,6 +38,7 @@ pub(super) fn set_state(step: &mut Transaction<'_>, id: &NodeId, to: NodeState, 
     }
     if step.state.nodes().get(id).is_some_and(Node::has_left) {
         holding::waive_receipts(step, id);
+        suspect_machine::note_departure(step, id);
     }
     Ok(())
 }
@@ -74,6 +75,7 @@ pub(super) fn take_certificate(step: &mut Transaction<'_>, id: &NodeId, certific
     if node.is_some_and(|node| node.certificate != *certificate) {
         step.edit(id, |node| node.certificate = certificate.clone());
         learn_root(step, certificate);
+        suspect_machine::note_certificate(step, id);
         let detail = format!("sha256 {}", shorten(&certificate.fingerprint, 64));
         step.audit("node.certificate", step.hostname(id), detail);
     }
@@ -236,6 +238,7 @@ pub(super) fn set_role(
         step.audit("node.role", hostname, detail);
         if leaves {
             step.retire_raft_id(raft_id);
+            suspect_machine::add_former_manager(step, id);
             manager_keys::forget(step, id);
             manager_keys::forget_finished(step);
         }
@@ -273,7 +276,9 @@ pub(super) fn force_new_cluster(step: &mut Transaction<'_>, survivor: &Node) -> 
         cluster::hold_outside(step);
     }
     install_survivor(step, survivor);
+    suspect_machine::add_workers(step, step.now_ms);
     for (id, hostname) in &others {
+        suspect_machine::add_former_manager(step, id);
         let left = add_tombstone(step, id);
         step.audit("node.rm", hostname, format!("{left}, as a new cluster was forced"));
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::audit::{Outcome, shorten};
 use super::holding::{add_insertion, cut_task, erase, erase_unconfirmed, is_needed};
 use super::transaction::Transaction;
-use super::version;
+use super::{suspect_machine, version};
 use crate::command::{ReadReceipt, Receipt, TaskReport};
 use crate::model::holding::{Holding, HoldingKey, HoldingState, Reading};
 use crate::model::ids::{NodeId, TaskId};
@@ -42,9 +42,12 @@ pub(super) fn apply(
     for receipt in stuck {
         take_receipt(step, node, receipt);
     }
-    for receipt in receipts.iter().filter(|receipt| receipt.state == HoldingState::Erased) {
-        expect_again(step, &key_in(node, receipt));
+    let erased = receipts.iter().filter(|receipt| receipt.state == HoldingState::Erased);
+    let erased = erased.map(|receipt| key_in(node, receipt));
+    for key in erased.clone() {
+        expect_again(step, &key);
     }
+    suspect_machine::note_erasures(step, node, erased);
     Ok(())
 }
 
@@ -167,6 +170,7 @@ fn apply_inventory(step: &mut Transaction<'_>, node: &NodeId, receipts: &[Receip
     let there = |state| matches!(state, HoldingState::Present | HoldingState::Failed);
     let present = receipts.iter().filter(|receipt| there(receipt.state));
     let named: BTreeSet<HoldingKey> = present.map(|receipt| key_in(node, receipt)).collect();
+    suspect_machine::note_inventory(step, node, &named);
     let missing = step.state.holdings_on(node).filter(|(key, holding)| holding.is_live() && !named.contains(key));
     let missing: Vec<HoldingKey> = missing.map(|(key, _)| key.clone()).collect();
     for key in missing {

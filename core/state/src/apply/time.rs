@@ -56,6 +56,11 @@ pub(super) fn set_back(step: &mut Transaction<'_>) {
     for network in later.cloned().collect::<Vec<_>>() {
         put_network(step, &network.name, Some(Network { created_at_ms: now_ms, ..network.clone() }));
     }
+    let later = step.state.suspect_machines().iter().filter(|(_, machine)| machine.since_ms > now_ms);
+    for (id, mut machine) in later.map(|(id, machine)| (id.clone(), machine.clone())).collect::<Vec<_>>() {
+        machine.since_ms = now_ms;
+        super::suspect_machine::set(step, &id, Some(machine));
+    }
     step.edit_monitoring(|monitoring| {
         monitoring.findings.values_mut().for_each(|finding| limit(&mut [&mut finding.since_ms]));
         monitoring.backups.iter_mut().for_each(|backup| limit(&mut [&mut backup.at_ms]));

@@ -36,6 +36,7 @@ impl Command {
         // Managers of an earlier format would refuse such a large config.
         let is_large = |version: &NewVersion| version.size as usize >= SECRET_SIZE_LIMIT;
         let needs_4 = match self {
+            Self::WriteOffMachines { .. } => return 7,
             Self::CloseCopies { .. }
             | Self::SetIssuerCa { .. }
             | Self::SetValueEnd { .. }

@@ -17,7 +17,7 @@ use crate::model::holding::{HoldingKey, HoldingState, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId, VersionId};
 use crate::model::keys::{ManagerKeys, SealedUnlockKey};
 use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
-use crate::model::open_copy::Closure;
+use crate::model::open_copy::{Closure, SecretValues};
 use crate::model::operator::Operator;
 use crate::model::rotation::{RotationCause, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::runner::Runner;
@@ -214,6 +214,10 @@ pub enum Command {
     Monitoring(MonitoringChange),
     /// Changes teams, their members, or the roles of Unix users.
     Team(TeamChange),
+    /// The commands from here on belong to format 7. They are proposed only once every manager supports it.
+    ///
+    /// Stops suspecting these machines of having the values, or any value.
+    WriteOffMachines { nodes: Vec<NodeId>, values: Option<SecretValues>, reason: String },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

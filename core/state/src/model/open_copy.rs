@@ -3,9 +3,12 @@
 //! An open copy is an unconfirmed holding that outlives its task, its version and its secret. It stays until the one
 //! who made it confirms the erasure, or an admin writes it off.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
-use crate::model::holding::Holding;
+use crate::model::holding::{Holding, HoldingKey};
+use crate::model::ids::SecretId;
 
 /// The label of a service whose program renders its secrets into other files. The value lists those files.
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";
@@ -36,6 +39,47 @@ pub enum Holder {
     Others {
         count: u64,
     },
+}
+
+/// A machine that may have a copy of every value that was created until some time. Since format 7.
+///
+/// The record stays until the machine has shown that it has none, or an admin writes it off.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuspectMachine {
+    pub hostname: String,
+    pub since_ms: i64,
+    pub suspicion: Suspicion,
+    /// The values for which an admin has written it off.
+    pub written_off: BTreeSet<SecretValues>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Suspicion {
+    /// It has not deleted the state that it had as a manager.
+    FormerManager,
+    /// The state comes from a backup or from one survivor, so it may lack deliveries to this worker.
+    NotReported,
+    /// The worker has reported these files, of which that state knows nothing, and not yet their erasure.
+    UnknownFiles(BTreeSet<HoldingKey>),
+}
+
+/// One version of a secret, or all of them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SecretValues {
+    pub secret: SecretId,
+    pub version: Option<u32>,
+}
+
+impl SuspectMachine {
+    /// Where the copies are, such as `the disk of the former manager ember`.
+    pub fn place(&self) -> String {
+        let hostname = &self.hostname;
+        match self.suspicion {
+            Suspicion::FormerManager => format!("the disk of the former manager {hostname}"),
+            Suspicion::NotReported => format!("{hostname}, which has not reported since the cluster was restored"),
+            Suspicion::UnknownFiles(_) => format!("tasks on {hostname} from before the cluster was restored"),
+        }
+    }
 }
 
 /// Why copies are closed.

@@ -1,7 +1,10 @@
 //! Finds open copies, and the names of their secrets.
 
+use std::collections::BTreeMap;
+
 use crate::model::holding::HoldingKey;
-use crate::model::open_copy::OpenCopy;
+use crate::model::ids::NodeId;
+use crate::model::open_copy::{OpenCopy, SecretValues, SuspectMachine};
 use crate::store::State;
 
 impl State {
@@ -12,6 +15,24 @@ impl State {
     /// All open copies, by secret and version.
     pub fn open_copies(&self) -> impl Iterator<Item = (&HoldingKey, &OpenCopy)> {
         self.format6.open_copies.iter()
+    }
+
+    pub fn suspect_machines(&self) -> &BTreeMap<NodeId, SuspectMachine> {
+        &self.format7.suspect_machines
+    }
+
+    /// The suspect machines that were removed, so that they will confirm nothing.
+    pub fn lost_machines(&self) -> impl Iterator<Item = (&NodeId, &SuspectMachine)> {
+        self.suspect_machines().iter().filter(|(id, _)| !self.nodes().contains_key(*id))
+    }
+
+    /// Whether the machine may have one of the values.
+    pub fn may_have(&self, machine: &SuspectMachine, values: &SecretValues) -> bool {
+        let Some(secret) = self.secrets().get(&values.secret) else { return false };
+        let is_written_off = |version| machine.written_off.contains(&SecretValues { version, ..values.clone() });
+        let mut meant = secret.versions.values().filter(|it| values.version.is_none_or(|number| number == it.number));
+        !is_written_off(None)
+            && meant.any(|it| it.created_at_ms <= machine.since_ms && !is_written_off(Some(it.number)))
     }
 
     /// The name of a holding's secret, also after the secret was removed.

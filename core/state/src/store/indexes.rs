@@ -102,7 +102,7 @@ impl Indexes {
 
 /// The hash of all objects and of the entries of other maps that grow.
 pub(crate) fn hash_of(state: &State) -> SetHash {
-    let State { facts, format4, format5, format6, .. } = state;
+    let State { facts, format4, format5, format6, format7, .. } = state;
     let mut hash = SetHash::default();
     hash_all(&mut hash, NodeId::MAP, &facts.nodes);
     hash_all(&mut hash, OperatorId::MAP, &facts.operators);
@@ -122,6 +122,7 @@ pub(crate) fn hash_of(state: &State) -> SetHash {
     hash_all(&mut hash, VALUE_ENDS, &format6.value_ends);
     hash_part(&mut hash, MONITORING, &format6.monitoring, true);
     hash_part(&mut hash, TEAMS, &format6.teams, true);
+    hash_all(&mut hash, SUSPECT_MACHINES, &format7.suspect_machines);
     hash_all(&mut hash, ERASE_OLD, format4.erase_old.iter().map(|rotation| (rotation, &())));
     hash
 }
@@ -145,6 +146,7 @@ pub(crate) const NODE_FACTS: &str = "node_facts";
 pub(crate) const NETWORKS: &str = "networks";
 pub(crate) const RUNNERS: &str = "runners";
 pub(crate) const RUNNER_NODES: &str = "runner_nodes";
+pub(crate) const SUSPECT_MACHINES: &str = "suspect machines";
 pub(crate) const OPEN_COPIES: &str = "open_copies";
 pub(crate) const ISSUER_CAS: &str = "issuer_cas";
 pub(crate) const VALUE_ENDS: &str = "value_ends";

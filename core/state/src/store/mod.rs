@@ -22,7 +22,7 @@ use crate::model::keys::KeyFacts;
 use crate::model::monitoring::Monitoring;
 use crate::model::network::Network;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
-use crate::model::open_copy::OpenCopy;
+use crate::model::open_copy::{OpenCopy, SuspectMachine};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
@@ -120,7 +120,10 @@ pub(crate) struct Format6 {
 
 /// The part of the state that format 7 added. It keeps its default until every manager supports that format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Format7 {}
+pub(crate) struct Format7 {
+    /// Also of nodes that were removed.
+    pub(crate) suspect_machines: BTreeMap<NodeId, SuspectMachine>,
+}
 
 impl State {
     /// Index of the last applied entry, even if it changed nothing.

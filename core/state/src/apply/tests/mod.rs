@@ -9,6 +9,7 @@ mod dek_order;
 mod format4;
 mod format5;
 mod format6;
+mod format7;
 mod manager_keys;
 mod memory;
 mod node_removal;
