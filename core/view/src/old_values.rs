@@ -16,13 +16,20 @@ const NAMED: usize = 3;
 pub fn kept<'a>(view: &ClusterView, rotations: impl IntoIterator<Item = &'a Rotation>) -> Vec<&'a Rotation> {
     let mut newest: BTreeMap<u32, &Rotation> = BTreeMap::new();
     let ended = rotations.into_iter().filter(|it| it.erases_old && it.from > 0 && !rotations::is_running(it));
-    for rotation in ended.filter(|it| secrets::is_sealed(view, &it.secret_id, it.from)) {
+    for rotation in ended.filter(|it| stored_version(view, it).is_some()) {
         let known = newest.entry(rotation.from).or_insert(rotation);
         if rotation.to > known.to {
             *known = rotation;
         }
     }
     newest.into_values().collect()
+}
+
+/// The newest version before the rotation in which the managers still store the value that it has replaced.
+pub fn stored_version(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
+    let secret = view.secrets.get(&rotation.secret_id)?;
+    let same = secret.versions_with_value_of(secret.version(rotation.from)?).map(|version| version.number);
+    same.rev().find(|number| *number < rotation.to && secrets::is_sealed(view, &secret.id, *number))
 }
 
 /// From when on it is a problem that the old value of an ended rotation still exists. Until then, it may just be being
@@ -36,7 +43,7 @@ pub fn reason(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<St
     if now_ms < reported_from_ms(rotation) {
         return None;
     }
-    let from = rotation.from;
+    let from = stored_version(view, rotation)?;
     let to = rotation.to;
     let cause = rotations::cause(rotation);
     let because = if cause.is_empty() { String::new() } else { format!(": {cause}") };
@@ -59,8 +66,11 @@ pub fn reason(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<St
 /// api runs`. `None` if nothing does.
 pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<String> {
     let current = secrets.iter().filter(|secret| secret.current > 0);
-    let kept = current.map(|secret| (secret.current, obstacles(view, secret, secret.current, now_ms)));
-    let kept: Vec<(u32, Vec<String>)> = kept.filter(|(_, until)| !until.is_empty()).collect();
+    let kept = current.filter_map(|secret| {
+        let same = secret.versions_with_value_of(secret.current_version()?).rev().filter(|it| it.has_value());
+        same.map(|it| (it.number, obstacles(view, secret, it.number, now_ms))).find(|(_, until)| !until.is_empty())
+    });
+    let kept: Vec<(u32, Vec<String>)> = kept.collect();
     let until = all(kept.iter().flat_map(|(_, until)| until));
     match (kept.as_slice(), secrets.len()) {
         ([], _) => None,

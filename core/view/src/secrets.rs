@@ -98,11 +98,9 @@ pub fn rollback_target(secret: &Secret) -> Option<&Version> {
     kept.filter(is_other).find(|version| !is_withdrawn(version))
 }
 
-/// The other versions that still have the value of this one, such as `v1 and v3`. Empty if there is none.
-pub fn others_with_value(secret: &Secret, number: u32) -> String {
-    let same = secret.version(number).into_iter().flat_map(|version| secret.versions_with_value_of(version));
-    let others = same.filter(|other| other.number != number && other.has_value());
-    others.map(|other| format!("v{}", other.number)).collect::<Vec<_>>().join(" and ")
+/// `v1 and v3`.
+pub fn version_names(numbers: impl IntoIterator<Item = u32>) -> String {
+    numbers.into_iter().map(|number| format!("v{number}")).collect::<Vec<_>>().join(" and ")
 }
 
 /// The number that a rotation gives the next version. It skips the names of other secrets.

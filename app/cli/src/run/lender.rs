@@ -7,7 +7,8 @@ use std::time::Duration;
 use tonic::Code;
 use wardroom_agent::manager_client::CallFailure;
 use wardroom_agent::runner::{Runner, RunnerError};
-use wardroom_api::{CallError, NO_LEADER, RENDERED_FILES_LABEL, v1};
+use wardroom_api::v1::{self, Kind};
+use wardroom_api::{CallError, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL};
 use wardroom_ca::RunnerToken;
 use wardroom_commands::arguments::{RenderedFile, Run, Selection};
 use wardroom_commands::connection::endpoint::Variable;
@@ -105,6 +106,12 @@ impl<'a> Lender<'a> {
                 let node = temporary_service::node(session).await?;
                 let mut spec = temporary_service::spec(program, wanted.grants.clone(), node.as_deref())?;
                 if !arguments.renders.is_empty() {
+                    if session.view(&[Kind::Cluster]).await?.cluster.is_some_and(|it| it.format < MONITORING_FORMAT) {
+                        session.output.note(
+                            "warning: until all managers are upgraded, the cluster keeps no record of rendered files, \
+                             and a revoke will not name them",
+                        );
+                    }
                     spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), rendered_copies::paths(&arguments.renders));
                 }
                 let service = temporary_service::lend(spec, wanted.exposes_env(), session).await?;

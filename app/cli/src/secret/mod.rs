@@ -18,6 +18,7 @@ use wardroom_commands::{inspect, object, time};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::CONFIG;
 use wardroom_spec::duration;
+use wardroom_view::copies::{self, Copies};
 use wardroom_view::secrets::ends_at_ms;
 use wardroom_view::states::States;
 
@@ -173,7 +174,22 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     let message = update_request(update)?;
     whole_secret(&update.reference, session).await?;
     let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
+    if update.lease.is_some() {
+        warn_of_unreachable_holders(&answer.id, session).await?;
+    }
     session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))
+}
+
+/// A worker that is down keeps its files under the lease that it knows.
+async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
+    let view = session.view(&[Kind::Node, Kind::Holding]).await?;
+    let is_down = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down);
+    let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
+    if !places.is_empty() {
+        let places = copies::list(&places);
+        session.output.note(&format!("warning: the new lease does not reach {places} while its node is down"));
+    }
+    Ok(())
 }
 
 /// Returns the secret that the reference names. A version's name is refused, so that a typing error does not change or
@@ -262,7 +278,11 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
         }
         Err(report) => return Err(report),
     };
-    let nodes = session.view(&[Kind::Node]).await?;
+    let mut nodes = session.view(&[Kind::Cluster, Kind::Node]).await?;
+    nodes.secrets.insert(secret.id.clone(), secret.clone());
+    for machine in Copies::of(&nodes, &secret.id, 0).machines {
+        session.output.note(&format!("warning: it may also be in {}", machine.place));
+    }
     let rows = holders::sorted(holdings, &nodes);
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();

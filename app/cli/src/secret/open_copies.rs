@@ -1,5 +1,6 @@
 //! Reports the copies of a value that are not confirmed as erased, and implements `wardroom secret write-off`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
@@ -9,7 +10,7 @@ use wardroom_commands::arguments::SecretWriteOff;
 use wardroom_commands::requests::secret::write_off_request;
 use wardroom_commands::time;
 use wardroom_report::{Exit, Report};
-use wardroom_view::copies::{self, Copies};
+use wardroom_view::copies::{self, Copies, Erasure};
 use wardroom_view::{old_values, secrets};
 
 use crate::follow::wait::{self, Observation};
@@ -24,8 +25,11 @@ const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Result<(), Report> {
     plan::check_confirmable(arguments.confirmation)?;
     let mut request = write_off_request(arguments)?;
-    let name = request.reference.clone();
-    if !plan::approve(&mut request, arguments.confirmation, "write off", (Kind::Secret, &name), session).await? {
+    let (kind, name) = match &arguments.name {
+        Some(_) => (Kind::Secret, request.reference.clone()),
+        None => (Kind::Node, request.hostname.clone()),
+    };
+    if !plan::approve(&mut request, arguments.confirmation, "write off", (kind, &name), session).await? {
         return Ok(());
     }
     let answer = session.call(request).await?;
@@ -42,8 +46,8 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
 }
 
 /// The error for copies that nobody will erase. `done` says what has succeeded, and `reference` names the value.
-pub fn lost(done: &str, reference: &str, places: &[String]) -> Report {
-    let places = copies::list(places);
+pub fn lost(done: &str, reference: &str, places: &BTreeSet<String>) -> Report {
+    let places = copies::list(&Vec::from_iter(places.clone()));
     Report::failure(format!("{done}, but the value may still be where nobody has confirmed the erasure: {places}"))
         .hint(format!(
             "erase it there, or treat it as leaked; an admin then closes the record with `wardroom secret write-off \
@@ -51,14 +55,26 @@ pub fn lost(done: &str, reference: &str, places: &[String]) -> Report {
         ))
 }
 
-/// What is left of the value that a rotation has replaced.
+/// The error for versions that still have a value which should be gone.
+pub fn stored(done: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
+    let revokes: Vec<String> =
+        versions.iter().map(|number| format!("`wardroom secret revoke {name}@{number}`")).collect();
+    Report::failure(format!("{done} {}", secrets::version_names(versions.iter().copied())))
+        .hint(format!("erase it with {}", revokes.join(" and ")))
+}
+
+/// What is left of the values that rotations have replaced.
 pub struct OldValue {
     name: String,
-    version: u32,
-    /// Why the value still exists in the cluster. Empty once it is gone there.
-    pub waits_for: Vec<String>,
-    /// The places of the copies whose erasure nobody will confirm.
-    pub never_confirmed: Vec<String>,
+    pub left: Erasure,
+    /// Why they still exist in the cluster. Empty once they are gone there.
+    waits_for: Vec<String>,
+    /// Whether one of those causes will not go away by itself soon.
+    is_held_up: bool,
+    /// Whether the rotation has set the old value again.
+    is_current: bool,
+    /// The earlier versions with other values, which stay for a rollback.
+    pub kept: Vec<u32>,
 }
 
 impl OldValue {
@@ -66,57 +82,95 @@ impl OldValue {
     pub async fn await_erasure(rotation: &v1::Rotation, session: &Session) -> Self {
         let observe = |view: &ClusterView| {
             let old = Self::of(view, rotation);
-            if old.waits_for.is_empty() {
+            if old.waits_for.is_empty() || old.is_current {
                 return Observation::Done(old);
             }
-            let is_held_up = !obstacles(view, rotation).is_empty();
-            Observation::Pending {
-                progress: old.waits_for,
-                timeout: if is_held_up { SHORT_TIMEOUT } else { ERASURE_TIMEOUT },
-            }
+            let timeout = if old.is_held_up { SHORT_TIMEOUT } else { ERASURE_TIMEOUT };
+            Observation::Pending { progress: old.waits_for, timeout }
         };
         match wait::until_stalled(&session.client, copies::KINDS, rotation.version_index, observe, |_| {}).await {
             Ok(old) => old,
             Err(view) if view.index >= rotation.version_index => Self::of(&view, rotation),
-            Err(view) => Self { waits_for: vec!["the managers answer".to_owned()], ..Self::of(&view, rotation) },
+            Err(view) => {
+                let mut old = Self { waits_for: vec!["the managers answer".to_owned()], ..Self::of(&view, rotation) };
+                old.left.versions.insert(rotation.from);
+                old
+            }
         }
     }
 
     fn of(view: &ClusterView, rotation: &v1::Rotation) -> Self {
-        let Copies { awaited, lost } = Copies::of(view, &rotation.secret_id, rotation.from);
-        let mut waits_for = Vec::new();
-        if !awaited.is_empty() || secrets::is_sealed(view, &rotation.secret_id, rotation.from) {
-            waits_for = obstacles(view, rotation);
-            if waits_for.is_empty() {
-                waits_for.push(match copies::places(view, awaited).as_slice() {
-                    [] => "nothing needs it".to_owned(),
-                    places => format!("its erasure is confirmed by {}", copies::list(places)),
-                });
+        let left = Erasure::after_rotation(view, rotation);
+        let mut obstacles = BTreeSet::new();
+        let mut kept = Vec::new();
+        if let Some(secret) = view.secrets.get(&rotation.secret_id) {
+            for version in secret.versions.iter().filter(|version| version.number < rotation.to) {
+                if left.versions.contains(&version.number) {
+                    obstacles.extend(old_values::obstacles(view, secret, version.number, time::now_ms()));
+                } else if version.has_value() {
+                    kept.push(version.number);
+                }
             }
         }
-        let never_confirmed = copies::places(view, lost);
-        Self { name: rotation.secret_name.clone(), version: rotation.from, waits_for, never_confirmed }
+        let is_held_up = !obstacles.is_empty();
+        let waits_for = if left.stored.is_empty() && left.pending.is_empty() {
+            Vec::new()
+        } else if is_held_up {
+            obstacles.into_iter().collect()
+        } else if left.pending.is_empty() {
+            vec!["nothing needs it".to_owned()]
+        } else {
+            vec![format!("its erasure is confirmed by {}", copies::list(&Vec::from_iter(left.pending.clone())))]
+        };
+        let is_current = left.stored.contains(&rotation.to);
+        Self { name: rotation.secret_name.clone(), left, waits_for, is_held_up, is_current, kept }
     }
 
     pub fn check(&self, done: &str) -> Result<(), Report> {
-        let Self { name, version, .. } = self;
+        let Self { name, left, .. } = self;
+        if self.is_current {
+            return Err(Report::failure(format!("{done}, but it has the old value, which is therefore not erased"))
+                .hint(format!("give it another value: wardroom secret rotate --erase-old {name}")));
+        }
+        let versions = left.version_names();
+        let is = if left.versions.len() == 1 { "is" } else { "are" };
         let mut reports = Vec::new();
         if !self.waits_for.is_empty() {
-            let text = format!("{done}, but v{version} is not erased: it stays until {}", self.waits_for.join(" and "));
+            let text =
+                format!("{done}, but {versions} {is} not erased: it stays until {}", self.waits_for.join(" and "));
             let hint = format!("the erasure continues; follow it with `wardroom secret holders {name}`");
             reports.push(Report::new(Exit::Timeout, text).hint(hint));
         }
-        if !self.never_confirmed.is_empty() {
-            let done = format!("{done}, and v{version} is replaced");
-            reports.push(lost(&done, &format!("{name}@{version}"), &self.never_confirmed));
+        if let Some(oldest) = left.versions.first().filter(|_| !left.lost.is_empty()) {
+            reports.push(lost(
+                &format!("{done}, and {versions} {is} replaced"),
+                &format!("{name}@{oldest}"),
+                &left.lost,
+            ));
         }
         crate::batch::combine_errors(reports)
     }
 }
 
-fn obstacles(view: &ClusterView, rotation: &v1::Rotation) -> Vec<String> {
-    let secret = view.secrets.get(&rotation.secret_id);
-    secret.map(|secret| old_values::obstacles(view, secret, rotation.from, time::now_ms())).unwrap_or_default()
+/// Fails if an earlier value of the secret is left, after `--erase-old` has found nothing to replace.
+pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session) -> Result<(), Report> {
+    let view = session.view(copies::KINDS).await?;
+    let Some(secret) = view.secrets.get(secret_id) else { return Ok(()) };
+    let left = Erasure::of_earlier_values(&view, secret);
+    let name = &secret.name;
+    let mut reports = Vec::new();
+    if !left.stored.is_empty() {
+        reports.push(stored(&format!("{done}, and an earlier value is still stored as"), name, &left.stored));
+    }
+    if !left.pending.is_empty() {
+        let places = copies::list(&Vec::from_iter(left.pending));
+        let text = format!("{done}, and the erasure of an earlier value is not confirmed yet: {places}");
+        reports.push(Report::new(Exit::Timeout, text).hint(format!("follow it with `wardroom secret holders {name}`")));
+    }
+    if let Some(oldest) = left.versions.first().filter(|_| !left.lost.is_empty()) {
+        reports.push(lost(done, &format!("{name}@{oldest}"), &left.lost));
+    }
+    crate::batch::combine_errors(reports)
 }
 
 /// A secret that was removed at that index.
@@ -137,7 +191,7 @@ pub async fn warn_of_removed(removed: &[RemovedSecret], session: &mut Session) {
     let kinds = [Kind::Holding, Kind::Node, Kind::Task];
     let (Ok(view) | Err(view)) = wait::until_stalled(&session.client, &kinds, last.index, observe, |_| {}).await;
     for RemovedSecret { id, name, .. } in removed {
-        let Copies { awaited, lost } = Copies::of(&view, id, 0);
+        let Copies { awaited, lost, .. } = Copies::of(&view, id, 0);
         let places = copies::places(&view, awaited.into_iter().chain(lost));
         if !places.is_empty() {
             session.output.note(&format!(

@@ -12,8 +12,8 @@ use wardroom_commands::requests::secret::split_version;
 use wardroom_commands::time;
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
-use wardroom_view::copies::{self, Copies};
-use wardroom_view::{reads, secrets};
+use wardroom_view::copies::{self, Erasure};
+use wardroom_view::reads;
 
 use super::{holders, open_copies};
 use crate::follow;
@@ -54,33 +54,28 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     shredded(&shown, erasure, answer.order, &parts, session)
 }
 
-struct Erasure {
+struct Outcome {
     secret: String,
     is_complete: bool,
     /// Whether the facts come from a Docker Swarm. It sends no receipts, so its containers are checked instead.
     is_swarm: bool,
     /// `2 erasure receipts`.
     receipts: String,
-    /// The tasks whose erasure is not confirmed, such as `web.1 on worker-1`.
-    owing: Vec<String>,
-    /// The places of the copies whose erasure nobody will confirm.
-    never_confirmed: Vec<String>,
+    left: Erasure,
     /// Why a container still has the secret.
     cause: String,
     /// The tasks whose programs have read the secret and are still running.
     readers: Vec<String>,
-    /// The other versions that still have the value, as after a rollback.
-    same_value: String,
     /// The copies that an admin has written off. Nobody has confirmed their erasure.
     written_off: usize,
     document: Value,
 }
 
-async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &Session) -> Erasure {
+async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &Session) -> Outcome {
     let is_swarm = session.target.is_swarm();
     let concerns =
         |holding: &&v1::Holding| holding.secret_id == secret.id && (version == 0 || holding.version == version);
-    let owing = |view: &ClusterView| copies::places(view, Copies::of(view, &secret.id, version).awaited);
+    let owing = |view: &ClusterView| Erasure::after_revoke(view, &secret.id, version).pending;
     let observe = |view: &ClusterView| {
         let known = view.secrets.get(&secret.id).map_or(&[][..], |secret| &secret.versions);
         let mut revoked = known.iter().filter(|known| version == 0 || known.number == version);
@@ -95,8 +90,8 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
     let answered = wait::until_stalled(&session.client, copies::KINDS, index, observe, |_| {}).await;
     let has_all_receipts = answered.is_ok();
     let view = answered.unwrap_or_else(|view| view);
-    let never_confirmed = copies::places(&view, Copies::of(&view, &secret.id, version).lost);
-    let is_complete = has_all_receipts && never_confirmed.is_empty();
+    let left = Erasure::after_revoke(&view, &secret.id, version);
+    let is_complete = has_all_receipts && left.is_complete();
     let rows = holders::sorted(
         view.holdings
             .values()
@@ -108,13 +103,10 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         &view,
     );
     let erased = rows.iter().filter(|row| row.state() == HoldingState::Erased && !row.owed).count();
-    let owing = owing(&view);
     let cause = rows.iter().find(|row| !row.message.is_empty()).map(|row| format!(": {}", row.message));
     let readers = view.tasks.values().filter(|task| task.state() == v1::TaskState::Running);
     let readers = readers.flat_map(|task| reads::used(&view, task)).filter(concerns);
     let readers = holders::places(readers, &view);
-    let same_value =
-        view.secrets.get(&secret.id).map(|now| secrets::others_with_value(now, version)).unwrap_or_default();
     let written_off = written_off(secret, version, session).await;
     let document = json!({
         "secret": secret.name,
@@ -122,21 +114,20 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         "index": index,
         "complete": is_complete,
         "receipts": holders::json(secret, &rows, &view),
-        "owing": owing,
-        "never_confirmed": never_confirmed,
+        "owing": left.pending,
+        "never_confirmed": left.lost,
+        "same_value": left.stored,
         "readers": readers,
         "written_off": written_off,
     });
-    Erasure {
+    Outcome {
         secret: secret.name.clone(),
         is_complete,
         is_swarm,
         receipts: enum_names::count(erased, "erasure receipt"),
-        owing,
-        never_confirmed,
+        left,
         cause: cause.unwrap_or_default(),
         readers,
-        same_value,
         written_off,
         document,
     }
@@ -146,12 +137,14 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
 async fn written_off(secret: &v1::Secret, version: u32, session: &Session) -> usize {
     let filter = v1::AuditFilter { object: secret.name.clone(), since_ms: secret.created_at_ms, ..Default::default() };
     let records = session.audit_records(filter.clone()).await.map(|(_, records)| records).unwrap_or_default();
-    let is_meant = |record: &&v1::AuditRecord| version == 0 || record.object.ends_with(&format!(" v{version}"));
+    let is_meant = |record: &&v1::AuditRecord| {
+        version == 0 || record.object == secret.name || record.object.ends_with(&format!(" v{version}"))
+    };
     let write_offs = records.iter().filter(|record| record.action == "secret.write-off");
     write_offs.filter(|record| filter.takes(record, |_| None)).filter(is_meant).count()
 }
 
-impl Erasure {
+impl Outcome {
     fn text(&self, typed: &str) -> String {
         if self.is_swarm {
             let command = if typed.contains('@') { "wardroom secret prune" } else { "wardroom secret rm" };
@@ -160,10 +153,9 @@ impl Erasure {
                 self.secret
             );
         }
-        let left = match (self.same_value.as_str(), self.written_off) {
-            ("", 0) => "no file contains it".to_owned(),
-            ("", files) => format!("but no erasure was confirmed for {}", enum_names::count(files, "written-off file")),
-            (others, _) => format!("but the same value stays in {others}"),
+        let left = match self.written_off {
+            0 => "no file contains it".to_owned(),
+            files => format!("but no erasure was confirmed for {}", enum_names::count(files, "written-off file")),
         };
         let files = format!("{typed}: revoked and destroyed, {}, {left}", self.receipts);
         if self.readers.is_empty() {
@@ -173,20 +165,28 @@ impl Erasure {
     }
 
     fn incomplete_error(&self, typed: &str) -> Report {
-        let owing = self.owing.join(", ");
+        let Erasure { stored, pending, lost, .. } = &self.left;
+        let owing = Vec::from_iter(pending.clone()).join(", ");
         if self.is_swarm {
             let text = format!("{typed} is revoked, but containers still have it: {owing}{}", self.cause);
             return Report::new(Exit::Timeout, text)
                 .hint("a container keeps its files until it stops, or until its node is switched off");
         }
         let revoked = format!("{typed} is revoked ({})", self.receipts);
-        let pending = Report::new(Exit::Timeout, format!("{revoked}, but the erasure is not confirmed yet: {owing}"))
-            .hint(format!("the erasure continues; follow it with `wardroom secret holders {}`", self.secret));
-        if self.never_confirmed.is_empty() {
-            return pending;
+        let mut reports = Vec::new();
+        // Without anything left, the managers have not answered.
+        if !pending.is_empty() || self.left.is_complete() {
+            let text = format!("{revoked}, but the erasure is not confirmed yet: {owing}");
+            let hint = format!("the erasure continues; follow it with `wardroom secret holders {}`", self.secret);
+            reports.push(Report::new(Exit::Timeout, text).hint(hint));
         }
-        let lost = open_copies::lost(&revoked, typed, &self.never_confirmed);
-        if self.owing.is_empty() { lost } else { Report::joined(vec![pending, lost]) }
+        if !lost.is_empty() {
+            reports.push(open_copies::lost(&revoked, typed, lost));
+        }
+        if !stored.is_empty() {
+            reports.push(open_copies::stored(&format!("{revoked}, but the same value stays in"), &self.secret, stored));
+        }
+        Report::joined(reports)
     }
 
     fn end(&self, typed: &str, session: &mut Session) -> Result<(), Report> {
@@ -210,7 +210,7 @@ impl Erasure {
 /// Reports the erasure, and whether the managers have made their older records of the secret unreadable.
 fn shredded(
     typed: &str,
-    mut erasure: Erasure,
+    mut erasure: Outcome,
     order: u64,
     parts: &KeyProgress,
     session: &mut Session,
@@ -272,16 +272,14 @@ mod tests {
 
     #[test]
     fn tasks_without_a_confirmed_erasure_are_named() {
-        let mut erasure = Erasure {
+        let mut erasure = Outcome {
             secret: "db".into(),
             is_complete: false,
             is_swarm: false,
             receipts: "1 erasure receipt".into(),
-            owing: vec!["web.1 on w1".into()],
-            never_confirmed: Vec::new(),
+            left: Erasure { versions: [2].into(), pending: ["web.1 on w1".to_owned()].into(), ..Erasure::default() },
             cause: String::new(),
             readers: Vec::new(),
-            same_value: String::new(),
             written_off: 0,
             document: Value::Null,
         };
@@ -294,11 +292,14 @@ mod tests {
         assert_eq!(erasure.text("db"), "db: revoked and destroyed, 1 erasure receipt, no file contains it");
         erasure.written_off = 2;
         assert!(erasure.text("db").ends_with("but no erasure was confirmed for 2 written-off files"));
-        erasure.same_value = "v3".into();
-        assert!(erasure.text("db").ends_with("but the same value stays in v3"));
 
-        let lost = Erasure { owing: Vec::new(), never_confirmed: vec!["web.1 on n7".into()], ..erasure }
-            .incomplete_error("db");
+        erasure.left = Erasure { versions: [3].into(), stored: [3].into(), ..Erasure::default() };
+        let same = erasure.incomplete_error("db@2");
+        assert!(same.message.ends_with("but the same value stays in v3"));
+        assert_eq!(same.exit, Exit::Failure);
+
+        erasure.left = Erasure { versions: [0].into(), lost: ["web.1 on n7".to_owned()].into(), ..Erasure::default() };
+        let lost = erasure.incomplete_error("db");
         assert!(lost.message.ends_with("nobody has confirmed the erasure: web.1 on n7"));
         assert_eq!(lost.exit, Exit::Failure);
     }

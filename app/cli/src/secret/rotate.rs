@@ -9,8 +9,9 @@ use wardroom_commands::{inspect, time};
 use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG;
 use wardroom_view::plan_text::{self, PlanText, Rotated};
+use wardroom_view::secrets;
 
-use super::open_copies::OldValue;
+use super::open_copies::{self, OldValue};
 use crate::follow::proof::Proof;
 use crate::follow::rotation::{ExpectedEnd, RotationState};
 use crate::input::{config_data, secret_value};
@@ -47,6 +48,12 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     let answer = session.call_about(request, about.0, about.1).await?;
     if let Some(from) = followed.filter(|_| answer.version == 0) {
         let text = format!("{name}: the value in {from} has not changed");
+        if arguments.erase_old {
+            open_copies::check_earlier_values(&secret.id, &text, session).await?;
+            session
+                .output
+                .note("note: nothing was erased; if the current value has leaked, change it at its source first");
+        }
         return session.output.line_or_json(&text, &json!({ "version": 0, "index": answer.index }));
     }
     if let Some(warning) = answer.plan.as_ref().and_then(plan_text::returned_value) {
@@ -128,7 +135,14 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
         ended = old.check(&done);
         erased = format!("; v{} is erased", rotation.from);
         document["old_erased"] = json!(ended.is_ok());
-        document["never_confirmed"] = json!(old.never_confirmed);
+        document["never_confirmed"] = json!(old.left.lost);
+        if !old.kept.is_empty() {
+            session.output.note(&format!(
+                "note: other earlier values stay for a rollback, as {}; `wardroom secret prune --keep 0 {name}` \
+                 destroys them",
+                secrets::version_names(old.kept)
+            ));
+        }
     }
     if session.output.is_json() {
         session.output.json(&document)?;

@@ -52,7 +52,8 @@ pub fn page(read: &ClusterStatus) -> String {
     gauge(&mut page, "tasks_running", "Running tasks.", &[("", running)]);
     let present = view.holdings.values().filter(|file| file.state() == HoldingState::Present);
     let owed = view.holdings.values().filter(|file| file.owed).count();
-    let lost = view.open_copies.values().filter(|copy| !copies::is_rendered(copy)).count();
+    let lost = view.open_copies.values().filter(|copy| !copies::is_rendered(copy)).count()
+        + copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)).count();
     let files =
         [("{state=\"present\"}", present.count()), ("{state=\"erasure_unproved\"}", owed), ("{state=\"lost\"}", lost)];
     gauge(&mut page, "files", "Secret files in the memory of workers.", &files);

@@ -203,8 +203,9 @@ pub struct SecretWriteOff {
     pub reason: Option<String>,
     #[command(flatten)]
     pub confirmation: Confirmation,
-    /// Name of a secret, also of a removed one; NAME@N for one version
-    pub name: String,
+    /// Name of a secret, also of a removed one; NAME@N for one version. Without it, every secret on that machine
+    #[arg(required_unless_present = "node")]
+    pub name: Option<String>,
 }
 
 #[derive(Debug, Args)]

@@ -124,7 +124,10 @@ pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
 }
 
 pub fn write_off_request(arguments: &SecretWriteOff) -> Result<v1::WriteOffCopiesRequest, Report> {
-    let (name, version) = split_version(&arguments.name)?;
+    let (name, version) = match &arguments.name {
+        Some(reference) => split_version(reference)?,
+        None => ("", 0),
+    };
     Ok(v1::WriteOffCopiesRequest {
         reference: name.to_owned(),
         version,

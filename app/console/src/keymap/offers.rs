@@ -7,7 +7,7 @@ use super::{Action, Binding, Context, bindings, context, movement_list, rights, 
 use crate::input::Key;
 use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage};
 use crate::operations::OperationId;
-use crate::operations::catalog::{edit_config, revoke, rollback};
+use crate::operations::catalog::{edit_config, open_copies, revoke, rollback};
 use crate::rows::{selection, tables};
 
 /// An action that does something here, with its keys.
@@ -55,7 +55,7 @@ fn applies(model: &Model, action: Action) -> bool {
             selection::rotates(model) || secret().is_some_and(|secret| rollback::candidates(view, secret).is_ok())
         }
         Action::Change(OperationId::WriteOffCopies) => {
-            secret().is_some_and(|it| view.open_copies.of(&it.id).count() > 0)
+            secret().is_some_and(|it| !open_copies::hostnames(view, &it.name).is_empty())
         }
         Action::Change(OperationId::MuteOrUnmute) => selection::finding_to_mute(model).is_some(),
         Action::Change(OperationId::ReplaceReceiver) => selection::receiver(model).is_some(),

@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Availability, Holding, Role, RotationPhase};
-use wardroom_view::copies::{self, Copies};
+use wardroom_view::copies::{self, Erasure};
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, key_changes, keys, members, rotations, secrets};
 
@@ -158,15 +158,17 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
         0 => format!("{name} v{to} is current, and no task reads it"),
         _ => format!("{name} v{to} is in every task that reads it ({})", format::number(count.tasks)),
     };
-    let old = if from == 0 { Copies::default() } else { Copies::of(view, secret_id, from) };
+    let old = if rotation.erases_old { Erasure::after_rotation(view, rotation) } else { Erasure::default() };
+    let left = old.version_names();
     match rotation.phase() {
-        RotationPhase::Done
-            if rotation.erases_old && (secrets::is_sealed(view, secret_id, from) || !old.awaited.is_empty()) =>
-        {
-            Progress::under_way(format!("{arrived}; v{from} is being erased"))
+        RotationPhase::Done if old.stored.contains(&to) => {
+            Progress::failed(format!("{arrived}, but it has the old value, which is therefore not erased"))
         }
-        RotationPhase::Done if rotation.erases_old && !old.lost.is_empty() => {
-            Progress::failed(format!("{arrived}, but v{from} {}", may_remain(view, old.lost)))
+        RotationPhase::Done if !old.stored.is_empty() || !old.pending.is_empty() => {
+            Progress::under_way(format!("{arrived}; {left} is being erased"))
+        }
+        RotationPhase::Done if !old.is_complete() => {
+            Progress::failed(format!("{arrived}, but {left} {}", may_remain(old)))
         }
         RotationPhase::Done if rotation.erases_old => {
             Progress::done(format!("{arrived}, v{from} is erased everywhere"))
@@ -210,17 +212,16 @@ fn erasure(view: &ClusterView, accepted: &Accepted, id: &str, what: &str, versio
             several => Progress::under_way(format!("{what} is being removed; {} left", format::count(several, "file"))),
         };
     }
-    let Copies { awaited, lost } = Copies::of(view, id, version);
-    if !awaited.is_empty() {
-        let proofs = format::count(awaited.len(), "proof");
+    let left = Erasure::after_revoke(view, id, version);
+    if !left.pending.is_empty() {
+        let proofs = format::count(left.pending.len(), "proof");
         return Progress::under_way(format!("{what} is cut off; {proofs} of its erasure still to come"));
     }
-    if !lost.is_empty() {
-        return Progress::failed(format!("{what} is revoked, but {}", may_remain(view, lost)));
+    if !left.lost.is_empty() {
+        return Progress::failed(format!("{what} is revoked, but {}", may_remain(left)));
     }
-    let others = view.secrets.get(id).map(|secret| secrets::others_with_value(secret, version)).unwrap_or_default();
-    if !others.is_empty() {
-        return Progress::failed(format!("{what} is destroyed, but the same value stays in {others}"));
+    if !left.is_complete() {
+        return Progress::failed(format!("{what} is destroyed, but the same value stays in {}", left.version_names()));
     }
     let text = format!("{what} is destroyed, no worker has it in memory");
     match accepted.order {
@@ -229,8 +230,8 @@ fn erasure(view: &ClusterView, accepted: &Accepted, id: &str, what: &str, versio
     }
 }
 
-fn may_remain(view: &ClusterView, lost: Vec<&Holding>) -> String {
-    format!("may still be in {}", copies::list(&copies::places(view, lost)))
+fn may_remain(left: Erasure) -> String {
+    format!("may still be in {}", copies::list(&Vec::from_iter(left.lost)))
 }
 
 fn service(view: &ClusterView, name: &str, now_ms: i64) -> Progress {

@@ -2,7 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, Secret};
-use wardroom_view::copies::Copies;
+use wardroom_view::copies::{Copies, Erasure};
 use wardroom_view::{format, rotations, secrets, time};
 
 use super::Canvas;
@@ -33,7 +33,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let versions = height(model, ListId::Versions) - 1 + u16::from(roomy);
     let readers = height(model, ListId::Readers);
     let history = if roomy { 8 } else { 0 };
-    let open = u16::try_from(model.cluster.open_copies.of(id).count()).unwrap_or(u16::MAX);
+    let open = model.cluster.open_copies.of(id).count() + Copies::of(&model.cluster, id, 0).machines.len();
+    let open = u16::try_from(open).unwrap_or(u16::MAX);
     let copies = if open == 0 { 0 } else { open.min(COPIES_SHOWN) + 2 };
     let parts = stack(
         area,
@@ -138,11 +139,11 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
     let is_running = rotations::is_running(rotation);
     let is_destroyed = !secrets::is_sealed(&model.cluster, &rotation.secret_id, rotation.from);
     let erased = (rotation.erases_old && rotation.from > 0 && (is_running || is_destroyed)).then(|| {
-        let left = Copies::of(&model.cluster, &rotation.secret_id, rotation.from);
+        let left = Erasure::after_rotation(&model.cluster, rotation);
         let text = format!(" v{} is erased everywhere", rotation.from);
         if !left.lost.is_empty() {
             bad(format!("{} v{} is not erased everywhere", sign::BAD, rotation.from))
-        } else if is_destroyed && left.is_empty() {
+        } else if left.is_complete() {
             good(sign::GOOD) + plain(text)
         } else {
             dim(format!("{}{text}", sign::WAITING))

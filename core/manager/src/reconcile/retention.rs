@@ -5,21 +5,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::rotation::{Rotation, RotationPhase};
-use wardroom_state::model::secret::ExpiringVersion;
+use wardroom_state::model::rotation::RotationPhase;
+use wardroom_state::model::secret::{ExpiringVersion, Secret};
 
 use crate::reconcile::decision::Decision;
 use crate::worklist::Scope;
 
-/// Returns the command that destroys the version that the rotation replaced, once every task has proven the new one.
-fn replaced(state: &State, rotation: &Rotation) -> Option<Command> {
-    let number = rotation.from.filter(|_| rotation.phase == RotationPhase::Done)?;
-    let version = state.version(&rotation.secret, number)?;
-    let is_free = version.is_old() && state.reason_to_keep(&rotation.secret, number).is_none();
-    is_free.then(|| Command::DestroyVersions {
-        secret: rotation.secret.clone(),
-        versions: vec![number],
-        why: format!("every task has proved v{}", rotation.to),
+/// Returns the command that destroys the old values of the secret, once every task has proven the new one. Those are
+/// the values that this rotation and earlier ones with the order to erase have replaced, in all versions that have them.
+fn replaced(state: &State, secret: &Secret) -> Option<Command> {
+    let erasing = || state.rotations_of(&secret.id).filter(|rotation| state.erases_old(&rotation.id));
+    let proven =
+        erasing().filter(|rotation| rotation.phase == RotationPhase::Done).map(|rotation| rotation.to).max()?;
+    let replaced = erasing().filter(|rotation| rotation.to <= proven).filter_map(|rotation| rotation.from);
+    let values: BTreeSet<_> = replaced.filter_map(|from| Some(secret.versions.get(&from)?.fingerprint)).collect();
+    let old =
+        secret.versions.values().filter(|it| it.number < proven && it.is_old() && values.contains(&it.fingerprint));
+    let is_free = |number: &u32| state.reason_to_keep(&secret.id, *number).is_none();
+    let versions: Vec<u32> = old.map(|version| version.number).filter(is_free).collect();
+    if versions.is_empty() {
+        return None;
+    }
+    Some(Command::DestroyVersions {
+        secret: secret.id.clone(),
+        versions,
+        why: format!("every task has proved v{proven}"),
     })
 }
 
@@ -27,9 +37,8 @@ fn replaced(state: &State, rotation: &Rotation) -> Option<Command> {
 /// triggers the next decision.
 pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
-    let rotations = scope.secrets.iter().flat_map(|id| state.rotations_of(id));
-    let erasing = rotations.filter(|rotation| state.erases_old(&rotation.id));
-    decision.commands.extend(erasing.filter_map(|rotation| replaced(state, rotation)));
+    let secrets = scope.secrets.iter().filter_map(|id| state.secrets().get(id));
+    decision.commands.extend(secrets.filter_map(|secret| replaced(state, secret)));
     let mut over: BTreeMap<&SecretId, BTreeSet<u32>> = BTreeMap::new();
     for &ExpiringVersion { end_ms, ref secret, version } in state.expiring_versions() {
         if end_ms > now_ms {
@@ -51,6 +60,7 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
 #[cfg(test)]
 mod tests {
     use wardroom_state::command::UpdateRetention;
+    use wardroom_state::model::rotation::RotationCause;
     use wardroom_state::model::service::{Grant, Mode, OnChange};
 
     use super::*;
@@ -115,6 +125,25 @@ mod tests {
         assert_eq!(destroyed(&decision), [1]);
         cluster.carry_out(decision);
         assert_eq!(decide(&cluster.state, 0), Decision::default());
+    }
+
+    #[test]
+    fn erasing_destroys_every_version_with_the_value_and_what_an_overtaken_rotation_has_left() {
+        let mut cluster = TestCluster::with_workers(1);
+        cluster.secret("db");
+        cluster.rotate("db");
+        let Command::RotateSecret(mut rollback) = TestCluster::rotation("db", 3, RotationCause::Operator) else {
+            unreachable!("it is a rotation")
+        };
+        rollback.version.fingerprint = cluster.state.secrets()[&SecretId::new("db")].versions[&1].fingerprint;
+        cluster.apply(Command::RotateSecret(rollback));
+        let overtaken = cluster.rotate("db");
+        cluster.apply(Command::EraseOld { rotation: overtaken });
+        let rotation = cluster.rotate("db");
+        cluster.apply(Command::EraseOld { rotation: rotation.clone() });
+        let phase = RotationPhase::Done;
+        cluster.apply(Command::AdvanceRotation { rotation, phase, progress: Vec::new(), message: String::new() });
+        assert_eq!(destroyed(&decide(&cluster.state, 0)), [1, 3, 4], "nobody has asked to erase v2");
     }
 
     #[test]

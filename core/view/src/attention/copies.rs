@@ -6,12 +6,24 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::Holding;
 
 use super::{About, Check, Findings, Severity};
-use crate::{copies, format, secrets};
+use crate::{copies, format, secrets, time};
 
 /// More secrets than this are reported together.
 const NAMED: usize = 3;
 
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
+    // A suspect machine that is still a node is reported as down.
+    for machine in copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)) {
+        let hostname = &machine.hostname;
+        let what = format!(
+            "the removed node {hostname} may have every secret from before {}",
+            time::day_and_minute(machine.since_ms)
+        );
+        findings
+            .add(Severity::Warning, Check::OpenCopies.about(format!("node/{hostname}")), what, About::Nodes(""))
+            .why(format!("no erasure was confirmed for {}; erase it, or rotate those secrets", machine.place))
+            .command(format!("wardroom secret write-off --node {hostname}"));
+    }
     let mut by_secret: BTreeMap<(&str, &str), Vec<&Holding>> = BTreeMap::new();
     for copy in view.open_copies.values().filter(|copy| needs_attention(view, copy)) {
         by_secret.entry((&copy.secret_name, &copy.secret_id)).or_default().push(copy);

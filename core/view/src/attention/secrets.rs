@@ -109,7 +109,7 @@ fn about_old_values<'a>(
         let Some(why) = old_values::reason(view, rotation, now_ms) else { continue };
         let id = &rotation.secret_id;
         let name = &rotation.secret_name;
-        let version = rotation.from;
+        let version = old_values::stored_version(view, rotation).unwrap_or(rotation.from);
         let is_current = view.secrets.get(id).is_some_and(|secret| secret.current == version);
         let command = if is_current {
             format!("wardroom secret rotate --erase-old {name}")

@@ -6,8 +6,13 @@ use wardroom_api::v1::Node;
 use super::{About, Check, Findings, Severity};
 use crate::keys;
 
-/// The format that added read receipts and `on-change=auto`.
-const FORMAT_OF_READS: u32 = 4;
+/// The features that each format has added.
+const FEATURES: [(u32, &str); 4] = [
+    (4, "read receipts and on-change=auto"),
+    (5, "runners and shared networks"),
+    (6, "alerts, teams and the record of rendered and lost copies"),
+    (7, "the on-change of templates and the record of lost managers"),
+];
 
 /// Adds one entry for all nodes.
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
@@ -27,19 +32,18 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     }
     let runs = if behind.len() == 1 { "runs" } else { "run" };
     let what = format!("{} {runs} an earlier wardroom than {newest}", behind.join(", "));
-    let (severity, why) = if waits(view) {
-        let why = "read receipts and on-change=auto work once every manager is upgraded";
-        (Severity::Warning, why)
-    } else {
-        (Severity::Notice, "")
+    let (severity, why) = match waiting_features(view).as_slice() {
+        [] => (Severity::Notice, String::new()),
+        features => (Severity::Warning, format!("{} work once every manager is upgraded", features.join("; "))),
     };
     findings.add(severity, Check::Upgrade, what, About::Nodes("")).why(why).command("wardroom help upgrade");
 }
 
-/// Whether a manager supports read receipts, but not the whole cluster.
-fn waits(view: &ClusterView) -> bool {
+/// The features that a manager supports, but not the whole cluster.
+fn waiting_features(view: &ClusterView) -> Vec<&'static str> {
     let used = view.cluster.as_ref().map_or(0, |cluster| cluster.format);
-    used < FORMAT_OF_READS && view.managers.values().any(|status| status.format >= FORMAT_OF_READS)
+    let newest = view.managers.values().map(|status| status.format).max().unwrap_or(0);
+    FEATURES.iter().filter(|(format, _)| used < *format && *format <= newest).map(|(_, feature)| *feature).collect()
 }
 
 /// The version that a node runs. A manager's status has priority; managers of the first release only report it to the

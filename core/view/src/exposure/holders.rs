@@ -97,7 +97,7 @@ pub(super) fn all(view: &ClusterView, secret: &Secret, versions: &[u32], records
         let is_lost = receipt.kind == ReceiptKind::Erasure && record.outcome != "ok";
         holder.has_lost_file |= is_lost && record.detail.contains("node removed");
     }
-    for Copies { awaited, lost } in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
+    for Copies { awaited, lost, .. } in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
         for file in awaited.into_iter().chain(lost) {
             let hostname = copies::hostname(view, file);
             let task = if file.task_name.is_empty() { &file.task_id } else { &file.task_name };

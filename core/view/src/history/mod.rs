@@ -44,6 +44,7 @@ const VERBS: &[(&str, &str)] = &[
     ("node.rm", "removed"),
     ("node.role", "changed the role of"),
     ("node.state", "reported"),
+    ("node.write-off", "wrote off all copies on"),
     ("operator.add", "added"),
     ("operator.rm", "removed"),
     ("operator.update", "changed"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_commands::arguments::SecretWriteOff;
 use wardroom_commands::requests::secret::write_off_request;
-use wardroom_view::copies;
+use wardroom_view::copies::{self, Copies};
 
 use crate::operations::form::{Form, choice, line};
 use crate::operations::page::words;
@@ -36,15 +36,23 @@ pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Pa
 }
 
 /// The machines that have open copies of the secret.
-fn hostnames<'a>(view: &'a ClusterView, secret_name: &str) -> BTreeSet<&'a str> {
+pub fn hostnames<'a>(view: &'a ClusterView, secret_name: &str) -> BTreeSet<&'a str> {
     let open = view.open_copies.values().filter(|copy| copy.secret_name.eq_ignore_ascii_case(secret_name));
-    open.map(|copy| copies::hostname(view, copy)).collect()
+    let mut hostnames: BTreeSet<&str> = open.map(|copy| copies::hostname(view, copy)).collect();
+    if let Some(secret) = view.secret_named(secret_name) {
+        let machines = Copies::of(view, &secret.id, 0).machines;
+        hostnames.extend(machines.into_iter().filter(|it| copies::is_removed(view, it)).map(|it| it.hostname.as_str()));
+    }
+    hostnames
 }
 
 pub fn write_off(arguments: &SecretWriteOff) -> Result<Operation, OperationError> {
     let request = write_off_request(arguments).map_err(OperationError::WriteOffRequest)?;
-    let name = request.reference.clone();
-    let tracked = TrackedChange::Done(format!("the copies of {} are written off", arguments.name));
-    let title = format!("Write off copies of {}", arguments.name);
+    let (name, which) = match &arguments.name {
+        Some(typed) => (request.reference.clone(), format!("of {typed}")),
+        None => (request.hostname.clone(), format!("on {}", request.hostname)),
+    };
+    let tracked = TrackedChange::Done(format!("the copies {which} are written off"));
+    let title = format!("Write off copies {which}");
     Ok(Operation::new(title, "write them off", Call::WriteOffCopies(request), tracked).confirm_name(&name))
 }

@@ -63,7 +63,9 @@ pub fn page(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["alert", "mute", name] => alerts::mute_page(name),
         ["alert", "update"] => alerts::settings_page(view),
         ["secret", "prune", name] => revoke::prune_page(&secret_name(name)?),
-        ["secret", "write-off", name] if !name.contains('@') => open_copies::write_off_page(view, &Targets::one(name))?,
+        ["secret", "write-off", name] if !name.contains('@') && !name.starts_with('-') => {
+            open_copies::write_off_page(view, &Targets::one(name))?
+        }
         ["service", "create"] => services::create_page(view),
         ["service", "scale", size] => match size.split_once('=') {
             Some((name, replicas)) => {

@@ -5,8 +5,9 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use wardroom_api::v1::schedule::Source;
-use wardroom_api::v1::{Holding, Secret, Version, VersionState};
+use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::shown;
+use wardroom_view::copies::Erasure;
 use wardroom_view::due::{self, Renewal};
 use wardroom_view::secrets::{self, SecretState, created_at_ms};
 use wardroom_view::sources;
@@ -193,13 +194,18 @@ fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table
 }
 
 pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
-    let row = |copy: &&'a Holding| Row::new(copy.id(), &copy.task_name);
-    let cells = |copy: &&Holding| {
-        let place = copies::place(&model.cluster, copy);
+    let view = &model.cluster;
+    let since = |at_ms| dim(time::clock_or_day(model.now_ms, at_ms));
+    let mut rows = Vec::new();
+    for copy in view.open_copies.of(id) {
+        let place = copies::place(view, copy);
         let place = if copies::is_rendered(copy) { plain(place) } else { bad(place) };
-        vec![plain(format!("v{}", copy.version)), dim(time::clock_or_day(model.now_ms, copy.since_ms)), place]
-    };
-    Table::of(vec![Column::untitled(); 3], model.cluster.open_copies.of(id).collect(), row, cells)
+        rows.push((copy.id(), vec![plain(format!("v{}", copy.version)), since(copy.since_ms), place]));
+    }
+    for machine in copies::Copies::of(view, id, 0).machines {
+        rows.push((machine.node_id.clone(), vec![plain("any"), since(machine.since_ms), bad(&machine.place)]));
+    }
+    Table::of(vec![Column::untitled(); 3], rows, |(key, _)| Row::new(key.clone(), ""), |(_, cells)| cells.clone())
 }
 
 pub fn versions_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
@@ -259,7 +265,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
     let arrives = running.is_some_and(|it| it.to == version.number);
     let leaves = running.is_some_and(|it| it.from == version.number);
     let owed = model.states.pending_erasures(view, &secret.id).filter(|it| it.version == version.number).count();
-    let open = view.open_copies.of(&secret.id).filter(|copy| copy.version == version.number).count();
+    let left = Erasure::after_revoke(view, &secret.id, version.number);
     let is_current = version.state() == VersionState::Current;
     let is_unused = matches!(model.states.state(secret, model.now_ms), SecretState::Unused);
     // Tasks that were replaced still owe the erasure of a version that others use.
@@ -269,7 +275,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
         _ if is_current && is_unused => VersionPhase::Unused,
         _ if is_current || leaves => VersionPhase::InUse,
         VersionState::Failed => VersionPhase::Failed,
-        VersionState::Revoked | VersionState::Destroyed if open > 0 => VersionPhase::NotErased,
+        VersionState::Revoked | VersionState::Destroyed if !left.is_complete() => VersionPhase::NotErased,
         VersionState::Revoked => VersionPhase::Revoked,
         VersionState::Destroyed => VersionPhase::Erased,
         _ => VersionPhase::Kept,
@@ -291,7 +297,13 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
             bad(format!("still in {}", format::count(owed, "file")))
         }
         VersionPhase::ToBeErased => bad(format!("{} of erasure missing", format::count(owed, "proof"))),
-        VersionPhase::NotErased => bad(format!("{} never confirmed", format::count(open, "erasure"))),
+        VersionPhase::NotErased if !left.stored.is_empty() => {
+            bad(format!("its value stays in {}", secrets::version_names(left.stored)))
+        }
+        VersionPhase::NotErased if left.lost.is_empty() => {
+            bad(format!("{} of erasure missing", format::count(left.pending.len(), "proof")))
+        }
+        VersionPhase::NotErased => bad(format!("{} never confirmed", format::count(left.lost.len(), "erasure"))),
         VersionPhase::InUse if leaves => {
             let next = running.map_or(0, |it| it.to);
             plain(format!("since {}, until v{next} is {}", day(from), secrets::proved(view)))

@@ -25,7 +25,7 @@ use crate::wire::error::Failure;
 
 pub(crate) use cluster::{cluster_update, dek_rotation, root_rotation, unlock_key_rotation};
 pub(crate) use nodes::{node_removal, node_update};
-pub(crate) use open_copies::write_off;
+pub(crate) use open_copies::{WriteOff, write_off};
 pub(crate) use secrets::{RetentionRule, pruning, revocation, rotation};
 pub(crate) use services::{grants, update};
 

@@ -85,6 +85,9 @@ pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Hea
             ),
         );
     }
+    if let Some(machine) = state.suspect_machines().get(&node.id) {
+        plan.check(CheckLevel::Warn, format!("every secret stays on record as a copy: {}", machine.place()));
+    }
     plan.0.checks.extend(leaving.iter().filter_map(|(service, _)| check_other_nodes(state, node, service)));
     plan.0.stays = if held > 0 { vec![node.hostname.clone()] } else { Vec::new() };
     plan.on_basis(&format!("remove {force}"), parts_of_node(state, node))

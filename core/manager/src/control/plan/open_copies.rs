@@ -1,10 +1,12 @@
 //! Plans the write-off of copies whose erasure no worker will confirm, and warns of them in other plans.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck};
 use wardroom_state::State;
 use wardroom_state::model::holding::HoldingKey;
-use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::open_copy::OpenCopy;
+use wardroom_state::model::ids::{NodeId, SecretId};
+use wardroom_state::model::open_copy::{OpenCopy, SecretValues};
 use wardroom_state::model::task::Task;
 
 use super::{Health, Plan, check};
@@ -16,9 +18,16 @@ const PLACES_NAMED: usize = 3;
 pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> Option<PlanCheck> {
     let is_running = |key: &HoldingKey| state.tasks().get(&key.task).is_some_and(Task::is_live);
     let keys = state.holdings_of_secret(secret).map(|(key, _)| key);
-    let mut lost =
-        keys.filter(|key| is_affected(key.version) && !is_running(key)).filter_map(|key| state.open_copy(key));
-    let named: Vec<String> = lost.by_ref().take(PLACES_NAMED).map(OpenCopy::place).collect();
+    let copies = keys.filter(|key| is_affected(key.version) && !is_running(key)).filter_map(|key| state.open_copy(key));
+    let mut places: BTreeSet<String> = copies.map(OpenCopy::place).collect();
+    let versions = state.secrets().get(secret).into_iter().flat_map(|secret| secret.versions.keys());
+    for number in versions.filter(|number| is_affected(**number)) {
+        let values = SecretValues { secret: secret.clone(), version: Some(*number) };
+        let machines = state.lost_machines().filter(|(_, machine)| state.may_have(machine, &values));
+        places.extend(machines.map(|(_, machine)| machine.place()));
+    }
+    let mut lost = places.into_iter();
+    let named: Vec<String> = lost.by_ref().take(PLACES_NAMED).collect();
     if named.is_empty() {
         return None;
     }
@@ -30,7 +39,17 @@ pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(
     Some(check(CheckLevel::Warn, text))
 }
 
-pub(crate) fn write_off(state: &State, copies: &[HoldingKey], health: &Health) -> Plan {
+/// What an admin writes off.
+#[derive(Default)]
+pub(crate) struct WriteOff {
+    pub(crate) copies: Vec<HoldingKey>,
+    pub(crate) machines: Vec<NodeId>,
+    /// For which values the machines are written off. `None` for all.
+    pub(crate) values: Option<SecretValues>,
+}
+
+pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> Plan {
+    let WriteOff { copies, machines, values } = selected;
     let mut plan = Plan::new(state, health);
     let mut in_use = None;
     for key in copies {
@@ -41,6 +60,14 @@ pub(crate) fn write_off(state: &State, copies: &[HoldingKey], health: &Health) -
             in_use = Some(version);
         }
     }
+    let subject = match values {
+        None => "every secret".to_owned(),
+        Some(SecretValues { secret, version: None }) => state.secret_name(secret).to_owned(),
+        Some(SecretValues { secret, version: Some(number) }) => format!("{} v{number}", state.secret_name(secret)),
+    };
+    for machine in machines.iter().filter_map(|id| state.suspect_machines().get(id)) {
+        plan.step(PlanAction::WriteOff, &subject, machine.place());
+    }
     if let Some(version) = in_use {
         plan.check(
             CheckLevel::Warn,
@@ -48,5 +75,8 @@ pub(crate) fn write_off(state: &State, copies: &[HoldingKey], health: &Health) -
         );
     }
     plan.check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
-    plan.on_basis("write off", copies.iter().map(|key| format!("{key:?}")))
+    plan.on_basis(
+        "write off",
+        copies.iter().map(|key| format!("{key:?}")).chain(machines.iter().map(NodeId::to_string)),
+    )
 }

@@ -59,7 +59,7 @@ pub(crate) fn rotation(
 
     let holders = Holders::of(state, &secret.id, |version| Some(version) == secret.current);
     plan.0.checks.push(holders.check());
-    let is_erased = |version| erase_old && Some(version) == secret.current;
+    let is_erased = |number| erase_old && secret.versions.get(&number).is_some_and(|it| has_current_value(secret, it));
     plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_erased));
     match followers {
         0 => plan.check(CheckLevel::Warn, "no service follows it, so no task gets the new version"),
@@ -126,11 +126,21 @@ fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
             step(PlanAction::Keep, subject, "stays encrypted, for a rollback")
         }
     });
+    let same = kept.iter().filter(|it| erase_old && Some(it.number) != secret.current && has_current_value(secret, it));
+    let same = same.map(|version| {
+        let detail = "has the same value; destroyed once nothing uses it";
+        step(PlanAction::Destroy, format!("version {}", version.number), detail)
+    });
     let destroys = surplus.iter().map(|version| {
         let detail = format!("not among the newest {keep}; destroyed once nothing uses it");
         step(PlanAction::Destroy, format!("version {}", version.number), detail)
     });
-    keeps.into_iter().chain(destroys).collect()
+    keeps.into_iter().chain(same).chain(destroys).collect()
+}
+
+fn has_current_value(secret: &Secret, version: &Version) -> bool {
+    let current = secret.current.and_then(|number| secret.versions.get(&number));
+    current.is_some_and(|current| current.fingerprint == version.fingerprint)
 }
 
 fn running(state: &State, secret: &Secret) -> Option<v1::PlanCheck> {

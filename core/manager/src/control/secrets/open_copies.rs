@@ -4,10 +4,12 @@ use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::holding::HoldingKey;
-use wardroom_state::model::open_copy::Closure;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::open_copy::{Closure, OpenCopy, SecretValues};
 use wardroom_state::model::task::Task;
 
 use crate::control::call::{Call, CallResult};
+use crate::control::plan::WriteOff;
 use crate::control::{list, plan};
 use crate::wire::error::Failure;
 
@@ -19,39 +21,53 @@ pub(crate) async fn write_off(
     request: v1::WriteOffCopiesRequest,
 ) -> CallResult<v1::WriteOffCopiesResponse> {
     check_format(&call)?;
-    let mut copies = Vec::new();
+    let mut selected = WriteOff::default();
     let plan = call.plan(&request.plan_basis, |state, health| {
-        copies = selected(state, &request)?;
-        Ok(plan::write_off(state, &copies, health))
+        selected = select(state, &request)?;
+        Ok(plan::write_off(state, &selected, health))
     })?;
     let written_off = plan.0.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();
     let reason = if request.reason.is_empty() { "no reason given".to_owned() } else { request.reason };
-    let command = Command::CloseCopies { copies, closure: Closure::WrittenOff { reason } };
-    let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
+    let WriteOff { copies, machines, values } = selected;
+    let mut commands = vec![Command::CloseCopies { copies, closure: Closure::WrittenOff { reason: reason.clone() } }];
+    if !machines.is_empty() {
+        commands.push(Command::WriteOffMachines { nodes: machines, values, reason });
+    }
+    let index = call.carry_out(&plan, request.plan_only, commands).await?;
     Ok(v1::WriteOffCopiesResponse { plan: Some(plan.0), written_off, index })
 }
 
-/// The open copies that the request names. A name also selects those of a removed secret. The files of a
-/// `render` that still runs are left out, because it would not record them again.
-fn selected(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<Vec<HoldingKey>, Failure> {
+/// The open copies and lost machines that the request names. A name also selects the copies of a removed secret. The
+/// files of a `render` that still runs are left out, because it would not record them again.
+fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff, Failure> {
     let v1::WriteOffCopiesRequest { reference, version, hostname, .. } = request;
-    let secret = state.find_secret(reference).ok().map(|secret| &secret.id);
+    let is_every_secret = reference.is_empty();
+    if is_every_secret && hostname.is_empty() {
+        return Err(Failure::invalid("name a secret, a machine, or both"));
+    }
+    let secret = if is_every_secret { None } else { state.find_secret(reference).ok().map(|secret| &secret.id) };
+    let is_named = |copy: &OpenCopy| copy.secret_name.eq_ignore_ascii_case(reference);
+    let is_there = |name: &str| hostname.is_empty() || name.eq_ignore_ascii_case(hostname);
     let copies = state
         .open_copies()
-        .filter(|(key, copy)| Some(&key.secret) == secret || copy.secret_name.eq_ignore_ascii_case(reference))
+        .filter(|(key, copy)| is_every_secret || Some(&key.secret) == secret || is_named(copy))
         .filter(|(key, _)| !state.tasks().get(&key.task).is_some_and(Task::is_live))
-        .filter(|(key, _)| *version == 0 || key.version == *version)
-        .filter(|(_, copy)| hostname.is_empty() || copy.hostname.eq_ignore_ascii_case(hostname));
+        .filter(|(key, copy)| (*version == 0 || key.version == *version) && is_there(&copy.hostname));
     let copies: Vec<HoldingKey> = copies.map(|(key, _)| key.clone()).take(COPIES_MAX).collect();
-    if !copies.is_empty() {
-        return Ok(copies);
+    let values = secret.map(|id| SecretValues { secret: id.clone(), version: (*version > 0).then_some(*version) });
+    let is_meant = |machine| is_every_secret || values.as_ref().is_some_and(|values| state.may_have(machine, values));
+    let machines = state.lost_machines().filter(|(_, machine)| is_there(&machine.hostname) && is_meant(machine));
+    let machines: Vec<NodeId> = machines.map(|(id, _)| id.clone()).collect();
+    if !copies.is_empty() || !machines.is_empty() {
+        return Ok(WriteOff { copies, machines, values });
     }
-    if !state.open_copies().any(|(_, copy)| copy.secret_name.eq_ignore_ascii_case(reference)) {
+    if !is_every_secret && !state.open_copies().any(|(_, copy)| is_named(copy)) {
         state.find_secret(reference)?;
     }
+    let subject = if is_every_secret { format!("machine {hostname}") } else { format!("secret {reference}") };
     Err(Failure::not_found(format!(
-        "secret {reference} has no such copy to write off; a file on a node of the cluster waits until that node \
-         answers or is removed, and a rendered file until its `render` ends"
+        "{subject} has no such copy to write off; a copy on a node of the cluster waits until that node answers or is \
+         removed, and a rendered file until its `render` ends"
     )))
 }
 

@@ -1,24 +1,36 @@
-//! Decides for all clients whether a value is erased: it is once no copy of it is left on record, whoever holds it.
+//! Finds the copies of a version, whoever holds them. [`Erasure`] decides from them whether a value is erased.
+
+mod erasure;
+#[cfg(test)]
+mod erasure_tests;
 
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, Kind};
+use wardroom_api::v1::{Holding, HoldingState, Kind, SuspectMachine, Version};
 
-use crate::{format, members};
+pub use self::erasure::Erasure;
+use crate::{format, members, secrets};
 
-/// The objects that [`Copies::of`] needs.
-pub const KINDS: &[Kind] = &[Kind::Secret, Kind::Holding, Kind::Node, Kind::Task, Kind::Service];
+/// The objects that [`Copies::of`] and [`Erasure`] need.
+pub const KINDS: &[Kind] =
+    &[Kind::Cluster, Kind::Secret, Kind::Holding, Kind::Node, Kind::Task, Kind::Service, Kind::Rotation];
 /// More places than this are counted.
 const NAMED: usize = 5;
+/// The releases whose workers keep the file of a template when they erase a value that it has inserted.
+const KEEP_TEMPLATES: [&str; 4] = ["0.1.", "0.2.", "0.3.", "0.4."];
 
-/// The copies of a value that are not confirmed as erased.
+/// The copies of a version that are not confirmed as erased.
 #[derive(Debug, Default)]
 pub struct Copies<'a> {
     /// Their holder can still confirm the erasure.
     pub awaited: Vec<&'a Holding>,
     /// Nobody will confirm the erasure. They stay until an admin writes them off.
     pub lost: Vec<&'a Holding>,
+    /// The templates on workers of earlier releases that may have inserted it.
+    pub old_templates: Vec<&'a Holding>,
+    /// The machines that may have it, although no holding says so.
+    pub machines: Vec<&'a SuspectMachine>,
 }
 
 impl<'a> Copies<'a> {
@@ -27,14 +39,68 @@ impl<'a> Copies<'a> {
         let is_meant = |holding: &&Holding| version == 0 || holding.version == version;
         let open = view.open_copies.of(secret_id).filter(is_meant);
         let (mut awaited, lost): (Vec<_>, Vec<_>) = open.partition(|copy| is_watched(view, copy));
-        let files = view.holdings_of_secret(secret_id).chain(view.insertions.of(secret_id)).filter(is_meant);
-        awaited.extend(files.filter(|file| file.owed || file.state() != HoldingState::Erased));
-        Self { awaited, lost }
+        let mut old_templates = Vec::new();
+        for file in view.holdings_of_secret(secret_id).chain(view.insertions.of(secret_id)).filter(is_meant) {
+            if file.owed || file.state() != HoldingState::Erased {
+                awaited.push(file);
+            } else {
+                old_templates.extend(templates_left_behind(view, file));
+            }
+        }
+        let versions = view.secrets.get(secret_id).into_iter().flat_map(|secret| &secret.versions);
+        let versions = versions.filter(|known| version == 0 || known.number == version);
+        let may_have = |machine: &&SuspectMachine| versions.clone().any(|it| may_have(machine, secret_id, it));
+        Self { awaited, lost, old_templates, machines: suspect_machines(view).filter(may_have).collect() }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.awaited.is_empty() && self.lost.is_empty()
+        self.awaited.is_empty() && self.lost.is_empty() && self.old_templates.is_empty() && self.machines.is_empty()
     }
+
+    /// The places on nodes of the cluster, which can still confirm the erasure.
+    pub fn pending_places(&self, view: &ClusterView) -> Vec<String> {
+        let mut all = places(view, self.awaited.iter().copied());
+        for template in &self.old_templates {
+            let target = &template.target;
+            all.push(format!("the template {target} of {}, until that node is upgraded", place(view, template)));
+        }
+        all.extend(self.machines.iter().filter(|it| !is_removed(view, it)).map(|it| it.place.clone()));
+        all
+    }
+
+    /// The places where nobody will confirm the erasure.
+    pub fn lost_places(&self, view: &ClusterView) -> Vec<String> {
+        let mut all = places(view, self.lost.iter().copied());
+        all.extend(self.machines.iter().filter(|it| is_removed(view, it)).map(|it| it.place.clone()));
+        all
+    }
+}
+
+pub fn suspect_machines(view: &ClusterView) -> impl Iterator<Item = &SuspectMachine> {
+    view.cluster.iter().flat_map(|cluster| &cluster.suspect_machines)
+}
+
+pub fn is_removed(view: &ClusterView, machine: &SuspectMachine) -> bool {
+    !view.nodes.contains_key(&machine.node_id)
+}
+
+fn may_have(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
+    let mut written_off = machine.written_off.iter().filter(|values| values.secret_id == secret_id);
+    version.created_at_ms <= machine.since_ms && written_off.all(|it| it.version != 0 && it.version != version.number)
+}
+
+/// The templates that a worker of an earlier release may have kept when it erased this file.
+fn templates_left_behind<'a>(view: &'a ClusterView, erased: &Holding) -> Vec<&'a Holding> {
+    let version = view.nodes.get(&erased.node_id).map_or("", |node| &node.version);
+    let Some(task) = view.tasks.get(&erased.task_id) else { return Vec::new() };
+    // With another version at the target, the templates were expanded again.
+    let is_replaced = task.files.iter().any(|file| file.target == erased.target);
+    if is_replaced || !KEEP_TEMPLATES.iter().any(|release| version.starts_with(release)) {
+        return Vec::new();
+    }
+    let is_template =
+        |file: &Holding| view.secrets.get(&file.secret_id).is_some_and(|it| !it.template_driver.is_empty());
+    secrets::holdings_of(view, task).filter(|file| secrets::is_in_memory(file) && is_template(file)).collect()
 }
 
 /// Whether the copy is a rendered file whose `wardroom render` still runs, and can report to the managers.

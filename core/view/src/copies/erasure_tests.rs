@@ -1,0 +1,103 @@
+//! Tests what counts as a copy that is left.
+
+use wardroom_api::v1::{Cluster, Node, Rotation, Secret, SecretValues, Task, VersionState};
+
+use super::tests::open_copy;
+use super::*;
+
+const REMOVED_AT: i64 = 25;
+
+/// `db`, whose version N was created at N times 10. Each entry is a state, and the first version with that value.
+fn view(versions: &[(VersionState, u32)]) -> ClusterView {
+    let versions = (1..).zip(versions).map(|(number, (state, same_as))| Version {
+        number,
+        state: (*state).into(),
+        same_as: *same_as,
+        created_at_ms: 10 * i64::from(number),
+        ..Version::default()
+    });
+    let secret = Secret { id: "s".into(), name: "db".into(), versions: versions.collect(), ..Secret::default() };
+    let node = Node { id: "n".into(), hostname: "w1".into(), version: "0.5.0".into(), ..Node::default() };
+    ClusterView {
+        secrets: [("s".to_owned(), secret)].into(),
+        nodes: [("n".to_owned(), node)].into(),
+        ..ClusterView::default()
+    }
+}
+
+fn file(version: u32, state: HoldingState, owed: bool) -> Holding {
+    let file = Holding { version, state: state.into(), owed, target: "db".into(), ..open_copy(version, "") };
+    Holding { task_name: "web.1".into(), never_confirmed: false, copy: None, ..file }
+}
+
+fn add(view: &mut ClusterView, holding: Holding) {
+    view.holdings.insert(holding.id(), holding);
+}
+
+fn erasing(from: u32) -> Rotation {
+    let id = format!("r{from}");
+    Rotation { id, secret_id: "s".into(), from, to: from + 1, erases_old: true, ..Rotation::default() }
+}
+
+const DESTROYED: (VersionState, u32) = (VersionState::Destroyed, 0);
+const KEPT: (VersionState, u32) = (VersionState::Superseded, 0);
+const CURRENT: (VersionState, u32) = (VersionState::Current, 0);
+
+#[test]
+fn a_value_is_left_while_another_version_has_it() {
+    let mut view = view(&[KEPT, KEPT, (VersionState::Destroyed, 1), CURRENT]);
+    add(&mut view, file(1, HoldingState::Present, false));
+    for left in [Erasure::after_revoke(&view, "s", 3), Erasure::after_rotation(&view, &erasing(3))] {
+        let expected = Erasure { versions: [1].into(), stored: [1].into(), ..Erasure::default() };
+        assert_eq!(left, expected, "no receipt will come for a pinned file");
+    }
+}
+
+#[test]
+fn a_rotation_answers_for_what_earlier_ones_have_left() {
+    let mut view = view(&[KEPT, DESTROYED, CURRENT]);
+    assert!(Erasure::after_rotation(&view, &erasing(2)).is_complete(), "v1 is kept for a rollback");
+    add(&mut view, file(1, HoldingState::Present, true));
+    assert_eq!(Erasure::after_rotation(&view, &erasing(2)).pending, ["web.1 on w1 (v1)".to_owned()].into());
+    add(&mut view, file(1, HoldingState::Erased, false));
+    view.rotations.insert("r1".into(), erasing(1));
+    assert_eq!(Erasure::after_rotation(&view, &erasing(2)).stored, [1].into());
+}
+
+#[test]
+fn a_suspect_machine_may_have_the_values_of_its_time() {
+    for (node_id, version, written_off, pending, lost) in [
+        ("n", 2, None, 1, 0),
+        ("gone", 2, None, 0, 1),
+        ("gone", 0, Some(1), 0, 1),
+        ("gone", 3, None, 0, 0),
+        ("gone", 2, Some(2), 0, 0),
+        ("gone", 2, Some(0), 0, 0),
+    ] {
+        let written_off = written_off.map(|version| SecretValues { secret_id: "s".into(), version });
+        let machine = SuspectMachine {
+            node_id: node_id.into(),
+            since_ms: REMOVED_AT,
+            written_off: written_off.into_iter().collect(),
+            ..SuspectMachine::default()
+        };
+        let mut view = view(&[DESTROYED; 3]);
+        view.cluster = Some(Cluster { suspect_machines: vec![machine], ..Cluster::default() });
+        let left = Erasure::after_revoke(&view, "s", version);
+        assert_eq!((left.pending.len(), left.lost.len()), (pending, lost), "{node_id} v{version}");
+        assert_eq!(left.is_complete(), pending + lost == 0);
+    }
+}
+
+#[test]
+fn a_worker_of_an_earlier_release_may_keep_the_value_in_a_template() {
+    let mut view = view(&[DESTROYED]);
+    view.secrets.insert("u".into(), Secret { template_driver: "golang".into(), ..Secret::default() });
+    view.tasks.insert("t".into(), Task { id: "t".into(), node_id: "n".into(), ..Task::default() });
+    add(&mut view, file(1, HoldingState::Erased, false));
+    add(&mut view, Holding { secret_id: "u".into(), target: "url".into(), ..file(1, HoldingState::Present, false) });
+    assert!(Erasure::after_revoke(&view, "s", 0).is_complete());
+    view.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
+    let place = "the template url of web.1 on w1, until that node is upgraded".to_owned();
+    assert_eq!(Erasure::after_revoke(&view, "s", 0).pending, [place].into());
+}
