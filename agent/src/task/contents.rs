@@ -65,24 +65,22 @@ impl Contents {
         let mut contents = Self::default();
         for file in wanted {
             let value = Arc::clone(&by_target[&file.target]);
-            let mut content = Content { file: file.clone(), value, expanded: None, inputs: Vec::new() };
-            match &content.value.driver {
+            let mut made = Content { file: file.clone(), value, expanded: None, inputs: Vec::new() };
+            match &made.value.driver {
                 Driver::Plain => {}
                 Driver::Unknown(name) => return Err(ExpandError::Driver(name.clone()).into()),
                 Driver::Golang => {
-                    let Expanded { text, inputs } =
-                        context.expand(&file.target, &content.value.bytes, &by_target, budget);
+                    let Expanded { text, inputs } = context.expand(&file.target, &made.value.bytes, &by_target, budget);
                     if let Some(lost) = inputs.intersection(had).find(|input| !by_target.contains_key(*input)) {
                         contents.withheld.push(Withheld { file: file.clone(), input: lost.clone() });
                         continue;
                     }
-                    content.expanded = Some(Arc::new(Value { bytes: text?, ..Value::default() }));
+                    made.expanded = Some(Arc::new(Value { bytes: text?, ..Value::default() }));
                     let inputs = wanted.iter().filter(|input| inputs.contains(&input.target));
-                    content.inputs =
-                        inputs.map(|input| (input.clone(), Arc::clone(&by_target[&input.target]))).collect();
+                    made.inputs = inputs.map(|input| (input.clone(), Arc::clone(&by_target[&input.target]))).collect();
                 }
             }
-            contents.files.push(content);
+            contents.files.push(made);
         }
         Ok(contents)
     }

@@ -78,12 +78,12 @@ struct Planned {
 }
 
 impl Planned {
-    fn written(&self, home: &SetName, state: FileState, content: [u8; 32], stage: Stage) -> Stored {
+    fn written(&self, home: &SetName, result: FileState, content: [u8; 32], stage: Stage) -> Stored {
         Stored {
             file: self.content.file.clone(),
             target: self.target.clone(),
             home: home.clone(),
-            state,
+            state: result,
             content,
             inputs: self.content.inputs(),
             text_to_mask: self.content.text_to_mask(),
