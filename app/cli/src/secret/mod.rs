@@ -150,13 +150,11 @@ pub async fn remove(references: &[String], session: &mut Session) -> Result<(), 
                 "note: can no longer be rolled back, because the previous spec used {reference}: {before}"
             ));
         }
-        if !secret.name.starts_with(CONFIG) && !session.target.is_swarm() {
-            removed.push(RemovedSecret { id: secret.id, name: secret.name, index: answer.index });
-        }
+        removed.push(RemovedSecret { secret, index: answer.index });
         Ok(answer.id)
     })
     .await;
-    open_copies::warn_of_removed(&removed, session).await;
+    open_copies::warn_of_removed(removed, session).await;
     outcome
 }
 

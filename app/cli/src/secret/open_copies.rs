@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind};
+use wardroom_api::{CONFIG, ClusterView};
 use wardroom_commands::arguments::SecretWriteOff;
 use wardroom_commands::requests::secret::write_off_request;
 use wardroom_commands::time;
@@ -173,32 +173,38 @@ pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session
     crate::batch::combine_errors(reports)
 }
 
-/// A secret that was removed at that index.
+/// A secret as it was until its removal at that index.
 pub struct RemovedSecret {
-    pub id: String,
-    pub name: String,
+    pub secret: v1::Secret,
     pub index: u64,
 }
 
 /// Warns of the copies of removed secrets that may still exist.
-pub async fn warn_of_removed(removed: &[RemovedSecret], session: &mut Session) {
+pub async fn warn_of_removed(mut removed: Vec<RemovedSecret>, session: &mut Session) {
+    removed.retain(|it| !it.secret.name.starts_with(CONFIG) && !session.target.is_swarm());
     let Some(last) = removed.last() else { return };
     let observe =
-        |view: &ClusterView| match removed.iter().map(|secret| Copies::of(view, &secret.id, 0).awaited.len()).sum() {
+        |view: &ClusterView| match removed.iter().map(|it| Copies::of(view, &it.secret.id, 0).awaited.len()).sum() {
             0_usize => Observation::Done(Box::new(view.clone())),
             awaited => Observation::Pending { progress: awaited, timeout: SHORT_TIMEOUT },
         };
-    let kinds = [Kind::Holding, Kind::Node, Kind::Task];
-    let (Ok(view) | Err(view)) = wait::until_stalled(&session.client, &kinds, last.index, observe, |_| {}).await;
-    for RemovedSecret { id, name, .. } in removed {
-        let Copies { awaited, lost, .. } = Copies::of(&view, id, 0);
-        let places = copies::places(&view, awaited.into_iter().chain(lost));
-        if !places.is_empty() {
-            session.output.note(&format!(
-                "warning: {name} is removed, but its erasure is not confirmed: {}; `wardroom secret holders {name}` \
-                 shows what is left",
-                copies::list(&places)
-            ));
+    let kinds = [Kind::Cluster, Kind::Holding, Kind::Node, Kind::Task];
+    let (Ok(mut view) | Err(mut view)) =
+        wait::until_stalled(&session.client, &kinds, last.index, observe, |_| {}).await;
+    for RemovedSecret { secret, .. } in removed {
+        let (id, name) = (secret.id.clone(), secret.name.clone());
+        // Its versions say which suspect machines may have it.
+        view.secrets.insert(id.clone(), secret);
+        let left = Copies::of(&view, &id, 0);
+        if left.is_empty() {
+            continue;
         }
+        let has_holders = !left.awaited.is_empty() || !left.lost.is_empty();
+        let command =
+            if has_holders { format!("wardroom secret holders {name}") } else { "wardroom status".to_owned() };
+        session.output.note(&format!(
+            "warning: {name} is removed, but its erasure is not confirmed: {}; `{command}` shows what is left",
+            copies::list(&left.all_places(&view))
+        ));
     }
 }

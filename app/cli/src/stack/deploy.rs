@@ -284,12 +284,13 @@ impl Deployment<'_> {
                 Ok(())
             }
             Step::RemoveService(name) => {
-                remove::object("service", name, name, session).await?;
+                remove::service(name, name, session).await?;
                 self.done.push(CompletedStep::of("service removed", name));
                 Ok(())
             }
             Step::RemoveSecret(name) => {
-                remove::object("secret", name, name, session).await?;
+                let removed = remove::secret(session.secret(name).await?, session).await?;
+                crate::secret::open_copies::warn_of_removed(vec![removed], session).await;
                 self.done.push(CompletedStep::of("secret removed", name));
                 Ok(())
             }

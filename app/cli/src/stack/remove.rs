@@ -8,6 +8,7 @@ use wardroom_view::format::service_name;
 
 use super::{check_name, is_of, members};
 use crate::batch;
+use crate::secret::open_copies::{self, RemovedSecret};
 use crate::session::Session;
 
 pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
@@ -23,10 +24,19 @@ pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report>
 async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
     let (services, secrets) = members(stack, session).await?;
     let mut failed: Vec<Report> = Vec::new();
-    let members = services.iter().map(|service| ("service", service_name(service), &service.id));
-    for (kind, name, id) in members.chain(secrets.iter().map(|secret| ("secret", secret.name.as_str(), &secret.id))) {
-        match object(kind, name, id, session).await {
-            Ok(()) => removed.push(json!({ "kind": kind, "name": name, "id": id })),
+    for (name, id) in services.iter().map(|service| (service_name(service), &service.id)) {
+        match service(name, id, session).await {
+            Ok(()) => removed.push(json!({ "kind": "service", "name": name, "id": id })),
+            Err(report) => failed.push(report),
+        }
+    }
+    let mut removed_secrets = Vec::new();
+    for member in &secrets {
+        match secret(member.clone(), session).await {
+            Ok(gone) => {
+                removed.push(json!({ "kind": "secret", "name": member.name, "id": member.id }));
+                removed_secrets.push(gone);
+            }
             Err(report) => failed.push(report),
         }
     }
@@ -37,6 +47,7 @@ async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Re
         Ok(networks) => removed.extend(networks),
         Err(report) => failed.push(report),
     }
+    open_copies::warn_of_removed(removed_secrets, session).await;
     if failed.is_empty() {
         return Ok(());
     }
@@ -71,14 +82,18 @@ async fn networks(stack: &str, session: &mut Session) -> Result<Vec<Value>, Repo
     Ok(networks.iter().map(|(id, name)| json!({ "kind": "network", "name": name, "id": id })).collect())
 }
 
-/// Removes a service or a secret, with Docker's message.
-pub async fn object(kind: &str, name: &str, reference: &str, session: &mut Session) -> Result<(), Report> {
-    session.output.line_before_end(&format!("Removing {kind} {name}"))?;
-    let reference = reference.to_owned();
-    let removed = if kind == "service" {
-        session.call(v1::RemoveServiceRequest { reference }).await.map(drop)
-    } else {
-        session.call(v1::RemoveSecretRequest { reference }).await.map(drop)
-    };
-    removed.map_err(|error| Report::from(error).after(format!("failed to remove {kind} {name}")))
+/// Removes a service, with Docker's message.
+pub async fn service(name: &str, reference: &str, session: &mut Session) -> Result<(), Report> {
+    session.output.line_before_end(&format!("Removing service {name}"))?;
+    let removed = session.call(v1::RemoveServiceRequest { reference: reference.to_owned() }).await;
+    removed.map(drop).map_err(|error| Report::from(error).after(format!("failed to remove service {name}")))
+}
+
+/// Removes a secret, with Docker's message.
+pub async fn secret(secret: v1::Secret, session: &mut Session) -> Result<RemovedSecret, Report> {
+    session.output.line_before_end(&format!("Removing secret {}", secret.name))?;
+    match session.call(v1::RemoveSecretRequest { reference: secret.id.clone() }).await {
+        Ok(answer) => Ok(RemovedSecret { secret, index: answer.index }),
+        Err(error) => Err(Report::from(error).after(format!("failed to remove secret {}", secret.name))),
+    }
 }

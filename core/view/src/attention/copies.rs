@@ -6,7 +6,8 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::Holding;
 
 use super::{About, Check, Findings, Severity};
-use crate::{copies, format, secrets, time};
+use crate::copies::{self, Copies};
+use crate::{format, secrets, time};
 
 /// More secrets than this are reported together.
 const NAMED: usize = 3;
@@ -24,6 +25,7 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
             .why(format!("no erasure was confirmed for {}; erase it, or rotate those secrets", machine.place))
             .command(format!("wardroom secret write-off --node {hostname}"));
     }
+    about_old_templates(view, findings);
     let mut by_secret: BTreeMap<(&str, &str), Vec<&Holding>> = BTreeMap::new();
     for copy in view.open_copies.values().filter(|copy| needs_attention(view, copy)) {
         by_secret.entry((&copy.secret_name, &copy.secret_id)).or_default().push(copy);
@@ -54,6 +56,23 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
             .add(Severity::Warning, Check::OpenCopies, what, About::Secrets(""))
             .why(copies::list(&others))
             .command(command);
+    }
+}
+
+/// Reports revoked secrets that workers of earlier releases may keep in templates.
+fn about_old_templates(view: &ClusterView, findings: &mut Findings) {
+    if !view.nodes.values().any(copies::keeps_templates) {
+        return;
+    }
+    let revoked = view.secrets.values().filter(|secret| secret.current == 0);
+    let templates = revoked.flat_map(|secret| Copies::of(view, &secret.id, 0).old_templates);
+    let places = copies::places(view, templates);
+    if !places.is_empty() {
+        let what = "templates on workers of an earlier release may contain revoked secrets".to_owned();
+        findings
+            .add(Severity::Warning, Check::OpenCopies.about("upgrade/templates"), what, About::Nodes(""))
+            .why(copies::list(&places))
+            .command("wardroom help upgrade");
     }
 }
 

@@ -1,9 +1,10 @@
 //! Tests what counts as a copy that is left.
 
-use wardroom_api::v1::{Cluster, Node, Rotation, Secret, SecretValues, Task, VersionState};
+use wardroom_api::v1::{Cluster, Rotation, Secret, SecretValues, Task, VersionState};
 
 use super::tests::open_copy;
 use super::*;
+use crate::attention::attention;
 
 const REMOVED_AT: i64 = 25;
 
@@ -100,4 +101,5 @@ fn a_worker_of_an_earlier_release_may_keep_the_value_in_a_template() {
     view.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
     let place = "the template url of web.1 on w1, until that node is upgraded".to_owned();
     assert_eq!(Erasure::after_revoke(&view, "s", 0).pending, [place].into());
+    assert!(attention(&view, 0).iter().any(|finding| finding.why == "web.1 on w1"));
 }

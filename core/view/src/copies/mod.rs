@@ -7,7 +7,7 @@ mod erasure_tests;
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, Kind, SuspectMachine, Version};
+use wardroom_api::v1::{Holding, HoldingState, Kind, Node, SuspectMachine, Version};
 
 pub use self::erasure::Erasure;
 use crate::{format, members, secrets};
@@ -17,8 +17,6 @@ pub const KINDS: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::Holding, Kind::Node, Kind::Task, Kind::Service, Kind::Rotation];
 /// More places than this are counted.
 const NAMED: usize = 5;
-/// The releases whose workers keep the file of a template when they erase a value that it has inserted.
-const KEEP_TEMPLATES: [&str; 4] = ["0.1.", "0.2.", "0.3.", "0.4."];
 
 /// The copies of a version that are not confirmed as erased.
 #[derive(Debug, Default)]
@@ -68,6 +66,10 @@ impl<'a> Copies<'a> {
         all
     }
 
+    pub fn all_places(&self, view: &ClusterView) -> Vec<String> {
+        [self.pending_places(view), self.lost_places(view)].concat()
+    }
+
     /// The places where nobody will confirm the erasure.
     pub fn lost_places(&self, view: &ClusterView) -> Vec<String> {
         let mut all = places(view, self.lost.iter().copied());
@@ -89,13 +91,16 @@ fn may_have(machine: &SuspectMachine, secret_id: &str, version: &Version) -> boo
     version.created_at_ms <= machine.since_ms && written_off.all(|it| it.version != 0 && it.version != version.number)
 }
 
-/// The templates that a worker of an earlier release may have kept when it erased this file.
+/// Whether the node's release keeps the file of a template when it erases a value that the template has inserted.
+pub fn keeps_templates(node: &Node) -> bool {
+    ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|release| node.version.starts_with(release))
+}
+
+/// The templates that a worker of an earlier release may have kept when it erased this file. It expands them again for
+/// another version, but keeps the replaced file while a program has it open.
 fn templates_left_behind<'a>(view: &'a ClusterView, erased: &Holding) -> Vec<&'a Holding> {
-    let version = view.nodes.get(&erased.node_id).map_or("", |node| &node.version);
     let Some(task) = view.tasks.get(&erased.task_id) else { return Vec::new() };
-    // With another version at the target, the templates were expanded again.
-    let is_replaced = task.files.iter().any(|file| file.target == erased.target);
-    if is_replaced || !KEEP_TEMPLATES.iter().any(|release| version.starts_with(release)) {
+    if !view.nodes.get(&erased.node_id).is_some_and(keeps_templates) {
         return Vec::new();
     }
     let is_template =
@@ -145,7 +150,7 @@ pub fn list(places: &[String]) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use wardroom_api::v1::{Node, NodeState, OpenCopy, Task, TaskState};
+    use wardroom_api::v1::{NodeState, OpenCopy, Task, TaskState};
 
     use super::*;
 

@@ -138,6 +138,14 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
             }
             links
         }
+        HoldingState::Failed if has_lost_input(view, task, &grant.target) => {
+            let command = format!("wardroom service inspect --pretty {}", spec.name);
+            vec![
+                delivery(StepResult::No, format!("{host} has erased the file: {}", holding.message))
+                    .next("the file returns once that secret has a value and is granted; until then no new task starts")
+                    .command(command),
+            ]
+        }
         HoldingState::Failed => {
             let text = format!("{host} could not write the file: {}", holding.message);
             vec![
@@ -157,6 +165,12 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
                 .command(format!("wardroom node inspect {} --pretty", task.node_id)),
         ],
     }
+}
+
+/// Whether the template at the target has inserted a value that the task no longer has.
+fn has_lost_input(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
+    let mut insertions = secrets::insertions_of(view, task).filter_map(v1::Holding::insertion);
+    insertions.any(|it| it.template == target && task.files.iter().all(|file| file.target != it.input))
 }
 
 fn file(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Link {

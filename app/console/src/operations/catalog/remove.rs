@@ -6,6 +6,7 @@ use wardroom_api::v1::{
 };
 use wardroom_commands::arguments::NodeRm;
 use wardroom_spec::config_name::shown;
+use wardroom_view::copies::{self, Copies};
 use wardroom_view::format::{count, is_active, service_name};
 use wardroom_view::members::{self, operator_role};
 
@@ -29,8 +30,15 @@ pub fn secret(secret: &Secret, view: &ClusterView) -> Operation {
         let text = format!("{} may read it: revoke it, or remove it from them first", users.join(", "));
         blocked(text)
     });
+    let left = Copies::of(view, &secret.id, 0).all_places(view);
+    let unconfirmed = (users.is_empty() && !left.is_empty())
+        .then(|| warning(format!("its erasure is not confirmed: {}", copies::list(&left))));
     let call = Call::RemoveSecret(RemoveSecretRequest { reference: secret.id.clone() });
-    operation(shown(&secret.name), call, format!("{} is removed", secret.name)).planned(plan(view, steps, used))
+    operation(shown(&secret.name), call, format!("{} is removed", secret.name)).planned(plan(
+        view,
+        steps,
+        used.or(unconfirmed),
+    ))
 }
 
 /// Removes a service and the secret files of its tasks.

@@ -186,6 +186,11 @@ pub(crate) fn revocation(
         } else if affected > 0 {
             plan.step(PlanAction::Cut, subject, format!("{lose}; the grant stays"));
         }
+        let inputs = service.spec.grants.iter().filter(|grant| affected > 0 && grant.secret == secret.id);
+        for template in inputs.flat_map(|input| state.templates_with(service, input)) {
+            let subject = format!("template {} of {}", template.target, service.spec.name);
+            plan.step(PlanAction::Cut, subject, "its file is erased too, and no new task starts without the value");
+        }
     }
     let holders = Holders::of(state, &secret.id, is_removed);
     for hostname in &holders.connected {
@@ -309,6 +314,7 @@ pub(crate) fn pruning(
             }
         }
         let numbers: Vec<u32> = is_removed.iter().map(|(number, _)| *number).collect();
+        plan.0.checks.extend(super::open_copies::check_lost(state, id, |number| numbers.contains(&number)));
         parts.push(format!("{numbers:?}"));
         parts.extend(parts_of_secret(state, secret));
         if !is_removed.is_empty() {
