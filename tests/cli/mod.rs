@@ -14,6 +14,7 @@ mod leak;
 mod life;
 mod lock;
 mod logs;
+mod lost_machines;
 mod manager_down;
 mod open_copies;
 mod outcomes;
@@ -28,6 +29,7 @@ mod service;
 mod sources;
 mod stack;
 mod swarm;
+mod templates;
 mod why;
 
 /// The last unlock key in a command's output.

@@ -69,3 +69,32 @@ fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     assert!(back.code == 0 && back.err.contains("the value was used before, in version 1"), "{}", back.err);
     demo.run(&["secret", "revoke", "once", "--yes"]).refused(1, &[&path]);
 }
+
+#[test]
+fn a_value_is_not_erased_while_another_version_has_it() {
+    let demo = Demo::empty(&binary());
+    demo.feed(&["secret", "create", "db", "-"], b"one").ok();
+    demo.line("service create --name pinned --executor files --secret source=db@1,target=db").ok();
+    demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"two").ok();
+    demo.line("secret rollback db --yes").ok();
+    demo.feed(&["secret", "rotate", "db", "-", "--erase-old", "--yes"], b"three").refused(124, &["v1", "pinned"]);
+    demo.feed(&["secret", "rotate", "db", "-", "--erase-old", "--yes"], b"four").refused(124, &["v1", "pinned"]);
+
+    demo.line("service rm pinned").ok();
+    until("no version has the value", || {
+        let versions = demo.line("secret versions db --format json").json();
+        (versions[0]["state"] == "destroyed" && versions[2]["state"] == "destroyed").then_some(())
+    });
+}
+
+#[test]
+fn the_removal_of_a_stack_warns_of_a_rendered_file() {
+    let demo = Demo::empty(&binary());
+    let folder = tempfile::tempdir_in("/dev/shm").unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    demo.feed(&["secret", "create", "--label", "com.docker.stack.namespace=shop", "shop_db", "-"], b"one").ok();
+    std::fs::write(path("template"), r#"{{ secret "shop_db" }}"#).unwrap();
+    demo.run(&["render", &format!("{}:{}", path("template"), path("rendered"))]).ok();
+    until("the service of `render` is gone", || demo.line("service ls -q").ok().is_empty().then_some(()));
+    demo.line("stack rm shop").refused(0, &["shop_db is removed, but its erasure is not confirmed", &path("rendered")]);
+}

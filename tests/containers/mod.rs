@@ -3,6 +3,7 @@
 mod common_setups;
 mod reads;
 mod rotations;
+mod templates;
 
 fn docker(arguments: &[&str]) -> String {
     let output = std::process::Command::new("docker").args(arguments).output().unwrap();
