@@ -196,7 +196,12 @@ impl<'a> ChangeOrder<'a> {
         if task.node.is_none() {
             return wanted;
         }
-        let kept = task.files.iter().filter(|file| restarts(file));
+        // A file that only the next task gets does not take the present one away.
+        let waits_for_successor = |file: &SecretFile| {
+            let mut missing = wanted.iter().filter(|new| restarts(new) && !task.files.contains(new));
+            missing.any(|new| new.target == file.target || new.secret == file.secret)
+        };
+        let kept = task.files.iter().filter(|file| restarts(file) || waits_for_successor(file));
         let mut files: BTreeMap<&str, &SecretFile> = kept.map(|file| (file.target.as_str(), file)).collect();
         for file in &wanted {
             let before = find(&task.files, &file.target);

@@ -384,3 +384,16 @@ fn with_start_first_a_task_that_has_the_port_still_stops_first() {
     cluster.settle_in_time();
     assert_eq!((status(&cluster).0, newest(&cluster).len()), (UpdateState::Completed, 2));
 }
+
+#[test]
+fn a_task_keeps_its_file_until_a_grant_that_restarts_replaces_it() {
+    for target in ["db", "other"] {
+        let mut cluster = web(3, |spec| spec.update.delay_ms = 5_000);
+        let grant = Grant { target: target.into(), ..TestCluster::grant("db", OnChange::Restart) };
+        cluster.update("web", |spec| spec.grants = vec![grant]);
+        cluster.settle();
+        assert!(cluster.live().iter().all(|task| task.files.len() == 1), "{target}");
+        cluster.settle_in_time();
+        assert_eq!((status(&cluster).0, cluster.versions(target)), (UpdateState::Completed, vec![1, 1, 1]));
+    }
+}
