@@ -147,11 +147,28 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
     let mut held = state.holdings_of_version(&rotation.secret, rotation.to);
     // Tasks have to prove the version that the rotation started from.
     let back = Rotation { to: from, ..rotation.clone() };
-    let is_back = turns.iter().all(|change_order| is_moved(change_order, rotation, from))
-        && !held.any(|(_, holding)| holding.is_live())
-        && state.rotation_progress(&back).iter().all(|of| of.proven == of.tasks);
-    let phase = if is_back { RotationPhase::RolledBack } else { RotationPhase::RollingBack };
-    (phase, rotation.message.clone())
+    let is_withdrawn = turns.iter().all(|change_order| is_moved(change_order, rotation, from))
+        && !held.any(|(_, holding)| holding.is_live());
+    if !is_withdrawn {
+        return (RotationPhase::RollingBack, rotation.message.clone());
+    }
+    if state.rotation_progress(&back).iter().all(|of| of.proven == of.tasks) {
+        return (RotationPhase::RolledBack, rotation.message.clone());
+    }
+    // A worker that cannot deliver the previous version either may never prove it.
+    let mut tasks = turns.iter().flat_map(ChangeOrder::live);
+    match tasks.find_map(|task| undelivered(state, task, &back)) {
+        Some(failure) => (RotationPhase::Failed, format!("{}; v{from} fails too: {failure}", rotation.message)),
+        None => (RotationPhase::RollingBack, rotation.message.clone()),
+    }
+}
+
+/// Why the task's worker could not write the rotation's version, or could not tell the program about it.
+fn undelivered(state: &State, task: &Task, rotation: &Rotation) -> Option<String> {
+    let (key, holding) = state.holdings_of_task(&task.id).find(|(key, holding)| {
+        key.secret == rotation.secret && key.version == rotation.to && holding.state == HoldingState::Failed
+    })?;
+    Some(format!("task {}: file {}: {}", task.name, key.file_target(), holding.message))
 }
 
 /// Whether every slot has its task, and every task was given `version` and may use no other value.
@@ -180,11 +197,7 @@ fn failure(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String
         if has_failed_with(change_order, task, rotation) && !change_order.was_failing(task, rotation.started_at_ms) {
             return Some(format!("failure of task {}: {}", task.name, reason(task)));
         }
-        let mut holdings = change_order.state.holdings_of_task(&task.id);
-        let refused = holdings.find(|(key, holding)| {
-            key.secret == rotation.secret && key.version == rotation.to && holding.state == HoldingState::Failed
-        });
-        refused.map(|(key, holding)| format!("task {}: file {}: {}", task.name, key.file_target(), holding.message))
+        undelivered(change_order.state, task, rotation)
     })
 }
 
