@@ -115,12 +115,19 @@ fn moving(view: &ClusterView, secret: &v1::Secret) -> String {
 
 /// The tasks that should run, by name, or only the requested one, in any state.
 fn wanted<'a>(view: &'a ClusterView, service_id: &str, task_id: Option<&str>) -> Vec<&'a v1::Task> {
+    let should_run = |task: &&v1::Task| task.desired() == TaskState::Running && !is_replaced(view, task);
     let mut wanted: Vec<&v1::Task> = match task_id {
         Some(id) => view.tasks.get(id).into_iter().collect(),
-        None => view.tasks_of_service(service_id).filter(|task| task.desired() == TaskState::Running).collect(),
+        None => view.tasks_of_service(service_id).filter(should_run).collect(),
     };
     wanted.sort_by(|a, b| (a.slot, &a.name, &a.id).cmp(&(b.slot, &b.name, &b.id)));
     wanted
+}
+
+/// Whether the task has ended, and its slot has a later one. The task of a lost node keeps its desired state.
+fn is_replaced(view: &ClusterView, task: &v1::Task) -> bool {
+    let is_later = |other: &v1::Task| other.name == task.name && other.created_at_ms > task.created_at_ms;
+    task.state() > TaskState::Running && view.tasks_of_service(&task.service_id).any(is_later)
 }
 
 fn no_task(view: &ClusterView, spec: &v1::ServiceSpec, service_id: &str, task_id: Option<&str>) -> Link {
