@@ -12,6 +12,15 @@ pub fn is_paused(rotation: &Rotation) -> bool {
     rotation.paused && is_running(rotation)
 }
 
+/// The service whose paused update keeps the rotation from going on, as the leader's message says.
+pub fn blocking_service(rotation: &Rotation) -> Option<&str> {
+    if rotation.phase() != RotationPhase::Rolling || !rotation.message.contains("paused") {
+        return None;
+    }
+    let mut words = rotation.message.split([' ', ',']).skip_while(|word| *word != "service");
+    words.nth(1)
+}
+
 /// The numbers of tasks, of those that have the confirmed new version, and of those that have also stayed healthy with
 /// it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

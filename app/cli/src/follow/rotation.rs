@@ -9,7 +9,7 @@ use wardroom_commands::inspect::rotation::is_over;
 use wardroom_commands::output::Output;
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
-use wardroom_view::service_status;
+use wardroom_view::{rotations, service_status};
 
 use super::proof::Proof;
 use super::wait::{self, Observation};
@@ -83,7 +83,7 @@ fn observe(view: &ClusterView, rotation_id: &str, is_swarm: bool) -> Observation
     let Some(rotation) = view.rotations.get(rotation_id) else {
         return Observation::Pending { progress: "the rotation is starting".to_owned(), timeout: wait::DEADLINE };
     };
-    if is_over(rotation) || rotation.paused {
+    if is_over(rotation) || rotation.paused || rotations::blocking_service(rotation).is_some() {
         return Observation::Done(followed(view, rotation));
     }
     let timeout = if is_swarm { SWARM_TIMEOUT } else { timeout(view, rotation) };
@@ -120,6 +120,13 @@ pub fn phase(rotation: &v1::Rotation) -> String {
 fn check(rotation: &v1::Rotation, expected: ExpectedEnd, is_swarm: bool) -> Result<(), Report> {
     let name = &rotation.secret_name;
     let to = rotation.to;
+    if let Some(service) = rotations::blocking_service(rotation).filter(|_| !rotation.paused) {
+        let text = format!("version {to} of {name} was created, but its rotation cannot go on: {}", rotation.message);
+        return Err(Report::new(Exit::Timeout, text).hint(format!(
+            "it continues once you correct the service with `wardroom service update`, or run `wardroom service \
+             rollback {service}`"
+        )));
+    }
     match (rotation.phase(), expected) {
         (RotationPhase::Done, ExpectedEnd::Forward) | (RotationPhase::RolledBack, ExpectedEnd::Back) => Ok(()),
         (RotationPhase::Done, ExpectedEnd::Back) => Err(Report::new(
@@ -161,7 +168,7 @@ fn incomplete_error(seen: Option<&RotationState>, is_swarm: bool) -> Report {
     };
     let name = &rotation.secret_name;
     let progress = progress(rotation, is_swarm);
-    let waiting = proof.waiting_text();
+    let waiting = format!("{}{}", proof.waiting_text(), reason_suffix(rotation));
     let verb = if is_swarm { "have it" } else { "have confirmed it" };
     let hint = if is_swarm {
         format!("`wardroom rotation ls` shows whether it is paused, and `wardroom rotation resume {name}` continues it")

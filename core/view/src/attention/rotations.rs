@@ -22,6 +22,16 @@ pub(super) fn about_old_cluster(view: &ClusterView, findings: &mut Findings) {
 }
 
 pub(super) fn about_paused(view: &ClusterView, findings: &mut Findings) {
+    for rotation in view.rotations.values().filter(|rotation| !rotation.paused) {
+        let Some(service) = rotations::blocking_service(rotation) else { continue };
+        let name = &rotation.secret_name;
+        let about = About::Rotation { secret_id: rotation.secret_id.clone() };
+        let what = format!("the rotation of {name} cannot go on");
+        findings
+            .add(Severity::Warning, Check::RotationPaused.about(name), what, about)
+            .why(rotation.message.as_str())
+            .command(format!("wardroom service ps --no-trunc {service}"));
+    }
     let paused = view.rotations.values().filter(|rotation| rotations::is_paused(rotation));
     for rotation in paused {
         let count = rotations::count(rotation);

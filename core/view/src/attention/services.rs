@@ -1,11 +1,11 @@
 //! Reports services that do not run as they should.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Service, Task};
+use wardroom_api::v1::{Service, Task, TaskState};
 
 use super::{About, Check, Findings, Severity, earlier_values};
 use crate::service_status::{self, ServiceStatus};
-use crate::{format, members};
+use crate::{format, keys, members, rotations};
 
 /// How long a rolled-back update is reported.
 const ROLL_BACK_NOTED_MS: i64 = 24 * 60 * 60 * 1000;
@@ -42,12 +42,36 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
                 note(Check::Service, Severity::Failure, &tasks);
             }
             ServiceStatus::Failed(_) => note(Check::Service, Severity::Failure, &verdict),
-            ServiceStatus::Settled => fails_again(service, tasks, now_ms, findings),
+            ServiceStatus::Settled => {
+                fails_again(service, tasks, now_ms, findings);
+                lacks_files(view, service, tasks, findings);
+            }
             _ => note(Check::Service, Severity::Warning, &verdict),
         }
         if !matches!(verdict, ServiceStatus::Waiting(_)) {
             earlier_values::add_findings(view, service, tasks, now_ms, findings);
         }
+    }
+}
+
+/// Reports the grants whose files a running task lacks although nothing is under way: their version was revoked.
+fn lacks_files(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
+    let name = format::service_name(service);
+    for grant in service.spec.iter().flat_map(|spec| &spec.grants).filter(|_| !keys::is_docker_swarm(view)) {
+        let lacks = |task: &&Task| {
+            let runs = task.state() == TaskState::Running && task.desired() == TaskState::Running;
+            runs && task.files.iter().all(|file| file.target != grant.target)
+        };
+        if !tasks.iter().any(lacks) || view.rotation_of_secret(&grant.secret_id).is_some_and(rotations::is_running) {
+            continue;
+        }
+        let secret = &grant.secret_name;
+        let what = format!("service {name} runs without {secret}");
+        let key = Check::Service.about(format!("{name}/{secret}"));
+        findings
+            .add(Severity::Warning, key, what, About::Service(service.id.clone()))
+            .why("it is granted, but has no version to deliver")
+            .command(format!("wardroom why {name} {secret}"));
     }
 }
 
