@@ -18,6 +18,7 @@ mod lost_machines;
 mod manager_down;
 mod open_copies;
 mod outcomes;
+mod plans;
 mod programs;
 mod reads;
 mod rotation;

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, IsTerminal, Write as _};
 
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{ClusterView, Method, Word, Written};
+use wardroom_api::{ClusterView, Method, UNKNOWN_CALL, Word, Written};
 use wardroom_commands::arguments::Confirmation;
 use wardroom_commands::output::Table;
 use wardroom_report::{Exit, Report, sanitize};
@@ -87,11 +87,31 @@ pub fn confirm_list(
     Ok(!confirmation.plan)
 }
 
+/// Prints the plan. A blocked one then fails, as its change would.
 pub fn show(plan: &v1::Plan, text: &PlanText, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
-        return session.output.json(&json(plan, text));
+        session.output.json(&json(plan, text))?;
+    } else {
+        session.output.text(&page(plan, text))?;
     }
-    session.output.text(&page(plan, text))
+    check_runnable(plan)
+}
+
+/// Refuses new secrets that the managers would refuse, without creating any. A Docker Swarm and an older manager cannot
+/// tell.
+pub async fn check_new_secrets(secrets: Vec<v1::PlannedSecret>, session: &Session) -> Result<(), Report> {
+    if secrets.is_empty() || session.target.is_swarm() {
+        return Ok(());
+    }
+    match session.call(v1::CheckDeploymentRequest { secrets, services: Vec::new() }).await {
+        Err(error) if !error.to_string().starts_with(UNKNOWN_CALL) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// A new secret whose value is checked by the caller.
+pub fn new_secret(name: &str) -> v1::PlannedSecret {
+    v1::PlannedSecret { name: name.to_owned(), size: 1, ..Default::default() }
 }
 
 /// The text of a plan that needs no other facts.

@@ -26,6 +26,8 @@ enum ImportStep {
     Rotate,
     /// The file was changed back to the value of this version.
     Restore(u32),
+    /// The same for a version that was revoked or destroyed.
+    Revive(u32),
     /// The secret was rotated or revoked since the last import.
     Replaced(Replaced),
     Stays,
@@ -100,6 +102,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
             ImportStep::Create => "new",
             ImportStep::Rotate => "another value",
             ImportStep::Restore(_) => "an earlier value again",
+            ImportStep::Revive(_) => "a revoked or destroyed value again",
             ImportStep::Replaced(_) => "stays: it was rotated or revoked since the last import",
             ImportStep::Stays | ImportStep::Record(_) => "unchanged",
             ImportStep::Empty if kept.contains_key(&secret) => "keeps its value: it is empty in the file",
@@ -110,6 +113,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     }
     let created = steps.iter().filter(|planned| planned.step == ImportStep::Create);
     let created: Vec<&str> = created.map(|planned| planned.secret.as_str()).collect();
+    plan::check_new_secrets(created.iter().copied().map(plan::new_secret).collect(), session).await?;
     note_removed(&created, session).await?;
     note_kept(&import.name, &kept, &mut table, &mut session.output);
     if !plan::confirm_list(import.confirmation, &table, &import.name, "import", session)? {
@@ -143,6 +147,13 @@ async fn import_one(
         ImportStep::Rotate => return import_value(secret, value, session).await.map(Some),
         ImportStep::Restore(version) => {
             session.output.note(&format!("note: {secret} gets the value of its version {version} again"));
+            return import_value(secret, value, session).await.map(Some);
+        }
+        ImportStep::Revive(version) => {
+            session.output.note(&format!(
+                "warning: {secret} gets the value of its version {version} again, which was revoked or destroyed; if \
+                 it has leaked, rotate the secret"
+            ));
             return import_value(secret, value, session).await.map(Some);
         }
         ImportStep::Stays => return Ok(None),
@@ -235,9 +246,14 @@ async fn compare(secret: &v1::Secret, value: &Zeroizing<String>, session: &Sessi
         let is_recorded = last_deployed(secret).max(1) == secret.current;
         return Ok(if is_recorded { ImportStep::Stays } else { ImportStep::Record(secret.current) });
     };
-    let step =
-        replaced(secret, &plan).map(ImportStep::Replaced).or_else(|| restored(secret, &plan).map(ImportStep::Restore));
-    Ok(step.unwrap_or(ImportStep::Rotate))
+    if let Some(replaced) = replaced(secret, &plan) {
+        return Ok(ImportStep::Replaced(replaced));
+    }
+    Ok(match restored(secret, &plan) {
+        Some(number) if secret.version(number).is_some_and(|it| !it.has_value()) => ImportStep::Revive(number),
+        Some(number) => ImportStep::Restore(number),
+        None => ImportStep::Rotate,
+    })
 }
 
 /// Rotates the secret, and records which version has the file's value. Returns the index of the rotation.

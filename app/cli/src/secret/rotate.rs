@@ -1,6 +1,8 @@
 //! `wardroom secret rotate` and `rollback`: show the plan, ask for confirmation, rotate the secret, and wait for the
 //! tasks. They succeed once every task has confirmed the new version. Otherwise the error names those that have not.
 
+use std::io::{self, IsTerminal};
+
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_commands::arguments::{SecretRollback, SecretRotate};
@@ -28,6 +30,13 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     let mut request = rotate_request(arguments);
     let about = (Kind::Secret, arguments.name.as_str());
     if change.confirmation.plan {
+        // The managers refuse some values. Nobody is asked to type one for a plan.
+        request.value = match &arguments.source.file {
+            Some(file) if file.as_os_str() == "-" && io::stdin().is_terminal() => None,
+            Some(file) if secret.name.starts_with(CONFIG) => Some(config_data::read(file)?),
+            None if arguments.source.generate.is_none() => None,
+            _ => Some(secret_value::read(&arguments.source)?),
+        };
         let (plan, text) = plan_rotation(&request, about, &secret, session).await?;
         return plan::show(&plan, &text, session);
     }
@@ -107,7 +116,6 @@ async fn report(
 /// The objects that the text of a rotation's plan needs.
 const AFFECTED: &[Kind] = &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Holding];
 
-/// `request` contains no bytes of a value.
 async fn plan_rotation(
     request: &v1::RotateSecretRequest,
     about: (Kind, &str),

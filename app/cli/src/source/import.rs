@@ -100,7 +100,9 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
         table.row(["-", place, reason]);
     }
     if !plan::confirm_list(import.confirmation, &table, &import.from, "import", session)? {
-        return Ok(());
+        let new = found.keys().filter(|name| !is_there(name)).map(|name| plan::new_secret(name));
+        missed.extend(plan::check_new_secrets(new.collect(), session).await.err());
+        return batch::combine_errors(missed);
     }
     for (name, from) in found.iter().filter(|(name, _)| !is_there(name)) {
         match create(name, from, import, session).await {

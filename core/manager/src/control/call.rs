@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use wardroom_api::Method;
 use wardroom_state::State;
-use wardroom_state::command::Command;
+use wardroom_state::command::{Command, Proposal};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
@@ -108,10 +108,28 @@ impl Call {
     /// Makes a planned change, unless only the plan was requested. Returns the index of the change, or of the plan.
     pub(crate) async fn carry_out(&self, plan: &Plan, plan_only: bool, commands: Vec<Command>) -> Result<u64, Failure> {
         if plan_only {
+            self.rehearse(plan, commands)?;
             return Ok(plan.0.index);
         }
         plan.check_runnable()?;
         self.propose_all(commands).await
+    }
+
+    /// Applies the commands of a plan to a copy of the state, so that it refuses what the change would. A blocked plan
+    /// has its reason already.
+    pub(crate) fn rehearse(&self, plan: &Plan, commands: Vec<Command>) -> Result<(), Failure> {
+        if !plan.0.runnable {
+            return Ok(());
+        }
+        let mut copy = self.replica.read(State::clone);
+        commands.into_iter().try_for_each(|command| self.try_on(&mut copy, command))
+    }
+
+    /// Applies the caller's command to a copy of the state.
+    pub(crate) fn try_on(&self, copy: &mut State, command: Command) -> Result<(), Failure> {
+        let proposal = Proposal { at_ms: copy.at_ms(), actor: self.caller.actor(), command };
+        copy.apply(copy.index() + 1, &proposal)?;
+        Ok(())
     }
 
     /// The error for a denied call, which is recorded in the audit chain.

@@ -8,4 +8,6 @@ pub(crate) mod due_secrets;
 mod requests;
 pub(crate) mod scheduled_rotations;
 
-pub(crate) use self::requests::{SourcePath, check_may_change, close_all, logins, next, set_polling_interval};
+pub(crate) use self::requests::{
+    SourcePath, check_may_change, check_next, close_all, logins, next, set_polling_interval,
+};

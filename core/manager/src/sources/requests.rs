@@ -15,6 +15,7 @@ use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::validate::SOURCE;
+use wardroom_view::sources::KIND_LABEL;
 
 use crate::context::Context;
 use crate::hooks::{SourceOperation, SourceReply};
@@ -118,17 +119,45 @@ pub(crate) async fn next(
     if !context.hooks.makes(&place.definition) {
         return place.check(context, SourceOperation::Read).await;
     }
-    if max_age_ms == 0 {
-        return Err(Refusal::ScheduleWithoutAge.into());
-    }
-    context.replica.read(|state| match secret {
-        Some(id) => check_previous_login_unused(state, id, context.time.now_ms(state)),
-        None => check_is_free(state, from),
-    })?;
+    check_may_make(context, &place, from, secret, max_age_ms)?;
     let current = secret.map(|id| current(context, id)).transpose()?.flatten();
     let fresh = fresh(context, secret, current.as_ref());
     let operation = SourceOperation::Make { current, fresh: &fresh, max_age_ms };
     place.check(context, operation).await
+}
+
+/// Refuses what [`next`] would for a secret whose source creates its values, without asking the source.
+pub(crate) fn check_next(context: &Context, id: &SecretId) -> Result<(), Failure> {
+    let made = context.replica.read(|state| {
+        let secret = state.secrets().get(id)?;
+        Some((logins(secret)?.to_owned(), secret.max_age_ms))
+    });
+    let Some((from, max_age_ms)) = made else { return Ok(()) };
+    check_may_make(context, &SourcePath::of(context, &from)?, &from, Some(id), max_age_ms)
+}
+
+fn check_may_make(
+    context: &Context,
+    place: &SourcePath<'_>,
+    from: &str,
+    secret: Option<&SecretId>,
+    max_age_ms: u64,
+) -> Result<(), Failure> {
+    if max_age_ms == 0 {
+        return Err(Refusal::ScheduleWithoutAge.into());
+    }
+    context.replica.read(|state| match secret {
+        // A new certificate leaves the earlier ones valid.
+        _ if issues_certificates(state, place.source) => Ok(()),
+        Some(id) => check_previous_login_unused(state, id, context.time.now_ms(state)),
+        None => check_is_free(state, from),
+    })?;
+    check_may_change(context, place.source)
+}
+
+fn issues_certificates(state: &State, source: &str) -> bool {
+    let login = state.find_secret(&format!("{SOURCE}{source}"));
+    login.is_ok_and(|login| login.labels.get(KIND_LABEL).is_some_and(|kind| kind == "certificate"))
 }
 
 /// Random bytes for a new value. For an existing secret they are derived from its state, so that two managers that

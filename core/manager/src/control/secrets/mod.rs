@@ -120,7 +120,10 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     })?;
     check_may_change(&call, &request.reference)?;
     let value = match (given, earlier) {
-        (None, _) if request.plan_only => None,
+        (None, _) if request.plan_only => {
+            sources::check_next(&call, &secret)?;
+            None
+        }
         (_, Some(number)) => {
             let kept = earlier_value::open(&call, &secret, number)?;
             origin = kept.origin;
@@ -140,10 +143,9 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         let plan = plan::rotation(state, secret, fingerprint.filter(|_| earlier.is_none()), request.erase_old, health)?;
         Ok(earlier.into_iter().fold(plan, earlier_value::name_in_plan))
     })?;
-    let Some(value) = value.filter(|_| !request.plan_only) else {
+    let Some(value) = value else {
         return Ok(v1::RotateSecretResponse { index: plan.0.index, plan: Some(plan.0), ..Default::default() });
     };
-    plan.check_runnable()?;
 
     let version = seal(&call, &secret, &value, origin);
     let kept_end = || call.replica.read(|state| Some(state.value_end(&secret, earlier?)?.at_ms));
@@ -166,7 +168,10 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         return Err(Failure::precondition(text));
     }
     let commands = std::iter::once(command).chain(end).chain(erase).collect();
-    let index = call.propose_all(commands).await?;
+    let index = call.carry_out(&plan, request.plan_only, commands).await?;
+    if request.plan_only {
+        return Ok(v1::RotateSecretResponse { index, plan: Some(plan.0), ..Default::default() });
+    }
     let (version, version_name) = call.replica.read(|state| made(state, &secret, &name, &version_id))?;
     Ok(v1::RotateSecretResponse { plan: Some(plan.0), rotation_id: rotation.to_string(), version, version_name, index })
 }
@@ -231,15 +236,19 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     let plan = call.plan(&request.plan_basis, |state, health| {
         plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)
     })?;
-    if request.plan_only {
-        return Ok(v1::RevokeSecretResponse { index: plan.0.index, plan: Some(plan.0), order: 0 });
-    }
     let expected = (!request.plan_basis.is_empty()).then_some(expected);
     let command = if request.shred {
         Command::ShredSecret { secret, version, expected }
     } else {
         Command::RevokeSecret { secret, version, expected }
     };
+    if request.plan_only {
+        // A secret with logins can be revoked again, to close them.
+        if logins.is_none() || request.shred {
+            call.rehearse(&plan, vec![command])?;
+        }
+        return Ok(v1::RevokeSecretResponse { index: plan.0.index, plan: Some(plan.0), order: 0 });
+    }
     let (index, order) = match call.propose(command).await {
         // The secret is revoked already, but its source may have failed to close the logins then. Try that again.
         Err(ProposeError::Refused(Refusal::AlreadyRevoked { .. })) if logins.is_some() => (call.replica.index(), 0),

@@ -2,7 +2,7 @@
 //! check refuses what the changes would, also if a service needs a secret that does not exist yet.
 
 use wardroom_api::v1;
-use wardroom_state::command::{Command, CreateSecret, NewVersion, Proposal, RotateSecret};
+use wardroom_state::command::{Command, CreateSecret, NewVersion, RotateSecret};
 use wardroom_state::model::ids::{RotationId, SecretId, ServiceId, VersionId};
 use wardroom_state::model::rotation::RotationCause;
 use wardroom_state::model::secret::SealedValue;
@@ -22,22 +22,16 @@ pub(crate) async fn check(call: &Call, request: v1::CheckDeploymentRequest) -> C
             None => format!("secret {}", secret.name),
         };
         let command = secret_command(call, &state, secret);
-        command.and_then(|command| apply(call, &mut state, command)).map_err(|failure| about(&subject, failure))?;
+        command.and_then(|command| call.try_on(&mut state, command)).map_err(|failure| about(&subject, failure))?;
         tokio::task::yield_now().await;
     }
     for spec in request.services {
         let subject = format!("service {}", spec.name);
         let command = service_command(call, &state, spec);
-        command.and_then(|command| apply(call, &mut state, command)).map_err(|failure| about(&subject, failure))?;
+        command.and_then(|command| call.try_on(&mut state, command)).map_err(|failure| about(&subject, failure))?;
         tokio::task::yield_now().await;
     }
     Ok(v1::CheckDeploymentResponse {})
-}
-
-fn apply(call: &Call, state: &mut State, command: Command) -> Result<(), Failure> {
-    let proposal = Proposal { at_ms: state.at_ms(), actor: call.caller.actor(), command };
-    state.apply(state.index() + 1, &proposal)?;
-    Ok(())
 }
 
 fn about(subject: &str, failure: Failure) -> Failure {
@@ -90,6 +84,7 @@ fn service_command(call: &Call, state: &State, mut spec: v1::ServiceSpec) -> Res
     }
     let spec = wire::service_spec(state, spec, before.map_or(&[], |before| &before.grants))?;
     let spec = operator_limits::limited(state, &call.caller, spec, before).map_err(|reason| call.denied(reason))?;
+    super::check_signals(&spec, before)?;
     Ok(match found {
         Some(found) => Command::UpdateService { id: found.id.clone(), spec, expected: None },
         None => Command::CreateService { id: ServiceId::new(call.new_id()), spec },

@@ -12,7 +12,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::{Command, ServiceUpdate};
 use wardroom_state::model::ids::{ServiceId, TaskId};
-use wardroom_state::model::service::{Mode, Service, ServiceSpec};
+use wardroom_state::model::service::{Executor, Grant, Mode, OnChange, Service, ServiceSpec};
 use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
@@ -34,9 +34,27 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
         wire::service_spec(state, given, &[])
     })?;
     let spec = operator_limits::check(&call, spec, None)?;
+    check_signals(&spec, None)?;
     let id = ServiceId::new(call.new_id());
     let committed = call.propose(Command::CreateService { id: id.clone(), spec }).await?;
     Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })
+}
+
+/// Refuses a signal for a service without a process. The state accepts it, because earlier releases have stored such
+/// grants, and a service that has one already can still be changed.
+fn check_signals(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
+    let is_lost = |spec: &ServiceSpec, grant: &Grant| {
+        let is_signal = matches!(grant.on_change, OnChange::Signal(_));
+        is_signal && spec.run.executor == Executor::Files && spec.grants.contains(grant)
+    };
+    match spec.grants.iter().find(|grant| is_lost(spec, grant) && !before.is_some_and(|old| is_lost(old, grant))) {
+        Some(grant) => Err(Failure::invalid(format!(
+            "the files executor has no process to signal when {} changes; leave out on-change, and give the service \
+             a reload hook",
+            grant.target
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Records in the audit chain that a program will run in a task's container, because it can read the task's secrets.
@@ -107,6 +125,7 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateServiceRequest) ->
         })
     })?;
     let spec = operator_limits::check(&call, spec, Some(&before))?;
+    check_signals(&spec, Some(&before))?;
     let plan = call.plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
     })?;
@@ -193,6 +212,7 @@ pub(crate) async fn update_grants(
     for update in &mut updates {
         let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
         update.spec = operator_limits::check(&call, update.spec.clone(), before.as_ref())?;
+        check_signals(&update.spec, before.as_ref())?;
     }
     let plan = call.plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::UpdateServices { updates }]).await?;
