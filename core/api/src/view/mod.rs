@@ -36,7 +36,7 @@ pub struct ClusterView {
     pub holdings: Grouped<Holding>,
     /// The holdings whose erasure no worker will confirm. They are not among `holdings`.
     pub open_copies: Grouped<Holding>,
-    /// The holdings of values inside the files of templates. They are not among `holdings`, which has one for each file.
+    /// The holdings of values inside the files of templates. They are not among `holdings`, which has one per file.
     pub insertions: Grouped<Holding>,
     pub audit: BTreeMap<u64, AuditRecord>,
     pub operators: BTreeMap<String, Operator>,

@@ -12,7 +12,7 @@ use crate::reconcile::decision::Decision;
 use crate::worklist::Scope;
 
 /// Returns the command that destroys the old values of the secret, once every task has proven the new one. Those are
-/// the values that this rotation and earlier ones with the order to erase have replaced, in all versions that have them.
+/// the values that this rotation and earlier ones with the order to erase have replaced, in all their versions.
 fn replaced(state: &State, secret: &Secret) -> Option<Command> {
     let erasing = || state.rotations_of(&secret.id).filter(|rotation| state.erases_old(&rotation.id));
     let proven =

@@ -10,8 +10,8 @@ use crate::model::task::{SecretFile, Task};
 use crate::store::State;
 
 impl State {
-    /// The copies of a file's value in the task's templates. Each is described as a file, with the target of its holding
-    /// and the `on-change` of its template, so that the rules for files apply to it.
+    /// The copies of a file's value in the task's templates. Each is described as a file, with the target of its
+    /// holding and the `on-change` of its template, so that the rules for files apply to it.
     pub fn insertions(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
         let mut by_target = BTreeMap::new();
         for (key, holding) in self.holdings_of_task(&task.id) {
