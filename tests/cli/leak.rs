@@ -46,3 +46,19 @@ fn a_leak_is_open_until_its_value_is_destroyed() {
     assert!(records.contains("other") && !records.contains("web"), "{records}");
     assert!(!demo.line("audit ls --filter who=nobody-here").ok().contains("other"));
 }
+
+#[test]
+fn the_report_outlasts_the_secret_and_names_those_who_have_left() {
+    let demo = Demo::empty(&binary());
+    demo.line("team create shop shop_*").ok();
+    demo.line("operator add early --role runner --secret shop_*").ok();
+    demo.line("operator rm early --yes").ok();
+    demo.line("secret create shop_db --generate 32").ok();
+    demo.line("operator add ci --role runner --secret shop_*").ok();
+    demo.line("operator rm ci --yes").ok();
+    demo.line("secret rm shop_db").ok();
+    demo.line("operator add late --role runner --secret shop_*").ok();
+    let report = demo.line("secret exposure shop_db@1").ok();
+    assert!(report.contains("runner ci (until ") && report.contains("the secret is removed"), "{report}");
+    assert!(!report.contains("early") && !report.contains("runner late"), "{report}");
+}

@@ -1,8 +1,9 @@
-//! Describes the backups that are on record, and their schedule.
+//! Describes the backups that are on record, and their schedule, and finds those that contain a value.
 
-use wardroom_api::v1::{BackupRecord, BackupSchedule};
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{AuditRecord, BackupRecord, BackupSchedule, Secret, Version};
 
-use crate::time;
+use crate::{copies, secrets, time};
 
 pub fn file(backup: &BackupRecord) -> &str {
     if backup.file.is_empty() { "standard output" } else { &backup.file }
@@ -17,4 +18,107 @@ pub fn place(backup: &BackupRecord) -> String {
 pub fn schedule(schedule: &BackupSchedule) -> String {
     let every = time::every(i64::try_from(schedule.every_ms).unwrap_or(i64::MAX));
     format!("{every} into {}, {} kept", schedule.folder, schedule.keep)
+}
+
+/// A backup that contains a value. Whoever has its key can read the value there, whatever the cluster has erased since.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Containing {
+    pub at_ms: i64,
+    /// `/var/backups/a.age on ember`. Empty if that is not on record.
+    pub place: String,
+    /// The actor who took it.
+    pub by: String,
+    pub is_scheduled: bool,
+    /// Whether the file of a scheduled backup is gone from its folder. It may have been copied before.
+    pub is_removed: bool,
+    /// The Raft index of the state in it.
+    index: u64,
+}
+
+impl Containing {
+    /// `3 Nov 09:12 (/var/backups/a.age on ember)`.
+    pub fn text(&self) -> String {
+        let when = time::day_and_minute(self.at_ms);
+        match self.place.as_str() {
+            "" => when,
+            place if self.is_removed => format!("{when} ({place}, removed since)"),
+            place => format!("{when} ({place})"),
+        }
+    }
+}
+
+/// The backups that contain one of these versions, oldest first. `records` are all audit records, oldest first.
+pub fn containing(view: &ClusterView, secret: &Secret, versions: &[u32], records: &[&AuditRecord]) -> Vec<Containing> {
+    let versions = secret.versions.iter().filter(|version| versions.contains(&version.number));
+    let stored: Vec<_> = versions.map(|it| (it.created_at_ms, deleted_at_ms(view, secret, it, records))).collect();
+    let mut all = on_record(view, records);
+    all.retain(|backup| {
+        // A backup is recorded some time after its state was taken, but the records around its index enclose that
+        // moment. The creation and the deletion of a value are such records.
+        let (before, after) = records.split_at(records.partition_point(|record| record.index <= backup.index));
+        let earliest_ms = before.last().map_or(0, |record| record.at_ms);
+        let latest_ms = after.first().map_or(backup.at_ms, |record| record.at_ms.min(backup.at_ms));
+        let is_during = |(created_ms, deleted_ms): &(i64, i64)| {
+            (earliest_ms >= *created_ms || latest_ms > *created_ms) && earliest_ms < *deleted_ms
+        };
+        stored.iter().any(is_during)
+    });
+    all
+}
+
+/// `The backup of 3 Nov 09:12 (…) contains it`, or the same for several. Names the newest, and removed ones last.
+pub fn sentence(backups: &[Containing]) -> Option<String> {
+    let mut newest: Vec<&Containing> = backups.iter().rev().collect();
+    newest.sort_by_key(|backup| backup.is_removed);
+    let texts: Vec<String> = newest.into_iter().map(Containing::text).collect();
+    match texts.as_slice() {
+        [] => None,
+        [only] => Some(format!("The backup of {only} contains it")),
+        all => Some(format!("{} backups contain it: {}", all.len(), copies::list(all))),
+    }
+}
+
+/// When the managers deleted the value. A revoked version counts as destroyed only later, with the last receipt.
+fn deleted_at_ms(view: &ClusterView, secret: &Secret, version: &Version, records: &[&AuditRecord]) -> i64 {
+    if secrets::is_sealed(view, &secret.id, version.number) || version.state_since_ms == 0 {
+        return i64::MAX;
+    }
+    let objects = [secret.name.clone(), format!("{} v{}", secret.name, version.number)];
+    let mut later = records.iter().filter(|record| record.at_ms > version.created_at_ms);
+    let revoke = later.find(|record| record.action == "secret.revoke" && objects.contains(&record.object));
+    revoke.map_or(version.state_since_ms, |record| record.at_ms.min(version.state_since_ms))
+}
+
+/// The backups on the list, and those of which only the audit records tell.
+fn on_record(view: &ClusterView, records: &[&AuditRecord]) -> Vec<Containing> {
+    let mut all = Vec::new();
+    for record in records.iter().filter(|record| record.outcome == "ok") {
+        let is_scheduled = record.action == "backup.write";
+        if !is_scheduled && record.action != "backup.read" {
+            continue;
+        }
+        let place = if is_scheduled { record.detail.clone() } else { String::new() };
+        // The name of a scheduled backup ends with its index.
+        let index = place.rsplit_once(".age on ").and_then(|(file, _)| file.rsplit_once('-')?.1.parse().ok());
+        let (at_ms, by, index) = (record.at_ms, record.actor.clone(), index.unwrap_or(record.index));
+        all.push(Containing { at_ms, place, by, is_scheduled, is_removed: is_scheduled, index });
+    }
+    for backup in view.monitoring.iter().flat_map(|monitoring| &monitoring.backups) {
+        let BackupRecord { at_ms, index, scheduled: is_scheduled, .. } = *backup;
+        let listed =
+            Containing { at_ms, place: place(backup), by: backup.by.clone(), is_scheduled, is_removed: false, index };
+        let same = if is_scheduled {
+            all.iter_mut().find(|other| other.place == listed.place)
+        } else {
+            // The managers record that a person reads a backup just before they take the state.
+            let reads = all.iter_mut().filter(|other| !other.is_scheduled && other.index <= index);
+            reads.max_by_key(|read| read.index).filter(|read| read.place.is_empty() && read.by == listed.by)
+        };
+        match same {
+            Some(same) => *same = listed,
+            None => all.push(listed),
+        }
+    }
+    all.sort_by_key(|backup| backup.index);
+    all
 }

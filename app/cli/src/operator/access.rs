@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, Word};
 use wardroom_commands::output::{Table, natural_order};
+use wardroom_commands::time;
 use wardroom_report::Report;
+use wardroom_view::access::history::{self, Reader, Span};
 use wardroom_view::access::{self, Reach, Way};
 use wardroom_view::format::{count, service_name};
 use wardroom_view::members;
@@ -12,13 +14,14 @@ use wardroom_view::members;
 use crate::session::Session;
 
 async fn read(session: &Session) -> Result<ClusterView, Report> {
-    session.view_with("teams", &[Kind::Cluster, Kind::Teams, Kind::Operator, Kind::Service]).await
+    session.view_with("teams", &[Kind::Cluster, Kind::Teams, Kind::Monitoring, Kind::Operator, Kind::Service]).await
 }
 
 pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Report> {
     let view = read(session).await?;
     let secret = session.secret(reference).await?;
     let readers = access::readers(&view, &secret);
+    let former = former_readers(&view, &secret);
     let owner = access::owner(&view, &secret.name).map(|team| &team.name);
     let mut services: Vec<&str> = view.services_granted(&secret.id).map(service_name).collect();
     services.sort_unstable();
@@ -34,6 +37,7 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
             "team": owner,
             "services": services,
             "operators": readers.iter().map(reader).collect::<Value>(),
+            "former_operators": former.iter().map(crate::secret::exposure::reader).collect::<Value>(),
             "also": access::unnamed_admins(&view),
         }));
     }
@@ -45,10 +49,23 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
     session.output.flush()?;
     let owner = owner.map_or("No team".to_owned(), |team| format!("Team {team}"));
     session.output.note(&format!("{owner} owns {}. Also admins: {}.", secret.name, access::unnamed_admins(&view)));
+    if !former.is_empty() {
+        let former: Vec<String> = former.iter().map(Reader::text).collect();
+        session.output.note(&format!("These could read its current value earlier: {}.", former.join(", ")));
+    }
     if !services.is_empty() {
         session.output.note(&format!("Root on a node can read it while that runs {}.", services.join(", ")));
     }
     Ok(())
+}
+
+/// The operators who could read the current value, and no longer can.
+fn former_readers(view: &ClusterView, secret: &v1::Secret) -> Vec<Reader> {
+    let first = secret.current_version().and_then(|current| secret.versions_with_value_of(current).next());
+    let Some(first) = first else { return Vec::new() };
+    let mut readers = history::readers(view, secret, Span::since(first.created_at_ms), time::now_ms());
+    readers.retain(|reader| reader.is_former);
+    readers
 }
 
 pub async fn of_operator(reference: &str, session: &mut Session) -> Result<(), Report> {

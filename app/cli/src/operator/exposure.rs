@@ -1,12 +1,14 @@
-//! `wardroom operator exposure`: lists the current values that a removed operator has set or could read, and rotates
-//! those that need no person.
+//! `wardroom operator exposure`: lists the current values that an operator has set or could read before it lost
+//! access to them, and rotates those that need no person.
 
-use wardroom_api::SOURCE;
 use wardroom_api::v1::{self, Kind, schedule};
+use wardroom_api::{ClusterView, SOURCE};
 use wardroom_commands::arguments::{Confirmation, OperatorExposure};
 use wardroom_commands::output::{Table, natural_order};
+use wardroom_commands::time;
 use wardroom_report::{Exit, Report};
-use wardroom_view::exposure::known_values::Knowledge;
+use wardroom_view::access::history::{former_operators, history};
+use wardroom_view::exposure::known_values::{Knowledge, PastAccess};
 use wardroom_view::format::count;
 
 use crate::session::Session;
@@ -39,19 +41,28 @@ impl KnownValue {
     }
 }
 
-/// `None` if no operator of that name is on record.
-async fn known_values(name: &str, session: &Session) -> Result<Option<Vec<KnownValue>>, Report> {
-    let monitoring = session.view(&[Kind::Cluster, Kind::Monitoring]).await?.monitoring.unwrap_or_default();
-    let mut lost = monitoring.former_operators;
-    lost.retain(|former| former.name.eq_ignore_ascii_case(name));
-    if lost.is_empty() {
-        return Ok(None);
+/// The records of access, and the secrets that are compared with them.
+struct Records {
+    view: ClusterView,
+    secrets: Vec<v1::Secret>,
+}
+
+impl Records {
+    async fn read(session: &Session) -> Result<Self, Report> {
+        let view = session.view(&[Kind::Cluster, Kind::Monitoring, Kind::Teams]).await?;
+        let mut secrets = session.secrets().await?;
+        secrets.retain(|secret| !secret.name.starts_with(SOURCE));
+        secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
+        Ok(Self { view, secrets })
     }
-    let secrets = session.secrets().await?.into_iter().filter(|secret| !secret.name.starts_with(SOURCE));
-    let known = secrets.filter_map(|secret| Some(KnownValue { knowledge: Knowledge::of(&lost, &secret)?, secret }));
-    let mut known: Vec<KnownValue> = known.collect();
-    known.sort_by(|a, b| natural_order(&a.secret.name, &b.secret.name));
-    Ok(Some(known))
+
+    /// `None` if no operator of that name has lost anything.
+    fn known_values(&self, name: &str) -> Option<Vec<KnownValue>> {
+        let past = PastAccess::of(name, history(&self.view), former_operators(&self.view), time::now_ms());
+        let known = |secret| Some(KnownValue { knowledge: past.of_current(secret)?, secret: secret.clone() });
+        let known: Vec<KnownValue> = self.secrets.iter().filter_map(known).collect();
+        (past.has_departed() || !known.is_empty()).then_some(known)
+    }
 }
 
 fn table(name: &str, known: &[KnownValue]) -> Table {
@@ -63,22 +74,26 @@ fn table(name: &str, known: &[KnownValue]) -> Table {
     table
 }
 
-/// Says after a removal or a change of teams which values the operator knows.
-pub async fn mention(name: &str, session: &mut Session) -> Result<(), Report> {
-    let Some(known) = known_values(name, session).await?.filter(|known| !known.is_empty()) else { return Ok(()) };
-    let names: Vec<String> = known.iter().map(|value| value.secret.name.clone()).collect();
-    session.output.note(&format!(
-        "note: {name} has set or could read {}: {}; `wardroom operator exposure --rotate {name}` plans their rotation",
-        count(names.len(), "current value"),
-        wardroom_view::copies::list(&names)
-    ));
+/// Says after a removal or a change of teams which values these operators know.
+pub async fn mention(operators: &[&str], session: &mut Session) -> Result<(), Report> {
+    let records = Records::read(session).await?;
+    for name in operators {
+        let Some(known) = records.known_values(name).filter(|known| !known.is_empty()) else { continue };
+        let names: Vec<String> = known.iter().map(|value| value.secret.name.clone()).collect();
+        session.output.note(&format!(
+            "note: {name} has set or could read {}: {}; `wardroom operator exposure --rotate {name}` plans their \
+             rotation",
+            count(names.len(), "current value"),
+            wardroom_view::copies::list(&names)
+        ));
+    }
     Ok(())
 }
 
 pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<(), Report> {
     session.monitoring("record of removed operators").await?;
     let name = &arguments.name;
-    let known = known_values(name, session).await?.ok_or_else(|| {
+    let known = Records::read(session).await?.known_values(name).ok_or_else(|| {
         Report::new(Exit::NotFound, format!("no operator {name} who has lost access to values is on record"))
             .hint("`wardroom operator ls` lists those who still have access")
     })?;
@@ -113,6 +128,9 @@ async fn rotate(
     session.output.note(&format!(
         "note: {} begun, which `wardroom rotation ls` shows{by_hand}",
         count(automatic.len(), "rotation")
+    ));
+    session.output.note(&format!(
+        "warning: the values that {name} knows stay for a rollback; `wardroom secret prune --keep 0 NAME` destroys them"
     ));
     Ok(())
 }

@@ -195,7 +195,7 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     // The change is made, also if an admin has taken its own rights away.
     let Ok(operator) = session.find::<v1::Operator>(&answer.id).await else { return Ok(()) };
     if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
-        let _ = exposure::mention(&operator.name, session).await;
+        let _ = exposure::mention(&[&operator.name], session).await;
     } else if operator.role() == v1::OperatorRole::Operator {
         session.output.note(&format!("note: no team limits {}, who can now read every value", operator.name));
     }
@@ -391,7 +391,7 @@ pub async fn remove(references: &[String], yes: bool, session: &mut Session) -> 
         let message = v1::RemoveOperatorRequest { reference: reference.to_owned() };
         session.call_about(message, Kind::Operator, reference).await?;
         // The removal is done, also if an admin has removed itself and may read nothing more.
-        let _ = exposure::mention(&name.unwrap_or_default(), session).await;
+        let _ = exposure::mention(&[&name.unwrap_or_default()], session).await;
         Ok(reference.to_owned())
     })
     .await

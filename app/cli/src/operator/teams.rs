@@ -30,7 +30,13 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
     let request = v1::UpdateTeamRequest { name: name.clone(), add: add.clone(), remove: remove.clone() };
     let index = session.call(request).await?.index;
-    print_result(name, index, session).await
+    print_result(name, index, session).await?;
+    if remove.is_empty() {
+        return Ok(());
+    }
+    let operators = session.operators().await?;
+    let members: Vec<&str> = operators.iter().filter(|it| it.team == *name).map(|it| it.name.as_str()).collect();
+    super::exposure::mention(&members, session).await
 }
 
 /// Says what the team owns now, because a pattern can take more than its author thought.

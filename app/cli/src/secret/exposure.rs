@@ -5,27 +5,40 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use serde_json::{Value, json};
-use wardroom_api::v1::AuditFilter;
+use wardroom_api::Word;
+use wardroom_api::v1::{self, AuditFilter, AuditRecord, Kind};
 use wardroom_commands::arguments::SecretExposure;
 use wardroom_commands::output::{Output, Table};
-use wardroom_commands::requests::secret::{exposed_version, split_version};
+use wardroom_commands::requests::secret::{no_version, split_version};
 use wardroom_commands::time;
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_view::exposure::{self, Exposure, Holder, Step};
+use wardroom_view::access::history::Reader;
+use wardroom_view::backups::{self, Containing};
+use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
 use wardroom_view::members;
 
 use crate::session::Session;
 
 pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
     let (name, number) = split_version(&arguments.name)?;
-    let found = session.secret(name).await?;
+    let found = session.secret(name).await;
+    if let Err(report) = &found
+        && report.exit != Exit::NotFound
+    {
+        return found.map(drop);
+    }
     let view = session.view(exposure::KINDS).await?;
     let (_, records) = session.audit_records(AuditFilter::default()).await?;
+    let records: Vec<&AuditRecord> = records.iter().collect();
+    let versions = found.iter().flat_map(|secret| &secret.versions);
+    let mut named = versions.filter(|version| version.number > 1 && version.name.eq_ignore_ascii_case(name));
+    let number = named.next().filter(|_| number == 0).map_or(number, |version| version.number);
+    let name = found.as_ref().map_or(name, |secret| &secret.name);
     // All facts are from the view, in which the secret may be newer.
-    let secret = view.secrets.get(&found.id).unwrap_or(&found);
-    let named = secret.versions.iter().find(|version| version.number > 1 && version.name.eq_ignore_ascii_case(name));
-    let version = exposed_version(secret, named.filter(|_| number == 0).map_or(number, |version| version.number))?;
-    let exposure = Exposure::of(&view, secret, version, &records.iter().collect::<Vec<_>>());
+    let Some(leaked) = Leaked::find(&view, name, number, &records) else {
+        return Err(found.map_or_else(|missing| missing, |secret| no_version(&secret, number)));
+    };
+    let exposure = Exposure::of(&view, &leaked, &records, time::now_ms());
     let markdown = || exposure.markdown(&members::cluster_name(&view), time::now_ms());
     match &arguments.report {
         Some(path) if path.as_os_str() == "-" => session.output.text(&markdown()),
@@ -85,6 +98,7 @@ fn document(exposure: &Exposure) -> Value {
             "remaining": holder.remaining,
         })
     };
+    let machine = |machine: &v1::SuspectMachine| json!({ "hostname": machine.hostname, "place": machine.place });
     let step =
         |step: &Step| json!({ "goal": step.goal, "done": step.is_done, "proof": step.proof, "command": step.command });
     json!({
@@ -94,8 +108,65 @@ fn document(exposure: &Exposure) -> Value {
         "destroyed": exposure.destroyed_at_ms.map(time::rfc3339),
         "closed": exposure.is_closed(),
         "holders": exposure.holders.iter().map(holder).collect::<Value>(),
+        "readers": exposure.readers.iter().map(reader).collect::<Value>(),
+        "backups": exposure.backups.iter().map(backup).collect::<Value>(),
+        "suspect_machines": exposure.machines.iter().map(machine).collect::<Value>(),
         "others": exposure.others,
         "steps": exposure.steps.iter().map(step).collect::<Value>(),
         "limits": exposure.limits,
     })
+}
+
+pub fn reader(reader: &Reader) -> Value {
+    json!({
+        "name": reader.name,
+        "role": reader.role.word(),
+        "team": reader.team,
+        "why": reader.why,
+        "from": time::rfc3339(reader.time.from_ms),
+        "until": reader.time.end_ms().map(time::rfc3339),
+        "former": reader.is_former,
+    })
+}
+
+fn backup(backup: &Containing) -> Value {
+    json!({
+        "at": time::rfc3339(backup.at_ms),
+        "place": backup.place,
+        "by": backup.by,
+        "scheduled": backup.is_scheduled,
+        "removed": backup.is_removed,
+    })
+}
+
+/// Warns of the backups that still contain erased versions of a secret, and returns them as JSON. Version 0 stands for
+/// all. The erasure is done, so a failure is only a warning, too.
+pub(super) async fn warn_of_backups(secret_id: &str, version: u32, session: &mut Session) -> Value {
+    if session.target.is_swarm() {
+        return json!([]);
+    }
+    match backups_with(secret_id, version, session).await {
+        Ok(all) => {
+            if let Some(sentence) = backups::sentence(&all) {
+                session.output.note(&format!("warning: the old value is not erased from backups. {sentence}."));
+            }
+            all.iter().map(backup).collect()
+        }
+        Err(report) => {
+            session.output.note(&format!("warning: cannot tell which backups contain the value: {}", report.message));
+            Value::Null
+        }
+    }
+}
+
+async fn backups_with(secret_id: &str, number: u32, session: &Session) -> Result<Vec<Containing>, Report> {
+    let mut view = session.view(&[Kind::Cluster, Kind::Monitoring]).await?;
+    let secret = session.secret(secret_id).await?;
+    let (_, records) = session.audit_records(AuditFilter::default()).await?;
+    view.secrets.insert(secret.id.clone(), secret.clone());
+    let versions: Vec<u32> = match secret.version(number) {
+        Some(version) => secret.versions_with_value_of(version).map(|same| same.number).collect(),
+        None => secret.versions.iter().map(|version| version.number).collect(),
+    };
+    Ok(backups::containing(&view, &secret, &versions, &records.iter().collect::<Vec<_>>()))
 }

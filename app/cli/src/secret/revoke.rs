@@ -45,7 +45,8 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
         }
         return session.output.line_or_json(&shown, &document);
     }
-    let erasure = await_erasure(&secret, version, answer.index, session).await;
+    let mut erasure = await_erasure(&secret, version, answer.index, session).await;
+    erasure.document["backups"] = super::exposure::warn_of_backups(&secret.id, version, session).await;
     if !arguments.shred {
         return erasure.end(&shown, session);
     }

@@ -144,6 +144,7 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
         erased = format!("; v{} is erased", rotation.from);
         document["old_erased"] = json!(ended.is_ok());
         document["never_confirmed"] = json!(old.left.lost);
+        document["backups"] = super::exposure::warn_of_backups(&rotation.secret_id, rotation.from, session).await;
         if !old.kept.is_empty() {
             session.output.note(&format!(
                 "note: other earlier values stay for a rollback, as {}; `wardroom secret prune --keep 0 {name}` \

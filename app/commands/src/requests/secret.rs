@@ -105,10 +105,12 @@ pub fn rollback_version(secret: &v1::Secret, named: Option<u32>) -> Result<u32, 
 /// The version that `NAME@N` names. Without a number it is the current one, or the last that was current.
 pub fn exposed_version(secret: &v1::Secret, number: u32) -> Result<&v1::Version, Report> {
     let found = if number == 0 { secret.current_version().or(secret.versions.last()) } else { secret.version(number) };
-    found.ok_or_else(|| {
-        Report::new(Exit::NotFound, format!("{} has no version {number}", secret.name))
-            .hint(format!("`wardroom secret versions {}` lists the versions", secret.name))
-    })
+    found.ok_or_else(|| no_version(secret, number))
+}
+
+pub fn no_version(secret: &v1::Secret, number: u32) -> Report {
+    Report::new(Exit::NotFound, format!("{} has no version {number}", secret.name))
+        .hint(format!("`wardroom secret versions {}` lists the versions", secret.name))
 }
 
 /// Splits `NAME@N`. Version 0 means all versions.

@@ -27,7 +27,9 @@ pub enum ScreenId {
     Secret(String),
     /// Who had the value of this version, and the steps that close its leak.
     Leak {
+        /// The name, because the report outlasts the secret.
         secret: String,
+        /// 0 for the last one of a removed secret.
         version: u32,
     },
     Rotation(String),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{BackupRecord, Forwarder, Node, Operator, Receiver, Role, Secret, Service, Team};
 use wardroom_view::attention::Attention;
+use wardroom_view::exposure::Exposure;
 
 use super::PageError;
 
@@ -14,6 +15,8 @@ pub struct Selected<'a> {
     pub secret: Option<&'a Secret>,
     /// The version of the secret, in a list of versions.
     pub version: Option<u32>,
+    /// The leak that is shown. Its secret may be removed.
+    pub leak: Option<&'a Exposure>,
     pub service: Option<&'a Service>,
     pub node: Option<&'a Node>,
     pub operator: Option<&'a Operator>,

@@ -4,7 +4,7 @@ use wardroom_api::v1::AuditRecord;
 use wardroom_spec::compose::NAMESPACE;
 use wardroom_view::attention::{checklist, findings};
 use wardroom_view::environments::{self, Variable};
-use wardroom_view::exposure::Exposure;
+use wardroom_view::exposure::{Exposure, Leaked};
 use wardroom_view::history::index::AuditIndex;
 use wardroom_view::{access, due, keys, sources};
 
@@ -38,15 +38,19 @@ pub fn gather(model: &Model) -> Gathered {
         ScreenId::Due => gathered.calendar = due::calendar(view),
         ScreenId::Audit(_) | ScreenId::People => gathered.audit = AuditIndex::of(model.records()),
         // With only some of the records, holders would be missing.
-        ScreenId::Leak { secret, version } if model.has_all_records() => {
+        ScreenId::Leak { secret, version } if model.has_all_records() && has_secret(model, secret) => {
             let records: Vec<&AuditRecord> = model.records().collect();
-            let secret = view.secrets.get(secret);
-            gathered.exposure =
-                secret.and_then(|secret| Some(Exposure::of(view, secret, secret.version(*version)?, &records)));
+            let leaked = Leaked::find(view, secret, *version, &records);
+            gathered.exposure = leaked.map(|leaked| Exposure::of(view, &leaked, &records, model.now_ms));
         }
         _ => {}
     }
     gathered
+}
+
+/// Whether the secret is read already, if it exists.
+pub fn has_secret(model: &Model, name: &str) -> bool {
+    model.cluster.left_out.all == 0 || model.cluster.secret_named(name).is_some()
 }
 
 fn variables(model: &Model, gathered: &mut Gathered) {

@@ -38,7 +38,7 @@ fn screen(model: &Model) -> String {
         ScreenId::Node(id) => format!("node {}", view.hostname(id)),
         ScreenId::Grants => "matrix".to_owned(),
         ScreenId::Why { .. } => "why".to_owned(),
-        ScreenId::Leak { secret: id, .. } => format!("leak {}", secret(id)),
+        ScreenId::Leak { secret: name, .. } => format!("leak {name}"),
         ScreenId::Audit(_) => "audit".to_owned(),
         other => LIST_TABS.iter().find(|tab| tab.screen == *other).unwrap_or(&TABS[other.tab()]).name.to_lowercase(),
     }

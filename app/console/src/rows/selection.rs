@@ -114,7 +114,8 @@ pub fn secret(model: &Model) -> Option<&Secret> {
         },
         (ListId::Why, _) => &why_pair(model, key)?.secret_id,
         (_, ScreenId::Rotation(id)) => &view.rotations.get(id)?.secret_id,
-        (_, ScreenId::Secret(id) | ScreenId::Leak { secret: id, .. }) => id,
+        (_, ScreenId::Secret(id)) => id,
+        (_, ScreenId::Leak { secret: name, .. }) => return view.secret_named(name),
         (_, ScreenId::Grants) => model.selected(ListId::MatrixSecrets)?,
         _ => return None,
     };
@@ -277,6 +278,7 @@ pub fn all(model: &Model) -> Selected<'_> {
         view,
         secret: secret(model),
         version: version(model),
+        leak: model.gathered.exposure.as_ref(),
         service: service(model),
         node: node(model),
         operator: operator(model),

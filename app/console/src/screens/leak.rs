@@ -4,19 +4,21 @@ use ratatui::layout::Rect;
 use wardroom_view::exposure::Exposure;
 
 use super::Canvas;
-use super::parts::layout::{Height, gone, stack, subject};
+use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
+use crate::rows::gather::has_secret;
 use crate::theme::sign;
 use crate::widgets::{Text, dim, extent, good, key, plain, warning, wrap};
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str, version: u32) {
-    let Some(secret) = model.cluster.secrets.get(id) else { return gone(canvas, area, "secret") };
-    let area = subject(canvas, area, "Secrets", &format!("{} v{version} has leaked", secret.name), Text::default());
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
+    let leaked = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
+    let area = subject(canvas, area, "Secrets", &format!("{leaked} has leaked"), Text::default());
     let Some(exposure) = &model.gathered.exposure else {
         let text = match &model.older_records {
             OlderRecords::Failed(cause) => warning(format!("the audit records cannot be read: {cause}")),
+            _ if model.has_all_records() && has_secret(model, name) => warning(format!("{leaked} is not on record")),
             _ => dim("the audit records are being read"),
         };
         return canvas.lines(area, [text]);

@@ -10,7 +10,7 @@ use super::play::{Play, sized};
 pub(super) fn with_teams() -> ClusterView {
     let mut view = cluster();
     let team = Team { name: "pay".into(), patterns: vec!["pay_*".into(), "api".into(), "edge".into()] };
-    view.teams = Some(Teams { teams: vec![team] });
+    view.teams = Some(Teams { teams: vec![team], history: None });
     let ben = operator("ben", OperatorRole::Operator, DAY);
     let ben = Operator { team: "pay".into(), unix_user: "ben".into(), certificate_not_after_ms: 0, ..ben };
     view.operators.insert(ben.id.clone(), ben);

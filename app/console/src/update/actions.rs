@@ -179,7 +179,7 @@ fn who_can_read(model: &mut Model) {
 fn leak(model: &mut Model) {
     let Some(secret) = selection::secret(model) else { return };
     match exposed_version(secret, selection::version(model).unwrap_or(0)) {
-        Ok(version) => navigation::show(model, ScreenId::Leak { secret: secret.id.clone(), version: version.number }),
+        Ok(version) => navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: version.number }),
         Err(report) => model.show_message(Level::Warn, report.message),
     }
 }

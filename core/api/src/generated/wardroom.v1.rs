@@ -247,6 +247,9 @@ pub struct Teams {
     /// sorted by name
     #[prost(message, repeated, tag = "1")]
     pub teams: ::prost::alloc::vec::Vec<Team>,
+    /// absent until all managers support format 7
+    #[prost(message, optional, tag = "2")]
+    pub history: ::core::option::Option<AccessHistory>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Team {
@@ -255,6 +258,55 @@ pub struct Team {
     /// of names, or of SOURCE:PATH; * stands for any text
     #[prost(string, repeated, tag = "2")]
     pub patterns: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Who could read which secrets, and when. It includes the periods that last.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AccessHistory {
+    #[prost(message, repeated, tag = "1")]
+    pub operators: ::prost::alloc::vec::Vec<AccessPeriod>,
+    #[prost(message, repeated, tag = "2")]
+    pub shares: ::prost::alloc::vec::Vec<SharePeriod>,
+    /// periods that ended until then may be missing; 0: none is
+    #[prost(int64, tag = "3")]
+    pub complete_since_ms: i64,
+}
+/// A time in which the rights of an operator did not change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AccessPeriod {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "OperatorRole", tag = "2")]
+    pub role: i32,
+    /// with its patterns of that time; absent: no team limited it
+    #[prost(message, optional, tag = "3")]
+    pub team: ::core::option::Option<Team>,
+    /// of a runner: the patterns of its token
+    #[prost(string, repeated, tag = "4")]
+    pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(int64, tag = "5")]
+    pub from_ms: i64,
+    /// 0: no change has ended it
+    #[prost(int64, tag = "6")]
+    pub until_ms: i64,
+    /// the end of its certificate or token; 0: none
+    #[prost(int64, tag = "7")]
+    pub expires_ms: i64,
+}
+/// A time in which the service of a team was granted a secret that the team did not own.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharePeriod {
+    #[prost(string, tag = "1")]
+    pub team: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub service: ::prost::alloc::string::String,
+    /// its name
+    #[prost(string, tag = "3")]
+    pub secret: ::prost::alloc::string::String,
+    #[prost(int64, tag = "4")]
+    pub from_ms: i64,
+    /// 0: it lasts
+    #[prost(int64, tag = "5")]
+    pub until_ms: i64,
 }
 /// The caller of a watch, as the manager has identified it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -300,6 +352,41 @@ pub struct RemoveTeamRequest {
 pub struct RemoveTeamResponse {
     #[prost(uint64, tag = "1")]
     pub index: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum OperatorRole {
+    Unspecified = 0,
+    Viewer = 1,
+    Operator = 2,
+    Admin = 3,
+    Runner = 4,
+}
+impl OperatorRole {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OPERATOR_ROLE_UNSPECIFIED",
+            Self::Viewer => "OPERATOR_ROLE_VIEWER",
+            Self::Operator => "OPERATOR_ROLE_OPERATOR",
+            Self::Admin => "OPERATOR_ROLE_ADMIN",
+            Self::Runner => "OPERATOR_ROLE_RUNNER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OPERATOR_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "OPERATOR_ROLE_VIEWER" => Some(Self::Viewer),
+            "OPERATOR_ROLE_OPERATOR" => Some(Self::Operator),
+            "OPERATOR_ROLE_ADMIN" => Some(Self::Admin),
+            "OPERATOR_ROLE_RUNNER" => Some(Self::Runner),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Object {
@@ -1686,41 +1773,6 @@ impl NodeState {
             "NODE_STATE_UNKNOWN" => Some(Self::Unknown),
             "NODE_STATE_READY" => Some(Self::Ready),
             "NODE_STATE_DOWN" => Some(Self::Down),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum OperatorRole {
-    Unspecified = 0,
-    Viewer = 1,
-    Operator = 2,
-    Admin = 3,
-    Runner = 4,
-}
-impl OperatorRole {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "OPERATOR_ROLE_UNSPECIFIED",
-            Self::Viewer => "OPERATOR_ROLE_VIEWER",
-            Self::Operator => "OPERATOR_ROLE_OPERATOR",
-            Self::Admin => "OPERATOR_ROLE_ADMIN",
-            Self::Runner => "OPERATOR_ROLE_RUNNER",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "OPERATOR_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
-            "OPERATOR_ROLE_VIEWER" => Some(Self::Viewer),
-            "OPERATOR_ROLE_OPERATOR" => Some(Self::Operator),
-            "OPERATOR_ROLE_ADMIN" => Some(Self::Admin),
-            "OPERATOR_ROLE_RUNNER" => Some(Self::Runner),
             _ => None,
         }
     }

@@ -20,7 +20,7 @@ use wardroom_state::model::service::Service;
 use wardroom_state::validate::{CONFIG, SOURCE};
 use wardroom_state::{Objects, State};
 use wardroom_view::attention::Check;
-use wardroom_view::exposure::known_values::Knowledge;
+use wardroom_view::exposure::known_values::PastAccess;
 use wardroom_view::{copies, environments, format};
 
 use super::activity::finding;
@@ -62,8 +62,10 @@ struct Inventory {
     secrets: Objects<SecretId, Secret>,
     services: Objects<ServiceId, Service>,
     configs: Vec<Secret>,
-    /// By name, without those who are operators now.
-    former: BTreeMap<String, Vec<v1::FormerOperator>>,
+    /// The names of the former operators, without those who are operators now.
+    removed: BTreeSet<String>,
+    former: Vec<v1::FormerOperator>,
+    history: Option<v1::AccessHistory>,
 }
 
 /// What is kept of all values during a check.
@@ -80,12 +82,11 @@ struct Digests<'a> {
 impl Inventory {
     fn of(state: &State) -> Self {
         let is_back = |name: &str| state.operator_named(name, state.at_ms()).is_some();
-        let mut former: BTreeMap<String, Vec<v1::FormerOperator>> = BTreeMap::new();
-        for removed in state.monitoring().former_operators.iter().filter(|removed| !is_back(&removed.name)) {
-            former.entry(removed.name.clone()).or_default().push(wire::former_operator(removed));
-        }
+        let former: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
+        let removed = former.iter().map(|former| former.name.clone()).filter(|name| !is_back(name)).collect();
+        let history = wire::access_history(state);
         let configs = state.secrets_by_name(CONFIG, "").cloned().collect();
-        Self { secrets: state.secrets().clone(), services: state.services().clone(), configs, former }
+        Self { secrets: state.secrets().clone(), services: state.services().clone(), configs, removed, former, history }
     }
 
     fn size(&self) -> usize {
@@ -112,7 +113,7 @@ impl Inventory {
             found.extend(exposed(&config.name, &config.name.replacen('/', " ", 1), &secrets));
         }
         found.extend(digests.variables.into_values().filter_map(in_several_environments));
-        let known = self.former.keys().zip(digests.known).filter(|(_, count)| *count > 0);
+        let known = self.removed.iter().zip(digests.known).filter(|(_, count)| *count > 0);
         found.extend(known.map(|(name, count)| {
             let what = format!("the removed operator {name} could read {}", format::count(count, "current value"));
             let command = format!("wardroom operator exposure --rotate {name}");
@@ -123,16 +124,18 @@ impl Inventory {
 
     async fn digests(&self, context: &Context, key: u64) -> Digests<'_> {
         let has_texts = !self.configs.is_empty() || self.services.values().any(|it| !it.spec.run.env.is_empty());
-        let mut digests = Digests { known: vec![0; self.former.len()], ..Digests::default() };
+        let mut digests = Digests { known: vec![0; self.removed.len()], ..Digests::default() };
+        let past = |name: &String| PastAccess::of(name, self.history.as_ref(), &self.former, context.now_ms());
+        let removed: Vec<PastAccess<'_>> = self.removed.iter().map(past).collect();
         let is_secret = |secret: &&Secret| !secret.name.starts_with(CONFIG) && !secret.name.starts_with(SOURCE);
         for (number, secret) in self.secrets.values().filter(is_secret).enumerate() {
             if number % SECRETS_PER_TURN == 0 {
                 yield_now().await;
             }
-            if !self.former.is_empty() {
+            if !removed.is_empty() {
                 let shown = wire::secret_without_ends(secret);
-                for (former, count) in self.former.values().zip(&mut digests.known) {
-                    *count += usize::from(Knowledge::of(former, &shown).is_some());
+                for (past, count) in removed.iter().zip(&mut digests.known) {
+                    *count += usize::from(past.of_current(&shown).is_some());
                 }
             }
             let is_variable = secret.labels.contains_key(environments::LABEL);

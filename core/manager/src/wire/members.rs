@@ -3,6 +3,7 @@
 use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
+use wardroom_state::model::access::{Access, AccessHistory};
 use wardroom_state::model::audit::AUDIT_KEPT;
 use wardroom_state::model::cluster::{Cluster, JoinToken, RetiringRoot};
 use wardroom_state::model::ids::NodeId;
@@ -124,7 +125,30 @@ pub(crate) fn operator(state: &State, operator: &Operator) -> v1::Object {
 
 pub(super) fn teams(state: &State) -> Option<v1::Object> {
     let team = |(name, patterns): (&String, &Vec<String>)| v1::Team { name: name.clone(), patterns: patterns.clone() };
-    (state.format() >= 6).then(|| v1::Teams { teams: state.teams().patterns.iter().map(team).collect() }.into())
+    let teams = state.teams().patterns.iter().map(team).collect();
+    (state.format() >= 6).then(|| v1::Teams { teams, history: access_history(state) }.into())
+}
+
+pub(crate) fn access_history(state: &State) -> Option<v1::AccessHistory> {
+    let AccessHistory { open, ended, complete_since_ms } = state.access_history();
+    let mut history = v1::AccessHistory { complete_since_ms: *complete_since_ms, ..Default::default() };
+    for period in ended.values().chain(open.values().flatten()) {
+        let from_ms = period.from_ms;
+        let until_ms = period.until_ms.unwrap_or(0);
+        match &period.access {
+            Access::Operator(rights) => history.operators.push(copied!(rights => v1::AccessPeriod [name secrets] {
+                role: rights.role.wire().into(),
+                team: rights.team.clone().map(|(name, patterns)| v1::Team { name, patterns }),
+                expires_ms: rights.expires_ms.unwrap_or(0),
+                from_ms,
+                until_ms,
+            })),
+            Access::Share(share) => {
+                history.shares.push(copied!(share => v1::SharePeriod [team service secret] { from_ms, until_ms, }));
+            }
+        }
+    }
+    (state.format() >= 7).then_some(history)
 }
 
 /// The fingerprint of the root that issued a certificate. If that root is no longer known, the id of its key.

@@ -23,7 +23,7 @@ pub(crate) mod value_origin;
 pub(crate) use enums::{
     SameNames, requested_availability, requested_operator_role, requested_role, requested_role_if_any,
 };
-pub(crate) use members::{node, operator, token_facts};
+pub(crate) use members::{access_history, node, operator, token_facts};
 pub(crate) use monitoring::{former_operator, monitoring};
 pub(crate) use networks::{complete_networks, network_settings};
 pub(crate) use objects::{audit, changes, objects, secret_summary};

@@ -179,6 +179,9 @@ pub(super) fn raise_format(step: &mut Transaction<'_>, format: u8) {
     if before < 7 {
         super::suspect_machine::add_earlier(step);
     }
+    if before < 7 && format >= 7 {
+        super::operator::history::begin(step, step.state.audit_length() > 1);
+    }
     // A new cluster gets the newest format right after its first change, so nothing is upgraded. Formats before 5 have
     // this record in any case, because released managers write it.
     if format < 5 || step.state.audit_length() > 1 {

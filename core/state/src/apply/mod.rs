@@ -47,7 +47,9 @@ impl State {
         let mut step = Transaction::new(self, index, proposal);
         let outcome = dispatch(&mut step, &proposal.command);
         debug_assert!(outcome.is_ok() || step.is_untouched(), "a refusal changes nothing");
-        outcome.map(|()| step.finish())
+        outcome?;
+        operator::history::follow(&mut step);
+        Ok(step.finish())
     }
 
     /// The object with that id, or a refusal that names it.

@@ -119,7 +119,7 @@ fn in_use(state: &State, secret: &Secret) -> Option<Refusal> {
 }
 
 /// Whether the service's update is still running, so that it may need the previous spec.
-fn may_return_to_previous_spec(service: &Service) -> bool {
+pub(super) fn may_return_to_previous_spec(service: &Service) -> bool {
     let over = |status: &UpdateStatus| matches!(status.state, UpdateState::Completed | UpdateState::RollbackCompleted);
     service.update_status.as_ref().is_some_and(|status| !over(status))
 }

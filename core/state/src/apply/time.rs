@@ -61,6 +61,7 @@ pub(super) fn set_back(step: &mut Transaction<'_>) {
         machine.since_ms = now_ms;
         super::suspect_machine::set(step, &id, Some(machine));
     }
+    super::operator::history::set_back(step);
     step.edit_monitoring(|monitoring| {
         monitoring.findings.values_mut().for_each(|finding| limit(&mut [&mut finding.since_ms]));
         monitoring.backups.iter_mut().for_each(|backup| limit(&mut [&mut backup.at_ms]));

@@ -45,6 +45,11 @@ impl<'a> Transaction<'a> {
         self.changed.is_empty()
     }
 
+    /// The objects that were changed or removed so far.
+    pub(super) fn changed(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.changed.keys()
+    }
+
     pub(super) fn finish(self) -> Vec<Event> {
         if !self.changed.is_empty() {
             self.state.facts.at_ms = self.now_ms;

@@ -2,6 +2,7 @@
 //!
 //! These types are stored with postcard, so the order of their fields and variants must not change.
 
+pub mod access;
 pub mod audit;
 mod audit_records;
 pub mod cluster;

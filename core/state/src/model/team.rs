@@ -28,6 +28,14 @@ impl Teams {
         Some((name, self.patterns.get(name)?))
     }
 
+    /// The team that owns the secret, config or service with that name, by the rule of `wardroom_api::teams::owns`.
+    pub(crate) fn owner(&self, name: &str) -> Option<&str> {
+        let name = name.to_lowercase();
+        let name = name.strip_prefix("config/").unwrap_or(&name);
+        let owns = |pattern: &String| !pattern.contains(':') && glob(&pattern.to_lowercase(), name);
+        self.patterns.iter().find(|(_, patterns)| patterns.iter().any(owns)).map(|(team, _)| team.as_str())
+    }
+
     pub fn unix_user_of(&self, operator: &OperatorId) -> Option<&str> {
         self.unix_users.iter().find(|(_, id)| *id == operator).map(|(user, _)| user.as_str())
     }

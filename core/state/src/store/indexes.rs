@@ -123,6 +123,9 @@ pub(crate) fn hash_of(state: &State) -> SetHash {
     hash_part(&mut hash, MONITORING, &format6.monitoring, true);
     hash_part(&mut hash, TEAMS, &format6.teams, true);
     hash_all(&mut hash, SUSPECT_MACHINES, &format7.suspect_machines);
+    hash_all(&mut hash, OPEN_ACCESS, &format7.access.open);
+    hash_all(&mut hash, ENDED_ACCESS, &format7.access.ended);
+    hash_part(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, true);
     hash_all(&mut hash, ERASE_OLD, format4.erase_old.iter().map(|rotation| (rotation, &())));
     hash
 }
@@ -152,6 +155,9 @@ pub(crate) const ISSUER_CAS: &str = "issuer_cas";
 pub(crate) const VALUE_ENDS: &str = "value_ends";
 pub(crate) const MONITORING: &str = "monitoring";
 pub(crate) const TEAMS: &str = "teams";
+pub(crate) const OPEN_ACCESS: &str = "open_access";
+pub(crate) const ENDED_ACCESS: &str = "ended_access";
+pub(crate) const ACCESS_SINCE: &str = "access_since";
 pub(crate) const ERASE_OLD: &str = "erase_old";
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use std::ops::Bound;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::OLDEST_FORMAT;
+use crate::model::access::AccessHistory;
 use crate::model::audit::{AuditRecord, AuditRecords, EarlierChanges};
 use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::holding::{Holding, HoldingKey, Reading};
@@ -123,6 +124,7 @@ pub(crate) struct Format6 {
 pub(crate) struct Format7 {
     /// Also of nodes that were removed.
     pub(crate) suspect_machines: BTreeMap<NodeId, SuspectMachine>,
+    pub(crate) access: AccessHistory,
 }
 
 impl State {
@@ -178,6 +180,10 @@ impl State {
 
     pub fn teams(&self) -> &Teams {
         &self.format6.teams
+    }
+
+    pub fn access_history(&self) -> &AccessHistory {
+        &self.format7.access
     }
 
     /// The number of calls that were refused since the state has format 6.

@@ -3,6 +3,8 @@
 //! Whoever changes a service can read its secrets. So a member reaches what the team owns, and what an admin has
 //! granted to the team's services.
 
+pub mod history;
+
 use wardroom_api::teams::{NODE_LABEL, owns};
 use wardroom_api::v1::{Node, Operator, OperatorRole, Secret, Service, Team, UpdateState};
 use wardroom_api::{CONFIG, ClusterView, SOURCE, patterns};
@@ -106,24 +108,30 @@ impl<'a> Reach<'a> {
 
     /// `None` if the operator cannot read the secret's values.
     pub fn way(&self, secret: &Secret) -> Option<Way<'a>> {
-        let role = self.operator.role();
-        let is_owned = self.team.is_none_or(|team| owns(&team.patterns, &secret.name));
-        match (role, self.team) {
-            (OperatorRole::Admin, _) => Some(Way::Role(role)),
-            _ if secret.name.starts_with(SOURCE) => None,
-            (OperatorRole::Runner, _) => {
-                (is_owned && patterns::any_matches(&self.operator.secrets, &secret.name)).then_some(Way::Token)
-            }
-            (OperatorRole::Viewer | OperatorRole::Unspecified, _) if !secret.name.starts_with(CONFIG) => None,
-            (_, None) => Some(Way::Role(role)),
-            (_, Some(team)) if is_owned => Some(Way::Team(&team.name)),
-            (_, Some(_)) => {
+        match way(self.operator.role(), self.team, &self.operator.secrets, &secret.name)? {
+            Way::Shared(_) => {
                 let from = self.granted.partition_point(|(id, _)| *id < secret.id.as_str());
                 let readers = self.granted[from..].iter().take_while(|(id, _)| *id == secret.id);
                 let services: Vec<&str> = readers.map(|(_, service)| *service).collect();
                 (!services.is_empty()).then_some(Way::Shared(services))
             }
+            way => Some(way),
         }
+    }
+}
+
+/// The only way by which an operator can get the secret with that name. `token` has the patterns of a runner. The caller
+/// finds out whether there is a share, so [`Way::Shared`] has no services yet.
+fn way<'a>(role: OperatorRole, team: Option<&'a Team>, token: &[String], secret: &str) -> Option<Way<'a>> {
+    let is_owned = team.is_none_or(|team| owns(&team.patterns, secret));
+    match (role, team) {
+        (OperatorRole::Admin, _) => Some(Way::Role(role)),
+        _ if secret.starts_with(SOURCE) => None,
+        (OperatorRole::Runner, _) => (is_owned && patterns::any_matches(token, secret)).then_some(Way::Token),
+        (OperatorRole::Viewer | OperatorRole::Unspecified, _) if !secret.starts_with(CONFIG) => None,
+        (_, None) => Some(Way::Role(role)),
+        (_, Some(team)) if is_owned => Some(Way::Team(&team.name)),
+        (_, Some(_)) => Some(Way::Shared(Vec::new())),
     }
 }
 

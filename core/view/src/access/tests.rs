@@ -17,7 +17,10 @@ fn view() -> ClusterView {
     };
     let service = Service { spec: spec("smtp"), previous_spec: spec("earlier"), ..Service::default() };
     ClusterView {
-        teams: Some(Teams { teams: vec![Team { name: "shop".into(), patterns: vec!["shop_*".into()] }] }),
+        teams: Some(Teams {
+            teams: vec![Team { name: "shop".into(), patterns: vec!["shop_*".into()] }],
+            history: None,
+        }),
         operators: [
             operator("ada", OperatorRole::Admin, ""),
             operator("ben", OperatorRole::Operator, "shop"),

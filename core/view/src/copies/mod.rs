@@ -86,7 +86,7 @@ pub fn is_removed(view: &ClusterView, machine: &SuspectMachine) -> bool {
     !view.nodes.contains_key(&machine.node_id)
 }
 
-fn may_have(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
+pub(crate) fn may_have(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
     let mut written_off = machine.written_off.iter().filter(|values| values.secret_id == secret_id);
     version.created_at_ms <= machine.since_ms && written_off.all(|it| it.version != 0 && it.version != version.number)
 }

@@ -69,17 +69,20 @@ fn machines(hostnames: &BTreeSet<&String>) -> String {
     hostnames.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-#[derive(Default)]
-struct Holders(BTreeMap<(bool, String), Holder>);
+struct Holders<'a> {
+    found: BTreeMap<(bool, String), Holder>,
+    /// The runner of each service that has held the files of a job.
+    runners: BTreeMap<&'a str, &'a str>,
+}
 
-impl Holders {
-    /// Notes that a task had a file at that time. The hostname of a runner is `OPERATOR on MACHINE`.
+impl Holders<'_> {
+    /// Notes that a task had a file at that time. While a runner is a node, its hostname is `OPERATOR on MACHINE`.
     fn note(&mut self, hostname: &str, task: &str, at_ms: i64) -> &mut Holder {
-        let runner = hostname.split_once(" on ");
+        let runner = hostname.split_once(" on ").or_else(|| Some((*self.runners.get(service_of(task))?, hostname)));
         let (name, machine) = runner.unwrap_or((service_of(task), hostname));
         let is_runner = runner.is_some();
         let new = || Holder { name: name.to_owned(), is_runner, from_ms: at_ms, ..Holder::default() };
-        let holder = self.0.entry((is_runner, name.to_owned())).or_insert_with(new);
+        let holder = self.found.entry((is_runner, name.to_owned())).or_insert_with(new);
         holder.tasks.insert(task.to_owned());
         holder.hostnames.insert(machine.to_owned());
         holder.from_ms = holder.from_ms.min(at_ms);
@@ -88,21 +91,30 @@ impl Holders {
     }
 }
 
-pub(super) fn all(view: &ClusterView, secret: &Secret, versions: &[u32], records: &[&AuditRecord]) -> Vec<Holder> {
-    let mut holders = Holders::default();
-    for record in records {
+/// `own` are those of the `records` that can be about this secret, and not about another one with its name.
+pub(super) fn all(
+    view: &ClusterView,
+    secret: &Secret,
+    versions: &[u32],
+    own: &[&AuditRecord],
+    records: &[&AuditRecord],
+) -> Vec<Holder> {
+    let services = records.iter().filter(|record| record.action == "service.create");
+    let runners = services.filter_map(|record| Some((record.object.as_str(), record.actor.strip_prefix("runner:")?)));
+    let mut holders = Holders { found: BTreeMap::new(), runners: runners.collect() };
+    for record in own {
         let is_meant = |receipt: &Receipt<'_>| receipt.secret == secret.name && versions.contains(&receipt.version);
         let Some(receipt) = Receipt::of(record).filter(is_meant) else { continue };
         let holder = holders.note(receipt.hostname, receipt.task, record.at_ms);
         let is_lost = receipt.kind == ReceiptKind::Erasure && record.outcome != "ok";
         holder.has_lost_file |= is_lost && record.detail.contains("node removed");
     }
-    for Copies { awaited, lost, .. } in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
-        for file in awaited.into_iter().chain(lost) {
+    for left in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
+        for file in left.awaited.into_iter().chain(left.lost).chain(left.old_templates) {
             let hostname = copies::hostname(view, file);
             let task = if file.task_name.is_empty() { &file.task_id } else { &file.task_name };
             holders.note(hostname, task, file.since_ms).remaining.push(hostname.to_owned());
         }
     }
-    holders.0.into_values().collect()
+    holders.found.into_values().collect()
 }

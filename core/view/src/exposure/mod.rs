@@ -3,32 +3,51 @@
 
 mod holders;
 pub mod known_values;
+mod recorded;
 mod report;
 mod steps;
 #[cfg(test)]
 mod tests;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{AuditRecord, Kind, Secret, Version};
+use wardroom_api::v1::{AuditRecord, Kind, Secret, SuspectMachine, Version, VersionState};
 
 pub use self::holders::Holder;
+pub use self::recorded::Leaked;
 pub use self::steps::Step;
-use crate::access::{self, Way};
-use crate::{format, history, keys, time};
+use crate::access::history::{Reader, Span, gap, readers};
+use crate::backups::{self, Containing};
+use crate::{copies, format, history, keys, secrets, time};
 
-/// The objects that [`Exposure::of`] needs, besides the audit records.
-pub const KINDS: &[Kind] =
-    &[Kind::Cluster, Kind::Secret, Kind::Holding, Kind::Node, Kind::Task, Kind::Service, Kind::Operator, Kind::Teams];
+/// The objects that [`Leaked::find`] and [`Exposure::of`] need, besides the audit records.
+pub const KINDS: &[Kind] = &[
+    Kind::Cluster,
+    Kind::Secret,
+    Kind::Holding,
+    Kind::Node,
+    Kind::Task,
+    Kind::Service,
+    Kind::Rotation,
+    Kind::Operator,
+    Kind::Teams,
+    Kind::Monitoring,
+];
 
 #[derive(Debug, Default)]
 pub struct Exposure {
     pub secret: String,
     /// All versions that have the value, oldest first. After a rollback there are several.
     pub versions: Vec<u32>,
+    /// 0 if that is no longer on record.
     pub created_at_ms: i64,
-    /// When the managers deleted the last of them.
+    /// When the managers deleted the last of them; 0 if that is no longer on record.
     pub destroyed_at_ms: Option<i64>,
     pub holders: Vec<Holder>,
+    /// The operators who could read it at any time in its life.
+    pub readers: Vec<Reader>,
+    pub backups: Vec<Containing>,
+    /// The machines that may still have it, although no holding says so.
+    pub machines: Vec<SuspectMachine>,
     /// Who else may have the value, in sentences.
     pub others: Vec<String>,
     pub steps: Vec<Step>,
@@ -38,9 +57,10 @@ pub struct Exposure {
 
 impl Exposure {
     /// `records` are all that the cluster has, oldest first.
-    pub fn of(view: &ClusterView, secret: &Secret, version: &Version, records: &[&AuditRecord]) -> Self {
-        let same: Vec<&Version> = secret.versions_with_value_of(version).collect();
-        let is_destroyed = same.iter().all(|version| !crate::secrets::is_sealed(view, &secret.id, version.number));
+    pub fn of(view: &ClusterView, leaked: &Leaked<'_>, records: &[&AuditRecord], now_ms: i64) -> Self {
+        let secret = &*leaked.secret;
+        let same: Vec<&Version> = secret.versions_with_value_of(&leaked.version).collect();
+        let is_destroyed = same.iter().all(|version| !secrets::is_sealed(view, &secret.id, version.number));
         let mut exposure = Self {
             secret: secret.name.clone(),
             versions: same.iter().map(|version| version.number).collect(),
@@ -48,10 +68,17 @@ impl Exposure {
             destroyed_at_ms: same.iter().map(|version| version.state_since_ms).max().filter(|_| is_destroyed),
             ..Self::default()
         };
-        // An earlier secret may have had the same name.
-        let since_creation = &records[records.partition_point(|record| record.at_ms < exposure.created_at_ms)..];
-        exposure.holders = holders::all(view, secret, &exposure.versions, since_creation);
-        exposure.others = exposure.others(view, same[0], since_creation);
+        let own = own_records(leaked, exposure.created_at_ms, records);
+        exposure.holders = holders::all(view, secret, &exposure.versions, own, records);
+        if !keys::is_docker_swarm(view) {
+            // A file that is not erased yet can still be read through its service.
+            let is_gone = same.iter().all(|version| version.state() == VersionState::Destroyed);
+            let until_ms = exposure.destroyed_at_ms.filter(|at_ms| is_gone && *at_ms != 0).unwrap_or(i64::MAX);
+            exposure.readers = readers(view, secret, Span { from_ms: exposure.created_at_ms, until_ms }, now_ms);
+        }
+        exposure.backups = backups::containing(view, secret, &exposure.versions, records);
+        exposure.machines = machines(view, secret, &same, own);
+        exposure.others = exposure.others(view, secret, same[0]);
         exposure.steps = steps::all(view, secret, &exposure);
         exposure.limits = exposure.limits(view, records);
         exposure
@@ -81,27 +108,26 @@ impl Exposure {
         open.map(|step| step.command.as_str()).find(|command| !command.is_empty())
     }
 
-    fn others(&self, view: &ClusterView, first: &Version, records: &[&AuditRecord]) -> Vec<String> {
-        let when = time::day_and_minute(first.created_at_ms);
+    fn others(&self, view: &ClusterView, secret: &Secret, first: &Version) -> Vec<String> {
+        let when = when(first.created_at_ms);
         let mut others = vec![match history::who(view, &first.created_by) {
+            _ if first.created_at_ms == 0 => "It is not on record who set the value.".to_owned(),
             _ if first.generated => format!("The managers generated the value on {when}; nobody has seen it there."),
             "" => format!("The value was set on {when}."),
             who => format!("{who} set the value on {when}."),
         }];
-        let readers = view.secret_named(&self.secret).map(|secret| access::readers(view, secret));
-        let people = readers.iter().flatten().filter(|(_, way)| *way != Way::Token);
-        let people: Vec<&str> = people.map(|(operator, _)| operator.name.as_str()).collect();
-        if !people.is_empty() {
-            others.push(format!("These operators may read it through a service: {}.", people.join(", ")));
+        if !self.readers.is_empty() {
+            let readers: Vec<String> = self.readers.iter().map(Reader::text).collect();
+            others.push(format!("These operators could read it through a service: {}.", readers.join(", ")));
         }
-        let until_ms = self.destroyed_at_ms.unwrap_or(i64::MAX);
-        let backups = records.iter().filter(|record| record.action == "backup.read" && record.at_ms <= until_ms);
-        let days: Vec<String> = backups.map(|record| time::day_and_minute(record.at_ms)).collect();
-        match days.as_slice() {
-            [] => {}
-            [only] => others.push(format!("The backup of {only} contains it.")),
-            [first, .., last] => others.push(format!("{} backups contain it, of {first} to {last}.", days.len())),
+        // A Docker Swarm records no deliveries, but a rotation knows its services.
+        let rotations = view.rotations.of(&secret.id).filter(|it| self.versions.contains(&it.from));
+        let services: Vec<&str> = rotations.flat_map(|it| &it.services).map(|it| it.service_name.as_str()).collect();
+        if keys::is_docker_swarm(view) && !services.is_empty() {
+            others.push(format!("These services had it when it was rotated: {}.", services.join(", ")));
         }
+        others.extend(self.machines.iter().map(|machine| format!("It may still be in {}.", machine.place)));
+        others.extend(backups::sentence(&self.backups).map(|sentence| sentence + "."));
         others
     }
 
@@ -116,6 +142,16 @@ impl Exposure {
             limits.push(
                 "A Docker Swarm records no deliveries and no erasures: only present tasks are listed.".to_owned(),
             );
+        } else if view.cluster.is_some() {
+            limits.extend(gap(view, self.created_at_ms));
+        }
+        let mut restores = records.iter().filter(|record| record.action == "cluster.force-new");
+        if let Some(restore) = restores.find(|record| record.at_ms >= self.created_at_ms) {
+            limits.push(format!(
+                "The cluster was restored on {}: the backup or disk that it came from may have the value, and what \
+                 happened after that state is not on record.",
+                time::day_and_minute(restore.at_ms)
+            ));
         }
         // Before a gap, only the changes by operators are kept.
         let newest = records.chunk_by(|older, newer| older.sequence + 1 == newer.sequence).next_back();
@@ -138,7 +174,35 @@ impl Exposure {
     }
 }
 
+/// The records from the creation of the value until another secret got the name.
+fn own_records<'a, 'b>(leaked: &Leaked<'_>, created_ms: i64, all: &'a [&'b AuditRecord]) -> &'a [&'b AuditRecord] {
+    let since = &all[all.iter().position(|record| record.at_ms >= created_ms).unwrap_or(all.len())..];
+    let is_next = |record: &&AuditRecord| {
+        let is_later = leaked.removed_at_ms.is_some_and(|removed_ms| record.at_ms >= removed_ms);
+        is_later && record.action == "secret.create" && record.object.eq_ignore_ascii_case(&leaked.secret.name)
+    };
+    &since[..since.iter().position(is_next).unwrap_or(since.len())]
+}
+
+fn machines(view: &ClusterView, secret: &Secret, same: &[&Version], records: &[&AuditRecord]) -> Vec<SuspectMachine> {
+    let may_have = |machine: &&SuspectMachine| same.iter().any(|it| copies::may_have(machine, &secret.id, it));
+    let mut machines: Vec<SuspectMachine> = copies::suspect_machines(view).filter(may_have).cloned().collect();
+    // A machine lists its write-offs by the id of the secret, which a removed one has lost.
+    if secret.id.is_empty() {
+        let write_offs = || records.iter().filter(|record| record.action == "secret.write-off");
+        let is_written_off = |machine: &SuspectMachine, version: &Version| {
+            let objects = [secret.name.clone(), format!("{} v{}", secret.name, version.number)];
+            write_offs().any(|record| objects.contains(&record.object) && record.detail.starts_with(&machine.place))
+        };
+        machines.retain(|machine| !same.iter().all(|version| is_written_off(machine, version)));
+    }
+    machines
+}
+
 fn period(from_ms: i64, until_ms: Option<i64>) -> String {
-    let until = until_ms.map_or_else(|| "now".to_owned(), time::day_and_minute);
-    format!("{} until {until}", time::day_and_minute(from_ms))
+    format!("{} until {}", when(from_ms), until_ms.map_or_else(|| "now".to_owned(), when))
+}
+
+fn when(at_ms: i64) -> String {
+    if at_ms == 0 { "an unknown time".to_owned() } else { time::day_and_minute(at_ms) }
 }

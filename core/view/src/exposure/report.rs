@@ -25,6 +25,10 @@ impl Exposure {
         }
         lines.push(String::new());
         lines.extend(self.others.iter().map(|sentence| format!("- {}", escaped(sentence))));
+        if !self.backups.is_empty() {
+            lines.push("\n## Backups that contain it\n".to_owned());
+            lines.extend(self.backups.iter().map(|backup| format!("- {}", escaped(&backup.text()))));
+        }
         lines.push(format!("\n## Steps that close it: {} of {}\n", self.steps_done(), self.steps.len()));
         for step in &self.steps {
             let mark = if step.is_done { 'x' } else { ' ' };

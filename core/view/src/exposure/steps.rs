@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Holding, Secret, Task, TaskState};
 
-use super::Exposure;
+use super::{Exposure, when};
 use crate::copies::{self, Copies};
 use crate::history::index::service_of;
-use crate::{format, history, keys, reads, secrets, time};
+use crate::{format, history, keys, reads, rotations, secrets};
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Step {
@@ -47,16 +47,22 @@ fn is_current(secret: &Secret, leak: &Exposure) -> bool {
     leak.versions.contains(&secret.current)
 }
 
+/// Whether a rotation is replacing the value. A command would then only disturb the tasks that still have it.
+fn is_rotating(view: &ClusterView, secret: &Secret) -> bool {
+    view.rotations.of(&secret.id).any(|rotation| rotations::is_running(rotation) && !rotation.paused)
+}
+
 fn replaced(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let goal = "the value is no longer current".to_owned();
     match secret.current_version() {
+        None if !view.secrets.contains_key(&secret.id) => Step::done(goal, "the secret is removed".to_owned()),
         None => Step::done(goal, "the secret is revoked".to_owned()),
         Some(current) if is_current(secret, leak) => {
             let command = format!("wardroom secret rotate --erase-old {}", secret.name);
             Step::open(goal, format!("new tasks still get it, as v{}", current.number), command)
         }
         Some(current) => {
-            let when = time::day_and_minute(current.created_at_ms);
+            let when = when(current.created_at_ms);
             let who = history::who(view, &current.created_by);
             let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
             Step::done(goal, format!("v{} was created on {when}{by}", current.number))
@@ -84,8 +90,11 @@ fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let services: BTreeSet<&str> = users.iter().map(|file| service_of(&file.task_name)).collect();
     let Some(first) = services.first() else { return Step::done(goal, "by the reports of the workers".to_owned()) };
     let places = format::with_hostnames(view, &copies::list(&copies::places(view, users.iter().copied())));
-    let command =
-        if is_current(secret, leak) { String::new() } else { format!("wardroom service update --force {first}") };
+    let command = if is_current(secret, leak) || is_rotating(view, secret) {
+        String::new()
+    } else {
+        format!("wardroom service update --force {first}")
+    };
     Step::open(goal, format!("still used by {places}"), command)
 }
 
@@ -93,8 +102,14 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let is_swarm = keys::is_docker_swarm(view);
     let goal = if is_swarm { "Docker no longer stores it" } else { "it is destroyed on the managers" }.to_owned();
     let Some(stored) = leak.versions.iter().find(|number| secrets::is_sealed(view, &secret.id, **number)) else {
-        return Step::done(goal, format!("on {}", time::day_and_minute(leak.destroyed_at_ms.unwrap_or(0))));
+        return match leak.destroyed_at_ms {
+            None | Some(0) => Step::done(goal, "it is no longer listed".to_owned()),
+            Some(at_ms) => Step::done(goal, format!("on {}", when(at_ms))),
+        };
     };
+    if !is_current(secret, leak) && is_rotating(view, secret) {
+        return Step::open(goal, format!("v{stored} is still stored; wait for the rotation"), String::new());
+    }
     let is_revoked = secret.version(*stored).is_some_and(|version| !version.has_value());
     let command = match &secret.name {
         _ if *stored == secret.current => String::new(),
@@ -107,11 +122,23 @@ fn destroyed(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
 fn erased(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let goal =
         if keys::is_docker_swarm(view) { "no container has it" } else { "every worker has confirmed the erasure" };
-    let left = leak.versions.iter().map(|version| Copies::of(view, &secret.id, *version));
-    let left: Vec<&Holding> = left.flat_map(|copies| copies.awaited.into_iter().chain(copies.lost)).collect();
-    if !left.is_empty() {
-        let places = format::with_hostnames(view, &copies::list(&copies::places(view, left)));
-        return Step::open(goal.to_owned(), format!("still in {places}"), String::new());
+    let mut pending = BTreeSet::new();
+    let mut lost = BTreeSet::new();
+    for number in &leak.versions {
+        let of_version = Copies { machines: leak.machines.iter().collect(), ..Copies::of(view, &secret.id, *number) };
+        pending.extend(of_version.pending_places(view));
+        lost.extend(of_version.lost_places(view));
+    }
+    let named = |places: BTreeSet<String>| format::with_hostnames(view, &copies::list(&Vec::from_iter(places)));
+    let mut missing = Vec::new();
+    if !pending.is_empty() {
+        missing.push(format!("still in {}", named(pending)));
+    }
+    if !lost.is_empty() {
+        missing.push(format!("may still be in {}", named(lost)));
+    }
+    if !missing.is_empty() {
+        return Step::open(goal.to_owned(), missing.join("; "), String::new());
     }
     match leak.holders.iter().find(|holder| !holder.is_erased()) {
         Some(holder) => {

@@ -24,9 +24,11 @@ fn view(versions: Vec<Version>) -> ClusterView {
 }
 
 fn exposure(view: &ClusterView, number: u32, records: &[AuditRecord]) -> Exposure {
-    let secret = &view.secrets["s"];
-    let version = secret.version(number).expect("the test has made it");
-    Exposure::of(view, secret, version, &records.iter().collect::<Vec<_>>())
+    let records: Vec<&AuditRecord> = records.iter().collect();
+    let leaked = Leaked::find(view, "db", number, &records).expect("the test has made it");
+    // Each record is an entry of its own.
+    let indexed: Vec<_> = records.iter().map(|it| AuditRecord { index: it.sequence, ..(*it).clone() }).collect();
+    Exposure::of(view, &leaked, &indexed.iter().collect::<Vec<_>>(), 0)
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Finds the secret that a leaked value belongs to, and saves the report of a leak.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{PlanAction, Secret};
+use wardroom_api::v1::PlanAction;
+use wardroom_view::exposure::Exposure;
 
 use crate::operations::command::{self, Prints, StartedCommand};
 use crate::operations::form::{Form, hidden, new_path};
@@ -28,11 +29,12 @@ pub fn find(view: &ClusterView) -> Result<Operation, OperationError> {
     Ok(Operation { title, verb: "search", tracked: TrackedChange::Command(tracked), ..operation.planned(plan) })
 }
 
-pub fn report_page(secret: &Secret, version: u32) -> Page {
+pub fn report_page(leak: &Exposure) -> Page {
+    let version = leak.versions[0];
     let mut form = Form::default();
-    let proposed = format!("leak-{}-v{version}.md", secret.name.replace('/', "-"));
+    let proposed = format!("leak-{}-v{version}.md", leak.secret.replace('/', "-"));
     let file = form.add(new_path("File", &proposed).required().hint("a new file on this machine"));
-    let reference = format!("{}@{version}", secret.name);
+    let reference = format!("{}@{version}", leak.secret);
     Page::new(form, move |form| words(["secret", "exposure", &reference, "--report", file.text(form)]))
         .titled("Save the report")
 }

@@ -267,7 +267,7 @@ impl OperationId {
             },
             Self::EditPolicy => policy::page(view, selected.without_marks()?.secret()?),
             Self::FindLeak => leak::find_page(),
-            Self::SaveLeakReport => leak::report_page(selected.secret()?, selected.version.unwrap_or(0)),
+            Self::SaveLeakReport => leak::report_page(selected.leak.ok_or(PageError::NoSecretSelected)?),
             Self::CreateConfig => from_files::config_page(),
             Self::ImportEnvironment => from_files::environment_page(),
             Self::AddSource => sources::add_page(view, ""),

@@ -2,11 +2,16 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Node, PlanAction, RemoveNodeRequest, RemoveOperatorRequest, RemoveSecretRequest, RemoveServiceRequest, Secret,
+    Node, Operator, PlanAction, PlanCheck, RemoveNodeRequest, RemoveOperatorRequest, RemoveSecretRequest,
+    RemoveServiceRequest, Secret,
 };
 use wardroom_commands::arguments::NodeRm;
-use wardroom_spec::config_name::shown;
+use wardroom_commands::time::now_ms;
+use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_view::access::Reach;
+use wardroom_view::access::history::{former_operators, history};
 use wardroom_view::copies::{self, Copies};
+use wardroom_view::exposure::known_values::PastAccess;
 use wardroom_view::format::{count, is_active, service_name};
 use wardroom_view::members::{self, operator_role};
 
@@ -84,6 +89,21 @@ pub fn operator(name: &str, view: &ClusterView) -> Result<Operation, OperationEr
         let text = "the last admin: then only a manager's local socket gives admin access";
         warning(text.to_owned())
     });
+    let checks = last.into_iter().chain(known_values(found, view));
     let call = Call::RemoveOperator(RemoveOperatorRequest { reference: found.id.clone() });
-    Ok(operation(&found.name, call, format!("{} is removed", found.name)).planned(plan(view, steps, last)))
+    Ok(operation(&found.name, call, format!("{} is removed", found.name)).planned(plan(view, steps, checks)))
+}
+
+/// Warns of the current values that the operator can read, or could.
+fn known_values(operator: &Operator, view: &ClusterView) -> Option<PlanCheck> {
+    let name = &operator.name;
+    let reach = Reach::of(view, operator);
+    let past = PastAccess::of(name, history(view), former_operators(view), now_ms());
+    let values = view.secrets.values().filter(|secret| secret.current != 0 && !secret.name.starts_with(CONFIG));
+    let known = values.filter(|secret| reach.way(secret).is_some() || past.of_current(secret).is_some());
+    let mut names: Vec<String> = known.map(|secret| secret.name.clone()).collect();
+    names.sort();
+    let values = count(names.len(), "current value");
+    let text = format!("{name} could read {values}, to be rotated afterwards: {}", copies::list(&names));
+    (!names.is_empty()).then(|| warning(text))
 }

@@ -191,8 +191,12 @@ fn open_by_name(model: &mut Model, wanted: &str, fits: impl Fn(&str, &str) -> bo
 fn open_leak(model: &mut Model, reference: &str) {
     let screen = || -> Result<ScreenId, OperationError> {
         let (name, number) = split_version(reference)?;
-        let secret = lookup::secret(&model.cluster, name)?;
-        Ok(ScreenId::Leak { secret: secret.id.clone(), version: exposed_version(secret, number)?.number })
+        // What is gone may still be in the audit records, which the screen reads.
+        let Ok(secret) = lookup::secret(&model.cluster, name) else {
+            return Ok(ScreenId::Leak { secret: name.to_owned(), version: number });
+        };
+        let version = if number == 0 { exposed_version(secret, 0)?.number } else { number };
+        Ok(ScreenId::Leak { secret: secret.name.clone(), version })
     };
     match screen() {
         Ok(screen) => navigation::show(model, screen),

@@ -107,7 +107,7 @@ pub fn ended(model: &mut Model, command: &StartedCommand, output: &CommandOutput
 fn show_leaks(model: &mut Model, found: &[(String, u32)]) {
     let (name, version) = &found[0];
     if let Some(secret) = model.cluster.secret_named(name) {
-        navigation::show(model, ScreenId::Leak { secret: secret.id.clone(), version: *version });
+        navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: *version });
     }
     let mut all: Vec<String> = found.iter().map(|(name, version)| format!("{name}@{version}")).collect();
     all.dedup();

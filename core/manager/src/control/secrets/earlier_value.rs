@@ -1,16 +1,21 @@
 //! Finds the value to which a rollback returns. The rollback is then an ordinary rotation to a new version.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::v1::{self, PlanAction};
 use wardroom_keys::SecretBytes;
+use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::refusal::Refusal;
+use wardroom_view::copies;
+use wardroom_view::exposure::known_values::PastAccess;
 
 use crate::context::Context;
 use crate::control::plan::Plan;
-use crate::secret_values;
 use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
+use crate::{secret_values, wire};
 
 pub(super) struct KeptValue {
     pub(super) value: SecretBytes,
@@ -59,9 +64,30 @@ fn kept(secret: &Secret, number: u32) -> Result<&Version, Failure> {
     }
 }
 
-/// Says in the plan of a rotation which value the new version gets.
-pub(super) fn name_in_plan(mut plan: Plan, number: u32) -> Plan {
+/// Says in the plan of a rotation which value the new version gets, and who knows it without having access any more.
+pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, number: u32) -> Plan {
     let creations = plan.0.steps.iter_mut().filter(|step| step.action() == PlanAction::Create);
     creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
+    let names = known_to(state, secret, number);
+    if !names.is_empty() {
+        let text =
+            format!("the value of version {number} is known to {}, whose access has ended", copies::list(&names));
+        plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
+    }
     plan
+}
+
+/// The removed operators who could read the version.
+fn known_to(state: &State, secret: &Secret, number: u32) -> Vec<String> {
+    let shown = wire::secret_without_ends(secret);
+    let Some(version) = shown.version(number) else { return Vec::new() };
+    let former: Vec<_> = state.monitoring().former_operators.iter().map(wire::former_operator).collect();
+    let history = wire::access_history(state);
+    let now_ms = state.at_ms();
+    let knows = |name: &&String| {
+        let past = PastAccess::of(name, history.as_ref(), &former, now_ms);
+        state.operator_named(name, now_ms).is_none() && past.of_version(&shown, version).is_some()
+    };
+    let names: BTreeSet<&String> = former.iter().map(|former| &former.name).collect();
+    names.into_iter().filter(knows).cloned().collect()
 }

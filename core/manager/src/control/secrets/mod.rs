@@ -141,7 +141,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         let secret = state.find_secret(secret.as_str())?;
         // Whoever goes back needs no warning that the value was used before.
         let plan = plan::rotation(state, secret, fingerprint.filter(|_| earlier.is_none()), request.erase_old, health)?;
-        Ok(earlier.into_iter().fold(plan, earlier_value::name_in_plan))
+        Ok(earlier.into_iter().fold(plan, |plan, number| earlier_value::name_in_plan(plan, state, secret, number)))
     })?;
     let Some(value) = value else {
         return Ok(v1::RotateSecretResponse { index: plan.0.index, plan: Some(plan.0), ..Default::default() });

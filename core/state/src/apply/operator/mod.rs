@@ -1,5 +1,6 @@
 //! Changes who has access. This file adds and removes operators.
 
+pub(super) mod history;
 pub(super) mod team;
 
 use super::audit::duration;

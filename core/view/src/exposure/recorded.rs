@@ -1,0 +1,136 @@
+//! Finds the secret that a report is about. What the cluster no longer lists is rebuilt from the audit records.
+
+use std::borrow::Cow;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{AuditRecord, Secret, Version, VersionState};
+
+use crate::keys;
+
+/// A secret with one of its versions, whether or not they still exist.
+pub struct Leaked<'a> {
+    pub secret: Cow<'a, Secret>,
+    pub version: Version,
+    /// When the whole secret was removed.
+    pub removed_at_ms: Option<i64>,
+}
+
+impl<'a> Leaked<'a> {
+    /// Takes the newest secret of that name that has had this version. 0 stands for the current or the last one.
+    /// `records` are oldest first. A time that is not on record is 0.
+    pub fn find(view: &'a ClusterView, name: &str, number: u32, records: &[&AuditRecord]) -> Option<Self> {
+        let mut recorded = replay(name, records, keys::is_docker_swarm(view));
+        if let Some(secret) = view.secret_named(name) {
+            let last = secret.current_version().or(secret.versions.last());
+            if let Some(version) = if number == 0 { last } else { secret.version(number) } {
+                return Some(Self { secret: Cow::Borrowed(secret), version: version.clone(), removed_at_ms: None });
+            }
+            let own = recorded.pop_if(|newest| newest.removed_at_ms.is_none());
+            if let Some(version) = unlisted(view, secret, number, own.as_ref()) {
+                let mut secret = secret.clone();
+                secret.versions.insert(secret.versions.partition_point(|it| it.number < number), version.clone());
+                return Some(Self { secret: Cow::Owned(secret), version, removed_at_ms: None });
+            }
+        }
+        recorded.into_iter().rev().find_map(|Recorded { mut secret, removed_at_ms }| {
+            let version = if number == 0 { secret.versions.last() } else { secret.version(number) }?.clone();
+            // Only the copies that are left still have the id.
+            let mut copies = view.holdings.values().chain(view.insertions.values()).chain(view.open_copies.values());
+            let left = copies.find(|it| it.secret_name == secret.name && !view.secrets.contains_key(&it.secret_id));
+            secret.id = left.map(|copy| copy.secret_id.clone()).unwrap_or_default();
+            Some(Self { secret: Cow::Owned(secret), version, removed_at_ms })
+        })
+    }
+}
+
+/// A version that the secret no longer lists. On a Docker Swarm, the rotation that has erased it knows when.
+fn unlisted(view: &ClusterView, secret: &Secret, number: u32, recorded: Option<&Recorded>) -> Option<Version> {
+    let rotation = view.rotations.of(&secret.id).find(|rotation| rotation.from == number);
+    let on_record = recorded.and_then(|recorded| recorded.secret.version(number)).cloned();
+    let mut version = on_record.or_else(|| rotation.map(|_| gone(number)))?;
+    if let Some(rotation) = rotation.filter(|rotation| rotation.erases_old && version.state_since_ms == 0) {
+        version.state_since_ms = rotation.finished_at_ms;
+    }
+    Some(version)
+}
+
+/// One of the secrets that have had a name, as far as the records tell.
+struct Recorded {
+    secret: Secret,
+    removed_at_ms: Option<i64>,
+}
+
+fn gone(number: u32) -> Version {
+    Version { number, state: VersionState::Destroyed.into(), ..Version::default() }
+}
+
+/// The secrets that have had this name, oldest first. All their versions count as destroyed.
+fn replay(name: &str, records: &[&AuditRecord], is_swarm: bool) -> Vec<Recorded> {
+    let mut all: Vec<Recorded> = Vec::new();
+    for record in records.iter().filter(|record| record.outcome == "ok") {
+        if record.action == "secret.destroy" {
+            let versions = all.last_mut().into_iter().flat_map(|newest| &mut newest.secret.versions);
+            // A Docker Swarm records Docker's name of the version.
+            for version in versions {
+                let object = if is_swarm { version.name.clone() } else { format!("{name} v{}", version.number) };
+                if record.object.eq_ignore_ascii_case(&object) {
+                    version.state_since_ms = record.at_ms;
+                }
+            }
+        }
+        let is_change = ["secret.create", "secret.rotate", "secret.remove"].contains(&record.action.as_str());
+        if !is_change || !record.object.eq_ignore_ascii_case(name) {
+            continue;
+        }
+        let mut newest =
+            all.pop_if(|it| it.removed_at_ms.is_none() && record.action != "secret.create").unwrap_or(Recorded {
+                secret: Secret { name: record.object.clone(), ..Secret::default() },
+                removed_at_ms: None,
+            });
+        newest.take(record);
+        all.push(newest);
+    }
+    all
+}
+
+impl Recorded {
+    fn take(&mut self, record: &AuditRecord) {
+        let versions = &mut self.secret.versions;
+        let new = |number, name: &str| Version {
+            name: name.to_owned(),
+            created_at_ms: record.at_ms,
+            created_by: record.actor.clone(),
+            ..gone(number)
+        };
+        match record.action.as_str() {
+            "secret.create" => versions.push(new(1, &record.object)),
+            // `v1 -> v2 (db_v2), 9 bytes, the value of v1`, or `db -> db_v2` on a Docker Swarm.
+            "secret.rotate" => {
+                let Some((from, to)) = record.detail.split_once(" -> ") else { return };
+                let to = to.split([' ', ',']).next().unwrap_or(to);
+                if versions.is_empty() && from != "none" {
+                    versions.push(Version { name: from.to_owned(), ..gone(number_in(from).unwrap_or(1)) });
+                }
+                let earlier = record.detail.split_once("the value of ").and_then(|(_, earlier)| number_in(earlier));
+                let first = earlier.and_then(|number| versions.iter().find(|it| it.number == number));
+                let same_as = first.map_or(0, Version::first_with_value);
+                versions.extend(number_in(to).map(|number| Version { same_as, ..new(number, to) }));
+            }
+            _ => {
+                if versions.is_empty() {
+                    versions.push(gone(1));
+                }
+                for version in versions.iter_mut().filter(|version| version.state_since_ms == 0) {
+                    version.state_since_ms = record.at_ms;
+                }
+                self.removed_at_ms = Some(record.at_ms);
+            }
+        }
+    }
+}
+
+/// 2 of `v2`, and of `db_v2`.
+fn number_in(version: &str) -> Option<u32> {
+    let digits = version.rsplit_once("_v").map(|(_, digits)| digits).or(version.strip_prefix('v'));
+    digits?.parse().ok()
+}
