@@ -7,6 +7,7 @@
 //! ```
 //!
 //! - `swarm` is wardroom's API on a Docker Swarm. `snapshot` reads the swarm, and `audit_log` records changes in it.
+//!   `lost_copies` records the files on its removed nodes.
 //! - `rotation` moves a swarm's services to a new version, `rotation_journal` stores its progress, and
 //!   [`active_rotations`] lists those of this process.
 //! - [`read_values`] and `stack_networks` serve single commands on a swarm.
@@ -20,6 +21,7 @@ pub mod active_rotations;
 pub mod api;
 mod audit_log;
 pub mod earlier_values;
+mod lost_copies;
 mod names;
 mod objects;
 pub mod read_values;

@@ -149,8 +149,9 @@ impl Outcome {
     fn text(&self, typed: &str) -> String {
         if self.is_swarm {
             let command = if typed.contains('@') { "wardroom secret prune" } else { "wardroom secret rm" };
+            let but = if self.written_off == 0 { "" } else { ", except those that were written off" };
             return format!(
-                "{typed}: revoked, no container has it; Docker stores the value until `{command} {}`",
+                "{typed}: revoked, no container has it{but}; Docker stores the value until `{command} {}`",
                 self.secret
             );
         }
@@ -168,6 +169,9 @@ impl Outcome {
     fn incomplete_error(&self, typed: &str) -> Report {
         let Erasure { stored, pending, lost, .. } = &self.left;
         let owing = Vec::from_iter(pending.clone()).join(", ");
+        if self.is_swarm && pending.is_empty() && !lost.is_empty() {
+            return open_copies::lost(&format!("{typed} is revoked"), typed, lost);
+        }
         if self.is_swarm {
             let text = format!("{typed} is revoked, but containers still have it: {owing}{}", self.cause);
             return Report::new(Exit::Timeout, text)

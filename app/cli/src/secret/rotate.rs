@@ -10,6 +10,7 @@ use wardroom_commands::requests::secret::{followed, rollback_version, rotate_req
 use wardroom_commands::{inspect, time};
 use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG;
+use wardroom_view::copies::{self, Erasure};
 use wardroom_view::plan_text::{self, PlanText, Rotated};
 use wardroom_view::secrets;
 
@@ -151,6 +152,13 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
                  destroys them",
                 secrets::version_names(old.kept)
             ));
+        }
+    }
+    if ended.is_ok() && rotation.erases_old && session.target.is_swarm() {
+        let left = Erasure::after_rotation(&session.view(copies::KINDS).await?, &rotation);
+        document["never_confirmed"] = json!(left.lost);
+        if !left.lost.is_empty() {
+            ended = Err(open_copies::lost(&done, &format!("{name}@{}", rotation.from), &left.lost));
         }
     }
     if session.output.is_json() {

@@ -205,7 +205,9 @@ fn erasure(view: &ClusterView, accepted: &Accepted, id: &str, what: &str, versio
     if keys::is_docker_swarm(view) {
         // Docker sends no receipts, so the files of its containers are counted.
         let concerns = |it: &&Holding| it.secret_id == id && (version == 0 || it.version == version);
+        let left = Erasure::after_revoke(view, id, version);
         return match view.holdings.values().filter(concerns).count() {
+            0 if !left.lost.is_empty() => Progress::failed(format!("{what} is revoked, but {}", may_remain(left))),
             0 => {
                 Progress::done(format!("{what} is revoked, no container has it; Docker stores it until it is removed"))
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_api::v1::AuditRecord;
 
 use super::versions::{VersionedSecret, group};
+use crate::lost_copies::LostCopy;
 use crate::names::CONFIG;
 use crate::objects::{Node, Secret, Service, Swarm, Task};
 use crate::rotation_journal::{HEARTBEAT_TIMEOUT_MS, Journal};
@@ -22,6 +23,7 @@ pub(crate) struct EngineObjects {
     pub(crate) configs: Vec<Secret>,
     /// The changes that wardroom has made, oldest first.
     pub(crate) audit_records: Vec<AuditRecord>,
+    pub(crate) lost_copies: Vec<LostCopy>,
     /// The engine's time, which may differ from the local one.
     pub(crate) now_ms: i64,
 }

@@ -17,7 +17,7 @@ use wardroom_engine::{Engine, EngineError, filters, json};
 
 use super::{EngineObjects, SwarmSnapshot, convert, held_secrets, versions};
 use crate::objects::Secret;
-use crate::{active_rotations, audit_log};
+use crate::{active_rotations, audit_log, lost_copies};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before the next request to an engine that refused one.
@@ -92,7 +92,8 @@ impl Poller {
         // Read last, so that a secret of a task that is missing here was removed, and not created in between.
         let secrets = engine.read("/secrets").await?;
         let configs = json::read::<Vec<Secret>>(&configs).into_iter();
-        let (audit_logs, configs): (Vec<_>, _) = configs.partition(|config| config.spec.name == audit_log::NAME);
+        let (audit_logs, configs): (Vec<_>, Vec<_>) = configs.partition(|config| config.spec.name == audit_log::NAME);
+        let (lost, configs): (Vec<_>, _) = configs.into_iter().partition(|it| it.spec.name == lost_copies::NAME);
         let mut docker = EngineObjects {
             // The answer has the join tokens.
             swarm: json::read_and_wipe(swarm),
@@ -102,6 +103,7 @@ impl Poller {
             secrets,
             configs,
             audit_records: audit_logs.first().map(|config| audit_log::records(&config.spec.labels)).unwrap_or_default(),
+            lost_copies: lost.first().map(|config| lost_copies::read(&config.spec.labels)).unwrap_or_default(),
             now_ms: engine.now_ms(),
         };
         versions::restore_revocations(&mut docker);
@@ -122,6 +124,7 @@ impl Poller {
                     active.contains(rotation) || active_rotations::has(rotation) || docker.is_run_elsewhere(rotation)
                 });
                 held_secrets::mark(&mut objects, &docker);
+                objects.extend(docker.lost_copies.iter().map(|copy| copy.holding().into()));
                 let keyed = objects.into_iter().filter_map(|object| {
                     let key = object.key()?;
                     Some(((key.kind, key.id), object))

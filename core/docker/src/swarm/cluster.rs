@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
-use wardroom_api::{Word, v1};
+use wardroom_api::{ClusterObject, Word, v1};
 use wardroom_engine::json::{self, NS};
 use wardroom_engine::settings::field;
 use wardroom_engine::{Editable, Engine, EngineError, UNLOCK_KEY};
@@ -11,6 +11,8 @@ use wardroom_keys::SecretBytes;
 
 use super::plan::plan_node_removal;
 use super::{CallResult, Swarm, relabel, unsupported_by_docker};
+use crate::lost_copies::{self, LostCopy};
+use crate::names::CONFIG;
 use crate::objects::{Node, SwarmSpec};
 use crate::snapshot::convert::NEW_ROOT;
 
@@ -108,7 +110,18 @@ impl Swarm {
         let node = snapshot.node(&request.reference)?;
         let id = node.id.clone();
         if !request.plan_only {
-            self.engine.delete(&format!("/nodes/{id}?force={}", request.force)).await?;
+            let files = snapshot.of_kind(v1::Kind::Holding).cloned().filter_map(v1::Holding::of);
+            let files = files.filter(|file| file.node_id == id && !file.secret_name.starts_with(CONFIG));
+            let lost: Vec<LostCopy> = files.map(|file| LostCopy::of(file, &node.description.hostname)).collect();
+            // First, because Docker forgets the tasks with their node.
+            lost_copies::add(&self.engine, &lost).await?;
+            if let Err(error) = self.engine.delete(&format!("/nodes/{id}?force={}", request.force)).await {
+                // Without an answer, the node may be removed.
+                if error.status().is_some() {
+                    lost_copies::remove(&self.engine, &lost).await?;
+                }
+                return Err(error.into());
+            }
             self.audit("node.rm", &node.description.hostname, "").await;
         }
         let plan = request.plan_only.then(|| plan_node_removal(&snapshot, &id, true));

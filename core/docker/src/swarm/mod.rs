@@ -9,6 +9,7 @@ mod plan;
 mod prune;
 pub(crate) mod secrets;
 pub(crate) mod services;
+mod write_off;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -264,6 +265,7 @@ impl Control for Swarm {
         keep_unlock_key: KeepUnlockKeyRequest -> KeepUnlockKeyResponse;
         update_cluster: UpdateClusterRequest -> UpdateClusterResponse;
         rotate_root: RotateRootRequest -> RotateRootResponse;
+        write_off_copies: WriteOffCopiesRequest -> WriteOffCopiesResponse;
         list: ListRequest -> ListResponse;
         status: StatusRequest -> StatusResponse;
     );
@@ -317,8 +319,7 @@ impl Control for Swarm {
         enter_task: EnterTaskRequest -> EnterTaskResponse, "record of access to containers";
         scan: ScanRequest -> ScanResponse, "values to search for";
         check_deployment: CheckDeploymentRequest -> CheckDeploymentResponse, "way to check a deployment";
-        write_off_copies: WriteOffCopiesRequest -> WriteOffCopiesResponse, "record of lost copies";
-        confirm_erasure: ConfirmErasureRequest -> ConfirmErasureResponse, "record of lost copies";
+        confirm_erasure: ConfirmErasureRequest -> ConfirmErasureResponse, "record of rendered files";
         step_down: StepDownRequest -> StepDownResponse, "command to hand over leadership";
         add_operator: AddOperatorRequest -> AddOperatorResponse, "operators";
         remove_operator: RemoveOperatorRequest -> RemoveOperatorResponse, "operators";

@@ -54,6 +54,10 @@ impl Erasure {
                 left.add_copies(view, &copies, number, rotation.from);
             }
         }
+        // A Docker Swarm no longer lists a version that it has erased.
+        if rotation.from > 0 && secret.version(rotation.from).is_none() {
+            left.add_version(view, &secret.id, rotation.from, rotation.from);
+        }
         left
     }
 
