@@ -84,3 +84,21 @@ fn the_values_of_a_backup_are_exported_without_its_cluster() {
     assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
     export(&["-y"], "").refused(7, &["exists already"]);
 }
+
+#[test]
+fn a_revoke_and_the_leak_report_name_the_backups_that_contain_the_value() {
+    let scratch = scratch();
+    let manager = &cluster(scratch.path(), 1)[0];
+    let folder = scratch.path().display();
+    let by_hand = |name: &str| line(manager, &format!("backup create -r {RECIPIENT} {folder}/{name}"));
+    by_hand("before");
+    line(manager, "secret create --generate 32 db");
+    by_hand("during");
+    line(manager, &format!("backup schedule -r {RECIPIENT} --folder {folder}"));
+    let revoked = manager.ask(&["secret", "revoke", "-y", "db"]).unwrap();
+    by_hand("after");
+    let backups = manager.ask(&["secret", "exposure", "db@1"]).unwrap()["backups"].take();
+    assert_eq!(backups, revoked["backups"]);
+    assert_eq!(backups.as_array().unwrap().len(), 2, "{backups}");
+    assert!(backups[0]["place"].as_str().unwrap().contains("/during on ") && backups[1]["scheduled"] == true);
+}

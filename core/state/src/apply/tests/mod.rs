@@ -1,5 +1,6 @@
 //! Tests what each command changes, and when it is refused.
 
+mod access_history;
 mod admit;
 mod autolock;
 mod bootstrap;
