@@ -1,8 +1,9 @@
 //! Counts the tasks of a rotation that have proved the new version, and says how a failed rotation ended.
 
-use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress};
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Node, Rotation, RotationPhase, RotationProgress};
 
-use crate::format;
+use crate::{format, keys, members};
 
 pub fn is_running(rotation: &Rotation) -> bool {
     matches!(rotation.phase(), RotationPhase::Rolling | RotationPhase::Verifying | RotationPhase::RollingBack)
@@ -19,6 +20,15 @@ pub fn blocking_service(rotation: &Rotation) -> Option<&str> {
     }
     let mut words = rotation.message.split([' ', ',']).skip_while(|word| *word != "service");
     words.nth(1)
+}
+
+/// A node that is down and still has the version that the rotation is taking back.
+pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&'a Node> {
+    if rotation.phase() != RotationPhase::RollingBack || keys::is_docker_swarm(view) {
+        return None;
+    }
+    let owed = view.holdings_of_secret(&rotation.secret_id).filter(|it| it.owed && it.version == rotation.to);
+    owed.filter_map(|holding| view.nodes.get(&holding.node_id)).find(|node| members::is_down(node))
 }
 
 /// The numbers of tasks, of those that have the confirmed new version, and of those that have also stayed healthy with

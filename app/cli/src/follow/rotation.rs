@@ -43,7 +43,7 @@ pub async fn wait(
     let client = session.client.clone();
     let is_swarm = session.target.is_swarm();
     let output = &mut session.output;
-    let mut seen = None;
+    let seen;
     let following = wait::until_stalled(
         &client,
         WATCHED,
@@ -66,10 +66,15 @@ pub async fn wait(
             outcome
         }
         Ok(Err(view)) => {
-            if let Some(rotation) = view.rotations.get(rotation_id) {
-                seen = Some(followed(&view, rotation));
+            let rotation = view.rotations.get(rotation_id);
+            seen = rotation.map(|rotation| followed(&view, rotation));
+            match rotation.and_then(|rotation| rotations::blocking_node(&view, rotation)) {
+                Some(node) => {
+                    let text = format!("the rollback waits for {}, which is down, to erase its files", node.hostname);
+                    Err(Report::new(Exit::Timeout, text).hint("it ends once that node is back, or is removed"))
+                }
+                None => Err(incomplete_error(seen.as_ref(), is_swarm)),
             }
-            Err(incomplete_error(seen.as_ref(), is_swarm))
         }
     };
     (seen, outcome)

@@ -130,7 +130,9 @@ impl<'a> ChangeOrder<'a> {
         self.state.files_with(self.service, |grant| {
             let mut files = task.files.iter();
             let has = files.find(|file| file.target == grant.target && file.secret == grant.secret);
-            let keeps = self.held_version(grant).and(has);
+            // If the current version is revoked during its rotation, the other tasks keep theirs.
+            let has_no_current = grant.pinned.is_none() && self.state.version_wanted(grant).is_none();
+            let keeps = has.filter(|_| has_no_current || self.held_version(grant).is_some());
             let kept = keeps.and_then(|file| self.state.version_with_value(&grant.secret, file.version));
             // A failed version is replaced even if the rotation waits.
             let kept = kept.filter(|version| version.state != VersionState::Failed);
@@ -180,36 +182,43 @@ impl<'a> ChangeOrder<'a> {
         self.is_outdated(task) || self.files_to_change_now(task) != self.in_place(task)
     }
 
-    /// The task's files after all changes that need no restart. A task without a node gets all new files. A task of an
-    /// earlier generation keeps its own files, in their newest versions.
+    /// Whether a file that differs from the wanted ones can change only with the task.
+    pub(crate) fn restarts_for_files(&self, task: &Task) -> bool {
+        let wanted = self.files_for(task);
+        let needs_restart = |new: &SecretFile| {
+            let is_missing = restarts(new) && !task.files.contains(new);
+            is_missing || self.until_template_restarts(task, new.clone()).is_none_or(|file| file != *new)
+        };
+        wanted.iter().any(needs_restart) || task.files.iter().any(|file| restarts(file) && !wanted.contains(file))
+    }
+
+    /// The task's files after all changes that need no restart. A task without a node gets all new files. A task that
+    /// is going to be replaced keeps its own files, in their newest versions, because its successor's may not suit it.
     pub(crate) fn in_place(&self, task: &Task) -> Vec<SecretFile> {
         let wanted = self.files_for(task).into_iter().filter_map(|file| self.until_template_restarts(task, file));
         let wanted: Vec<SecretFile> = wanted.collect();
-        if self.has_older_generation(task) {
-            let newest = |file: &SecretFile| {
-                let mut same = wanted.iter().filter(|new| new.target == file.target);
-                let new = same.find(|new| new.secret == file.secret && !restarts(new) && !restarts(file));
-                new.unwrap_or(file).clone()
-            };
-            return task.files.iter().map(newest).collect();
-        }
-        if task.node.is_none() {
+        let is_older = self.has_older_generation(task);
+        if !is_older && (task.node.is_none() || !self.restarts_for_files(task)) {
             return wanted;
         }
-        // A file that only the next task gets does not take the present one away.
-        let waits_for_successor = |file: &SecretFile| {
-            let mut missing = wanted.iter().filter(|new| restarts(new) && !task.files.contains(new));
-            missing.any(|new| new.target == file.target || new.secret == file.secret)
-        };
-        let kept = task.files.iter().filter(|file| restarts(file) || waits_for_successor(file));
-        let mut files: BTreeMap<&str, &SecretFile> = kept.map(|file| (file.target.as_str(), file)).collect();
-        for file in &wanted {
-            let before = find(&task.files, &file.target);
-            if !restarts(file) && before.is_none_or(|before| !restarts(before)) {
-                files.insert(&file.target, file);
+        let mut files = BTreeMap::new();
+        if !is_older && self.service.spec.one_off {
+            // It has no successor that could get the new files.
+            files.extend(wanted.iter().filter(|new| !restarts(new)).map(|new| (&new.target, new.clone())));
+        }
+        for file in &task.files {
+            let mut grants = self.service.spec.grants.iter();
+            let is_granted = grants.any(|grant| grant.target == file.target || grant.secret == file.secret);
+            match find(&wanted, &file.target) {
+                Some(new) if new.secret == file.secret && !restarts(new) && !restarts(file) => {
+                    let newest = SecretFile { uid: file.uid, gid: file.gid, mode: file.mode, ..new.clone() };
+                    files.insert(&file.target, newest);
+                }
+                _ if is_older || is_granted || restarts(file) => drop(files.insert(&file.target, file.clone())),
+                _ => {}
             }
         }
-        files.into_values().cloned().collect()
+        files.into_values().collect()
     }
 
     /// What the task has in place of `wanted` for now. A value that a template with `on-change=restart` inserts changes

@@ -5,7 +5,7 @@
 //! nothing is proposed twice.
 
 mod agenda;
-mod change_order;
+pub(crate) mod change_order;
 #[cfg(test)]
 pub(crate) mod cluster_fixture;
 mod decision;

@@ -5,10 +5,10 @@
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::holding::{HoldingKey, HoldingState};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::rotation::{Rotation, RotationPhase, RotationProgress};
-use wardroom_state::model::service::UpdateState;
+use wardroom_state::model::service::{Grant, UpdateState};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::change_order::ChangeOrder;
@@ -109,9 +109,21 @@ fn roll_forward(
 fn why_waiting(rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> String {
     let mut reasons = turns.iter().filter_map(|change_order| {
         let why = change_order.why_waiting(rotation).map(str::to_owned);
-        why.or_else(|| waits_for_readers(change_order, rotation))
+        why.or_else(|| waits_for_readers(change_order, rotation)).or_else(|| waits_for_restart(change_order, rotation))
     });
     reasons.next().unwrap_or_default()
+}
+
+/// Explains a task that gets the new version only when it is replaced, which a paused update prevents.
+fn waits_for_restart(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
+    let service = change_order.service;
+    let is_left_out = |task: &Task| {
+        let files = change_order.in_place(task);
+        let gets = |target| files.iter().any(|file| file.target == target && file.version == rotation.to);
+        !service.followed_by(task, rotation).all(gets)
+    };
+    let waits = service.is_paused() && !rotation.paused && change_order.live().any(is_left_out);
+    waits.then(|| format!("waits for the update of service {}, which is paused", service.spec.name))
 }
 
 /// Explains what happens to tasks that have the new version and do not use it yet.
@@ -148,7 +160,7 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
     // Tasks have to prove the version that the rotation started from.
     let back = Rotation { to: from, ..rotation.clone() };
     let is_withdrawn = turns.iter().all(|change_order| is_moved(change_order, rotation, from))
-        && !held.any(|(_, holding)| holding.is_live());
+        && !held.any(|(key, holding)| holding.is_live() && (holding.owed || !stays_with_task(state, key)));
     if !is_withdrawn {
         return (RotationPhase::RollingBack, rotation.message.clone());
     }
@@ -161,6 +173,13 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
         Some(failure) => (RotationPhase::Failed, format!("{}; v{from} fails too: {failure}", rotation.message)),
         None => (RotationPhase::RollingBack, rotation.message.clone()),
     }
+}
+
+/// Whether a rollback leaves the file as it is: its grant is pinned to that version, or its task runs once.
+fn stays_with_task(state: &State, key: &HoldingKey) -> bool {
+    let service = state.tasks().get(&key.task).and_then(|task| state.services().get(&task.service));
+    let pins = |grant: &Grant| grant.secret == key.secret && grant.pinned == Some(key.version);
+    service.is_some_and(|service| service.spec.one_off || service.spec.grants.iter().any(pins))
 }
 
 /// Why the task's worker could not write the rotation's version, or could not tell the program about it.

@@ -23,14 +23,18 @@ pub(super) fn about_old_cluster(view: &ClusterView, findings: &mut Findings) {
 
 pub(super) fn about_paused(view: &ClusterView, findings: &mut Findings) {
     for rotation in view.rotations.values().filter(|rotation| !rotation.paused) {
-        let Some(service) = rotations::blocking_service(rotation) else { continue };
+        let (why, command) = if let Some(service) = rotations::blocking_service(rotation) {
+            (rotation.message.clone(), format!("wardroom service ps --no-trunc {service}"))
+        } else if let Some(node) = rotations::blocking_node(view, rotation) {
+            let why = format!("its rollback waits for {}, which is down, to erase v{}", node.hostname, rotation.to);
+            (why, "wardroom node ls".to_owned())
+        } else {
+            continue;
+        };
         let name = &rotation.secret_name;
         let about = About::Rotation { secret_id: rotation.secret_id.clone() };
         let what = format!("the rotation of {name} cannot go on");
-        findings
-            .add(Severity::Warning, Check::RotationPaused.about(name), what, about)
-            .why(rotation.message.as_str())
-            .command(format!("wardroom service ps --no-trunc {service}"));
+        findings.add(Severity::Warning, Check::RotationPaused.about(name), what, about).why(why).command(command);
     }
     let paused = view.rotations.values().filter(|rotation| rotations::is_paused(rotation));
     for rotation in paused {

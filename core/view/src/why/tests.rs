@@ -261,3 +261,12 @@ fn failed_steps_come_before_waiting_ones() {
     let (chain, link) = why.first_problem().unwrap();
     assert_eq!((chain.unwrap().task.as_str(), link.step), ("web.1", Step::Digest));
 }
+
+#[test]
+fn a_task_that_was_replaced_after_its_node_was_down_is_left_out() {
+    let mut view = whole();
+    let running = view.tasks.get("t").unwrap().clone();
+    let lost = v1::Task { id: "old".into(), state: TaskState::Orphaned.into(), created_at_ms: -1, ..running };
+    view.tasks.insert("old".into(), lost);
+    assert!(why(&view, "w", "s", None).is_whole());
+}

@@ -4,7 +4,7 @@ use wardroom_state::command::Command;
 use wardroom_state::model::holding::HoldingState;
 use wardroom_state::model::ids::{RotationId, SecretId, TaskId};
 use wardroom_state::model::rotation::{Rotation, RotationPhase, RotationSteer};
-use wardroom_state::model::service::{Mode, OnChange, RestartCondition, RollOrder, ServiceSpec};
+use wardroom_state::model::service::{Grant, Mode, OnChange, RestartCondition, RollOrder, ServiceSpec};
 use wardroom_state::model::task::TaskState;
 
 use crate::reconcile::cluster_fixture::{Programs, TestCluster, health_check};
@@ -215,4 +215,43 @@ fn a_rejected_task_does_not_fail_the_rotation() {
     assert_eq!(cluster.phase(&id), RotationPhase::Rolling);
     cluster.settle_in_time();
     assert_eq!(cluster.phase(&id), RotationPhase::Done, "the task runs at the next attempt");
+}
+
+#[test]
+fn a_rollback_ends_if_the_previous_version_cannot_be_delivered_either() {
+    let mut cluster = TestCluster::with_web(Programs::Unseen, 1, &[("db", OnChange::Signal("SIGHUP".into()))], |_| {});
+    let task = cluster.live_ids().remove(0);
+    let id = cluster.rotate("db");
+    for (failed, erased) in [(2, 1), (1, 2)] {
+        cluster.rounds();
+        cluster.receipt(&task, "db", erased, HoldingState::Erased);
+        cluster.receipt(&task, "db", failed, HoldingState::Failed);
+    }
+    cluster.rounds();
+    assert_eq!(cluster.phase(&id), RotationPhase::Failed);
+    assert!(cluster.state.rotations()[&id].message.contains("v1 fails too"));
+}
+
+#[test]
+fn a_rollback_does_not_wait_for_a_service_that_pins_the_new_version() {
+    let mut cluster = TestCluster::with_web(Programs::Unseen, 2, &[("db", OnChange::Restart)], |_| {});
+    let rotation = cluster.rotate("db");
+    let pinned = Grant { pinned: Some(2), ..TestCluster::grant("db", OnChange::Swap) };
+    cluster.service("canary", Mode::Replicated(1), vec![pinned]);
+    cluster.settle();
+    cluster.apply(Command::SteerRotation { rotation: rotation.clone(), steer: RotationSteer::Cancel });
+    cluster.settle_in_time();
+    assert_eq!(cluster.phase(&rotation), RotationPhase::RolledBack);
+}
+
+#[test]
+fn a_task_keeps_its_version_when_the_next_one_is_revoked() {
+    for on_change in [OnChange::Restart, OnChange::Signal("SIGHUP".into())] {
+        let mut cluster = TestCluster::with_web(Programs::Unseen, 2, &[("db", on_change)], |_| {});
+        cluster.rotate("db");
+        cluster.settle();
+        cluster.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: Some(2), expected: None });
+        cluster.settle_in_time();
+        assert_eq!(cluster.versions("db"), [1]);
+    }
 }

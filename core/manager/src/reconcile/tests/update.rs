@@ -397,3 +397,16 @@ fn a_task_keeps_its_file_until_a_grant_that_restarts_replaces_it() {
         assert_eq!((status(&cluster).0, cluster.versions(target)), (UpdateState::Completed, vec![1, 1, 1]));
     }
 }
+
+#[test]
+fn an_outdated_task_keeps_the_owner_of_its_files() {
+    let mut cluster = web(2, |spec| spec.update.delay_ms = 5_000);
+    cluster.update("web", |spec| {
+        spec.run.user = "1000".into();
+        spec.grants[0].uid = 1000;
+    });
+    cluster.settle();
+    let mut owners: Vec<u32> = cluster.live().iter().map(|task| task.files[0].uid).collect();
+    owners.sort_unstable();
+    assert_eq!(owners, [0, 1000]);
+}
