@@ -45,3 +45,16 @@ fn an_import_warns_of_a_revoked_value() {
     let said = import(b"A=first").err;
     assert!(said.contains("version 1 again, which was revoked"), "{said}");
 }
+
+#[test]
+fn a_certificate_can_be_renewed_while_a_program_uses_an_earlier_one() {
+    let demo = Demo::reused(&binary());
+    demo.line("source add ca certificate").ok();
+    demo.line("secret create tls --max-age 30d --from ca:web.example.org").ok();
+    let create =
+        ["service", "create", "--name", "web", "--update-monitor", "1s", "--secret", "source=tls,on-change=swap"];
+    demo.run(&[&create[..], &["--", "sh", "-c", "wc -c $WARDROOM_SECRETS_DIR/tls; exec sleep 1000"]].concat()).ok();
+    for flag in ["--yes", "--plan", "--yes"] {
+        demo.run(&["secret", "rotate", "tls", flag]).ok();
+    }
+}

@@ -13,10 +13,10 @@ use wardroom_commands::secret_value::Addition;
 use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG;
 
-use crate::batch;
 use crate::go_template::standard_output;
 use crate::input::secret_value;
 use crate::session::Session;
+use crate::{batch, plan};
 
 /// The first word of the detail of each secret that is copied.
 const COPIED: &str = "copied";
@@ -54,7 +54,11 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
     }
     let mut grants = grants(&source, session).await?;
     let mut failed = Vec::new();
-    if !import.plan {
+    if import.plan {
+        let new = found.iter().filter(|one| one.detail.starts_with(COPIED));
+        let new = new.map(|one| plan::new_secret(&one.secret.name)).collect();
+        failed.extend(plan::check_new_secrets(new, session).await.err());
+    } else {
         for one in found.iter_mut().filter(|one| one.value.is_some()) {
             let made = create(one, session).await;
             if made.is_err() {

@@ -114,7 +114,12 @@ async fn rotate(
 ) -> Result<(), Report> {
     plan::check_confirmable(confirmation)?;
     if !plan::confirm_list(confirmation, &table(name, known), name, "confirm", session)? {
-        return Ok(());
+        return batch::each(automatic, session, async |session, secret| {
+            // The managers check a source without a value in the request.
+            let request = v1::RotateSecretRequest { reference: secret.to_owned(), ..Default::default() };
+            plan::check_runnable(&plan::request_plan(&request, (v1::Kind::Secret, secret), session).await?)
+        })
+        .await;
     }
     batch::change(automatic, session, async |session, secret| {
         let at = known.binary_search_by(|known| natural_order(&known.secret.name, secret));

@@ -60,7 +60,9 @@ pub async fn compare(
         None => {
             plan::check_runnable(plan).map_err(|report| report.after(&subject))?;
             if let Some(version) = restored(secret, plan) {
-                let text = format!("the file has the value of version {version} again, which becomes current");
+                let is_gone = secret.version(version).is_some_and(|it| !it.has_value());
+                let gone = if is_gone { "; it was revoked or destroyed, so rotate it if it has leaked" } else { "" };
+                let text = format!("the file has the value of version {version} again, which becomes current{gone}");
                 session.output.note(&format!("note: {subject}: {text}"));
             }
             return Ok(Comparison::Changed(Box::new(answer)));

@@ -126,14 +126,19 @@ pub(crate) async fn next(
     place.check(context, operation).await
 }
 
-/// Refuses what [`next`] would for a secret whose source creates its values, without asking the source.
-pub(crate) fn check_next(context: &Context, id: &SecretId) -> Result<(), Failure> {
-    let made = context.replica.read(|state| {
+/// Refuses what [`next`] would for a secret that follows a source, but changes nothing there.
+pub(crate) async fn check_next(context: &Context, id: &SecretId) -> Result<(), Failure> {
+    let followed = context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
-        Some((logins(secret)?.to_owned(), secret.max_age_ms))
+        let Schedule::Follow { from, .. } = secret.schedule.as_deref()? else { return None };
+        Some((from.clone(), secret.max_age_ms))
     });
-    let Some((from, max_age_ms)) = made else { return Ok(()) };
-    check_may_make(context, &SourcePath::of(context, &from)?, &from, Some(id), max_age_ms)
+    let Some((from, max_age_ms)) = followed else { return Ok(()) };
+    let place = SourcePath::of(context, &from)?;
+    if context.hooks.makes(&place.definition) {
+        return check_may_make(context, &place, &from, Some(id), max_age_ms);
+    }
+    place.check(context, SourceOperation::Read).await.map(drop)
 }
 
 fn check_may_make(

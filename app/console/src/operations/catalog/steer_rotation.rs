@@ -52,6 +52,8 @@ pub fn steer(line: &Rotation, view: &ClusterView) -> Result<Operation, Operation
         let text = format!("the rotation of {name} is over: {}", rotation.phase().word());
         blocked(text)
     });
+    let returns = (rotation.phase() == v1::RotationPhase::RollingBack)
+        .then(|| blocked(format!("the rotation of {name} is being rolled back already")));
     let (title, verb) = match action {
         RotationAction::Pause => ("Pause", "pause it"),
         RotationAction::Resume => ("Resume", "resume it"),
@@ -60,5 +62,5 @@ pub fn steer(line: &Rotation, view: &ClusterView) -> Result<Operation, Operation
     let call = Call::SteerRotation(SteerRotationRequest { reference: rotation.id.clone(), action: action.into() });
     let tracked = TrackedChange::Rotation(rotation.secret_id.clone());
     let operation = Operation::new(format!("{title} the rotation of {name} to v{to}"), verb, call, tracked);
-    Ok(operation.planned(plan(view, steps, over)))
+    Ok(operation.planned(plan(view, steps, over.or(returns))))
 }

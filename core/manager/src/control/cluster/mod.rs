@@ -93,10 +93,6 @@ pub(super) async fn rotate_root(call: Call, request: v1::RotateRootRequest) -> C
     request.certificate_life_ms.map_or(Ok(()), validate::certificate_life)?;
     let now_ms = call.clock.now_ms();
     let plan = call.plan(&request.plan_basis, |state, health| plan::root_rotation(state, now_ms, health))?;
-    if request.plan_only {
-        return Ok(v1::RotateRootResponse { index: plan.0.index, plan: Some(plan.0), ..Default::default() });
-    }
-    plan.check_runnable()?;
     let changed = request.certificate_life_ms.filter(|life_ms| {
         let cluster = cluster(&call);
         cluster.is_ok_and(|cluster| cluster.certificate_life_ms != *life_ms)
@@ -107,7 +103,10 @@ pub(super) async fn rotate_root(call: Call, request: v1::RotateRootRequest) -> C
     // The rotation comes first, because it is bound to the cluster's version, which every other command changes.
     let (root, rotation) = next_root(&call)?;
     let commands = std::iter::once(rotation).chain(life).collect();
-    let index = call.propose_all(commands).await?;
+    let index = call.carry_out(&plan, request.plan_only, commands).await?;
+    if request.plan_only {
+        return Ok(v1::RotateRootResponse { index, plan: Some(plan.0), ..Default::default() });
+    }
     Ok(v1::RotateRootResponse {
         plan: Some(plan.0),
         fingerprint: root.fingerprint().to_owned(),

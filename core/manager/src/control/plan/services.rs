@@ -2,18 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{Insertion, v1};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::service::{
-    Executor, Grant, HealthCheck, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec,
+    Executor, Grant, HealthCheck, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec, UpdateState,
+    UpdateStatus,
 };
 use wardroom_state::model::task::Task;
 
 use crate::control::plan::{Health, Plan, counted, hostnames, nodes_of, parts_of_service, step, tasks};
 use crate::placement::satisfies;
+use crate::reconcile::change_order::ChangeOrder;
 use crate::stale_values::{VersionInUse, will_use};
 use crate::wire::error::Failure;
 
@@ -39,17 +41,25 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
         let detail = format!("is added as {} to {count}", grant.target);
         plan.step(PlanAction::Create, format!("secret {}", name(grant)), detail);
     }
-    let mut changed = removed.iter().chain(&added);
-    if service.spec.run != spec.run || changed.any(|grant| grant.on_change == OnChange::Restart) {
-        let detail = format!("{count} replaced, {}", replacing(&spec.update));
+    let replaced = replaced(state, service, spec);
+    if service.spec.run != spec.run || replaced > 0 {
+        let detail = format!("{} replaced, {}", counted(replaced, "task"), replacing(&spec.update));
         plan.step(PlanAction::Restart, format!("service {}", spec.name), detail);
     } else {
         let has_new_value = |new: &&&Grant| {
             let mut before = removed.iter().filter(|old| old.target == new.target);
             before.any(|old| (&old.secret, old.pinned) != (&new.secret, new.pinned))
         };
-        let auto = added.iter().filter(|grant| grant.on_change == OnChange::Auto);
-        let targets: Vec<&str> = auto.filter(has_new_value).map(|grant| grant.target.as_str()).collect();
+        let mut targets = Vec::new();
+        for grant in added.iter().filter(has_new_value) {
+            if grant.on_change == OnChange::Auto {
+                targets.push(grant.target.clone());
+            }
+            for template in state.templates_with(service, grant).iter().filter(|it| it.on_change == OnChange::Auto) {
+                targets.push(Insertion { template: &template.target, input: &grant.target }.target());
+            }
+        }
+        let targets: Vec<&str> = targets.iter().map(String::as_str).collect();
         plan.0.steps.extend(reader_steps(state, service, spec, &targets));
     }
     if service.spec.run == spec.run && service.spec.constraints != spec.constraints {
@@ -80,6 +90,20 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
     let secrets = secrets.map(|secret| secret.map_or(0, |secret| secret.version_index).to_string());
     // The requested spec is part of the basis, so that the same request on the same state gives the same one.
     Ok(plan.on_basis(&format!("update {spec:?}"), parts_of_service(state, service).into_iter().chain(secrets)))
+}
+
+/// How many tasks the leader replaces with that spec, whatever their programs read. That includes those that a paused
+/// update has left.
+fn replaced(state: &State, service: &Service, spec: &ServiceSpec) -> usize {
+    let status =
+        UpdateStatus { state: UpdateState::Updating, started_at_ms: 0, completed_at_ms: 0, message: String::new() };
+    let updated = Service { spec: spec.clone(), update_status: Some(status), ..service.clone() };
+    let change_order = ChangeOrder::of(state, &updated, state.at_ms());
+    let is_replaced =
+        |task: &&Task| service.run_of(task.generation) != Some(&spec.run) || change_order.restarts_for_files(task);
+    // An update that runs already does not belong to the plan of a change that only scales or labels.
+    let rolls = service.spec.run != spec.run || service.spec.grants != spec.grants || service.is_paused();
+    if rolls { tasks(state, service).into_iter().filter(is_replaced).count() } else { 0 }
 }
 
 /// Plans a change of grants: joins the plans of all services under one basis.

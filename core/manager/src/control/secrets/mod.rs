@@ -121,7 +121,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     check_may_change(&call, &request.reference)?;
     let value = match (given, earlier) {
         (None, _) if request.plan_only => {
-            sources::check_next(&call, &secret)?;
+            sources::check_next(&call, &secret).await?;
             None
         }
         (_, Some(number)) => {
