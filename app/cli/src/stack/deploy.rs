@@ -144,10 +144,10 @@ impl Deployment<'_> {
     }
 
     /// The manager's plan for an update. There is none if the service reads a secret that the deployment still has to
-    /// create.
+    /// create, or to give a value again.
     async fn planned(&self, index: usize, id: &str, expected: u64, session: &Session) -> Result<String, Report> {
         let spec = &self.stack.services[index].value;
-        let is_known = |grant: &v1::Grant| self.secrets.iter().any(|secret| secret.name == grant.secret_name);
+        let is_known = |grant: &v1::Grant| self.secrets.iter().any(|it| it.name == grant.secret_name && it.current > 0);
         if !spec.grants.iter().all(is_known) {
             return Ok("with new secrets".to_owned());
         }
