@@ -120,8 +120,8 @@ impl<'a> Reach<'a> {
     }
 }
 
-/// The only way by which an operator can get the secret with that name. `token` has the patterns of a runner. The caller
-/// finds out whether there is a share, so [`Way::Shared`] has no services yet.
+/// The only way by which an operator can get the secret with that name. `token` has the patterns of a runner. The
+/// caller finds out whether there is a share, so [`Way::Shared`] has no services yet.
 fn way<'a>(role: OperatorRole, team: Option<&'a Team>, token: &[String], secret: &str) -> Option<Way<'a>> {
     let is_owned = team.is_none_or(|team| owns(&team.patterns, secret));
     match (role, team) {
