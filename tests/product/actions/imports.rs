@@ -1,0 +1,47 @@
+//! Takes values from files: stacks and `.env` files.
+
+use super::{Action, ON_CHANGE, any_team, next_text};
+use crate::random_choices::Dice;
+use crate::scenario::{Sketch, SketchedSecret};
+use crate::step::{Offer, Step};
+
+pub(super) const ACTIONS: &[(usize, Action)] = &[(5, deploy), (1, remove_stack), (3, import)];
+
+/// A new value, or one that the file had before.
+fn value_in_file(dice: &Dice, sketch: &mut Sketch, name: &str) -> String {
+    let new = sketch.new_value();
+    let values = &mut sketch.objects.secrets.entry(name.to_owned()).or_default().values;
+    if !values.is_empty() && dice.one_in(2) {
+        return dice.pick(values).clone();
+    }
+    values.push(new.clone());
+    new
+}
+
+fn deploy(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let value = value_in_file(dice, sketch, "x_db");
+    let mut step = Step::wardroom("stack deploy -c stack.yml --detach=false x").about("x_web").planned();
+    let mut file = format!("stack_file {} {value}", dice.pick(ON_CHANGE));
+    if dice.one_in(2) {
+        let template = next_text(sketch, "x_url", Some("db"));
+        file = format!("{file} '{template}'");
+        step = step.offering("x_url", Offer::Text(template));
+    }
+    sketch.objects.services.insert("x_web".to_owned(), vec!["x_db".to_owned()]);
+    Some(step.after(&file).offering("x_db", Offer::Text(value)))
+}
+
+fn remove_stack(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    sketch.objects.services.remove("x_web")?;
+    sketch.objects.secrets.remove("x_db");
+    // It is several changes, and one may be refused when others are made.
+    Some(Step::shell("w stack rm x").about("x_web").about("x_db").about("x_url"))
+}
+
+fn import(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let known = sketch.secret(dice, |name, _: &SketchedSecret| name.contains(".KEY"));
+    let name = known.unwrap_or_else(|| format!("{}.KEY", any_team(dice)));
+    let value = value_in_file(dice, sketch, &name);
+    let step = Step::wardroom(format!("env import {} app.env", &name[..1])).confirmed();
+    Some(step.after(&format!("echo KEY={value} >app.env")).offering(&name, Offer::Text(value)))
+}

@@ -1,0 +1,55 @@
+//! A running program never loses a file that it is granted before and after a step, not even for a moment.
+
+use std::path::PathBuf;
+
+use super::{Check, Turn, Verdict};
+use crate::machines::is_running;
+use crate::world::World;
+
+#[derive(Default)]
+pub(super) struct KeptFiles {
+    watched: Vec<Watched>,
+}
+
+struct Watched {
+    pid: u32,
+    task: String,
+    target: String,
+    path: PathBuf,
+    was_missing: bool,
+}
+
+impl Check for KeptFiles {
+    fn begin(&mut self, before: &World) {
+        self.watched.clear();
+        for program in before.machines.programs() {
+            let Some(directory) = before.machines.tasks.get(&program.task) else { continue };
+            for target in directory.targets() {
+                let (pid, task, path) = (program.pid, program.task.clone(), directory.path.join(&target));
+                self.watched.push(Watched { pid, task, target, path, was_missing: false });
+            }
+        }
+    }
+
+    fn watch(&mut self) {
+        // In this order, because the files of a program that has ended are gone with good reason.
+        for file in self.watched.iter_mut().filter(|file| !file.path.exists() && is_running(file.pid)) {
+            file.was_missing = true;
+        }
+    }
+
+    fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
+        let (before, now) = (turn.before, turn.now);
+        if !before.is_calm() || !now.machines.faults.is_empty() || turn.has_node_changed() || turn.step.is_restore {
+            return Ok(());
+        }
+        for file in self.watched.iter().filter(|file| file.was_missing) {
+            let Some(task) = before.intent.view.tasks.get(&file.task) else { continue };
+            let spec = now.intent.view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
+            if spec.is_some_and(|spec| !spec.one_off && now.intent.files(spec).contains_key(&file.target)) {
+                return Err(format!("the program of {} ran without its file {}", task.name, file.target));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,35 @@
+//! No value is in the output of a command, in a log, in a state directory or in a backup.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::{Check, Turn, Verdict};
+use crate::machines::{CI, NODES, files_below};
+use crate::scenario::MARKER;
+use crate::step::Disturbs;
+
+pub(super) struct Leaks;
+
+impl Check for Leaks {
+    fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
+        match turn.plan.into_iter().chain([turn.output]).find(|output| output.text.contains(MARKER)) {
+            Some(output) => Err(format!("a value is in this output:\n{}", output.text)),
+            None => Ok(()),
+        }
+    }
+
+    /// A log segment has megabytes, so the disks are searched only after a fault and at the end.
+    fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
+        if turn.step.disturbs == Disturbs::Nobody {
+            return Ok(());
+        }
+        let disks = NODES.into_iter().chain([CI]).flat_map(|machine| files_below(&turn.lab.disks.join(machine)));
+        let has_value = |path: &PathBuf| {
+            fs::read(path).is_ok_and(|bytes| memchr::memmem::find(&bytes, MARKER.as_bytes()).is_some())
+        };
+        match disks.chain([turn.lab.disks.join("backup.age")]).find(has_value) {
+            Some(path) => Err(format!("a value is in {}", path.display())),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! `holders` and `access` list every machine that has a value and everybody who can get it. `exposure` also lists those
+//! that had it or could get it earlier, and calls no leak closed while a file has the value.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wardroom_api::v1::{Secret, Version};
+
+use super::{Check, Turn, Verdict};
+use crate::machines::CI;
+use crate::world::World;
+
+#[derive(Default)]
+pub(super) struct Records {
+    /// The machines and people that had each value or could get it, by the id of a version with that value.
+    history: BTreeMap<String, BTreeSet<String>>,
+    /// Which version is asked about next.
+    turns: usize,
+}
+
+impl Check for Records {
+    fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
+        let world = turn.now;
+        if turn.step.is_restore {
+            // The backup knows nothing of what came after it.
+            self.history.clear();
+        }
+        if !world.intent.is_current || turn.output.is_refusal() {
+            return Ok(());
+        }
+        self.remember(world);
+        self.turns += 1;
+        let mut secrets: Vec<&Secret> = turn.secrets().collect();
+        if secrets.is_empty() {
+            // The step is about people or machines, so any secret may show it.
+            let all = world.intent.view.secrets.values().filter(|it| !it.name.starts_with(wardroom_api::CONFIG));
+            secrets.extend(all.cycle().nth(self.turns));
+        }
+        for secret in secrets {
+            // In turns, because each command takes as long as a step.
+            match self.turns % 3 {
+                0 => holders(turn, secret)?,
+                1 => access(turn, secret)?,
+                _ => {}
+            }
+            self.exposure(turn, secret, &secret.versions[self.turns % secret.versions.len()])?;
+        }
+        Ok(())
+    }
+}
+
+impl Records {
+    fn remember(&mut self, world: &World) {
+        for secret in world.intent.view.secrets.values() {
+            for version in &secret.versions {
+                let Some(marker) = world.intent.marker(version) else { continue };
+                let known = self.history.entry(version.id.clone()).or_default();
+                known.extend(world.intent.readers(secret, version).into_iter().map(str::to_owned));
+                known.extend(machines_with(world, marker).map(str::to_owned));
+            }
+        }
+    }
+
+    fn exposure(&self, turn: &Turn<'_>, secret: &Secret, version: &Version) -> Verdict {
+        let line = format!("w secret exposure {}@{} --format json", secret.name, version.number);
+        let report = turn.lab.run(&line);
+        if let Some(missing) = self.history[&version.id].iter().find(|name| !report.has_word(name)) {
+            return Err(format!("`{line}` does not name {missing}: {}", report.json()));
+        }
+        let marker = turn.now.intent.marker(version).unwrap();
+        match turn.now.machines.files_with(marker).next() {
+            Some(file) if report.json()["closed"] == true => {
+                Err(format!("`{line}` calls the leak closed, but {} has the value", file.path.display()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A job is known by the name of its runner.
+fn machines_with<'a>(world: &'a World, marker: &'a str) -> impl Iterator<Item = &'static str> {
+    world.machines.files_with(marker).map(|file| if file.machine == CI { "cid" } else { file.machine })
+}
+
+fn holders(turn: &Turn<'_>, secret: &Secret) -> Verdict {
+    let line = format!("w secret holders {}", secret.name);
+    let mut table = turn.lab.run(&line);
+    let whole = table.text.clone();
+    table.text = whole.lines().filter(|row| !row.contains("erasure confirmed")).collect::<Vec<_>>().join("\n");
+    let markers = secret.versions.iter().filter_map(|version| turn.now.intent.marker(version));
+    match markers.flat_map(|marker| machines_with(turn.now, marker)).find(|machine| !table.has_word(machine)) {
+        Some(machine) => Err(format!("`{line}` does not say that {machine} has it:\n{whole}")),
+        None => Ok(()),
+    }
+}
+
+fn access(turn: &Turn<'_>, secret: &Secret) -> Verdict {
+    let Some(current) = secret.current_version() else { return Ok(()) };
+    let line = format!("w secret access {}", secret.name);
+    let table = turn.lab.run(&line);
+    match turn.now.intent.readers(secret, current).into_iter().find(|reader| !table.has_word(reader)) {
+        Some(reader) => Err(format!("`{line}` does not name {reader}:\n{}", table.text)),
+        None => Ok(()),
+    }
+}

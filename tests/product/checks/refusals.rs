@@ -1,0 +1,44 @@
+//! A command ends with one of the manual's exit codes, and one that is refused changes nothing.
+
+use std::collections::BTreeSet;
+
+use super::{Check, Turn, Verdict};
+use crate::intent::{Intent, is_stored};
+
+pub(super) struct Refusals;
+
+impl Check for Refusals {
+    fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
+        if !turn.step.is_command() {
+            return Ok(());
+        }
+        if !matches!(turn.output.code, 0..=8 | 124) {
+            return Err("the manual does not have this exit code".to_owned());
+        }
+        // A rotation that runs may roll back or destroy versions by itself.
+        if !turn.output.is_refusal() || !turn.before.is_calm() {
+            return Ok(());
+        }
+        let (before, now) = (settings(&turn.before.intent), settings(&turn.now.intent));
+        match before.symmetric_difference(&now).next() {
+            Some(changed) => Err(format!("the command was refused, but has changed {changed}")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// All that commands change, one object in each line.
+fn settings(intent: &Intent) -> BTreeSet<String> {
+    let view = &intent.view;
+    let mut lines = BTreeSet::from([format!("{:?}", view.teams.as_ref().map(|all| &all.teams))]);
+    for secret in view.secrets.values() {
+        let current = secret.current_version().filter(|version| is_stored(version)).map(|version| version.number);
+        let newest = secret.versions.last().map(|version| version.number);
+        lines.insert(format!("{} {current:?} {newest:?} {} {}", secret.name, secret.lease_ms, secret.keep_versions));
+    }
+    lines.extend(intent.specs().filter(|(_, spec)| !spec.one_off).map(|(_, spec)| format!("{spec:?}")));
+    lines.extend(view.operators.values().map(|operator| format!("{} {}", operator.name, operator.team)));
+    let machines = view.nodes.values().filter(|node| !node.runner);
+    lines.extend(machines.map(|node| format!("{} {:?}", node.hostname, node.availability())));
+    lines
+}

@@ -1,0 +1,69 @@
+//! `status` and `why` report what is wrong, and nothing else.
+
+use wardroom_api::CONFIG;
+
+use super::{Check, Turn, Verdict};
+use crate::lab::Output;
+use crate::machines::NODES;
+use crate::world::{World, is_paused};
+
+/// The checks of `status` that say that something does not work now.
+const TROUBLE: &[&str] = &["quorum", "manager-down", "node-down", "service", "update", "erasure"];
+
+pub(super) struct Status;
+
+impl Check for Status {
+    fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
+        // A refusal changes nothing, so the last answer still holds.
+        if !turn.now.intent.is_current || turn.output.is_refusal() {
+            return Ok(());
+        }
+        let status = turn.lab.run("w status --format json").json();
+        let findings = status["findings"].as_array().ok_or("`status` has failed")?;
+        let serious = findings.iter().filter(|it| it["severity"] == "failure" || it["severity"] == "warning");
+        let reported = Output { code: 0, text: serious.clone().map(ToString::to_string).collect() };
+        if let Some(wrong) = wrong(turn.now).into_iter().find(|name| !reported.has_word(name)) {
+            return Err(format!("`status` does not name {wrong}: {}", reported.text));
+        }
+        let mut trouble = serious.filter(|finding| TROUBLE.iter().any(|check| finding["check"] == *check));
+        if let Some(finding) = trouble.next().filter(|_| turn.now.is_calm()) {
+            return Err(format!("all is well, but `status` says: {finding}"));
+        }
+        why(turn)
+    }
+}
+
+/// The machines and services that do not work.
+fn wrong(world: &World) -> Vec<&str> {
+    let is_down = |name: &&str| !world.machines.works(name) && world.machines.removed != Some(*name);
+    let mut wrong: Vec<&str> = NODES.into_iter().filter(is_down).collect();
+    for (service, spec) in world.intent.specs().filter(|(_, spec)| spec.replicas > 0 && !spec.one_off) {
+        let running = world.running().filter(|it| it.service.id == service.id).count();
+        if is_paused(service) || world.intent.is_impossible(spec) || running < spec.replicas as usize {
+            wrong.push(&spec.name);
+        }
+    }
+    wrong
+}
+
+fn why(turn: &Turn<'_>) -> Verdict {
+    let world = turn.now;
+    for (service, spec) in world.intent.specs().filter(|(_, spec)| spec.replicas > 0 && !spec.one_off) {
+        let is_named = turn.step.is_about(&spec.name);
+        let mut grants = spec.grants.iter().rev().filter(|grant| !grant.secret_name.starts_with(CONFIG));
+        let Some(grant) = grants.find(|grant| is_named || turn.step.is_about(&grant.secret_name)) else { continue };
+        let is_right = world.must_be_exact(service) && world.machines.faults.is_empty();
+        let is_missing = world.intent.content(spec, grant).is_none() && !is_paused(service);
+        if !is_right && !is_missing {
+            continue;
+        }
+        let answer = turn.lab.run(&format!("w why {} {}", spec.name, grant.secret_name));
+        if (answer.code == 0) != is_right {
+            return Err(format!(
+                "`why {} {}` exits with {}:\n{}",
+                spec.name, grant.secret_name, answer.code, answer.text
+            ));
+        }
+    }
+    Ok(())
+}

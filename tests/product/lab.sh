@@ -1,0 +1,293 @@
+# The machines of the whole-product test, as shell functions. The test types its steps into a shell that has read this
+# file, and so does the script that a failure prints.
+#
+# n1 is a manager, and the machine on which commands are typed. n2 and n3 are workers or managers. n4 belongs to team a.
+# ci has no daemon, only jobs of a runner. A machine's disk is $LAB/NAME, and its memory is $MEMORY/NAME.
+#
+# $WARDROOM is the program under test. $IMAGE is a local image with busybox, for containers.
+
+NODES='n1 n2 n3 n4'
+IDENTITY=AGE-SECRET-KEY-1GQ9778VQXMMJVE8SK7J6VT8UJ4HDQAJUVSFCWCM02D8GEWQ72PVQ2Y5J33
+RECIPIENT=age1t7rxyev2z3rw82stdlrrepyc39nvn86l5078zqkf5uasdy86jp6svpy7pa
+
+# What every task runs. It reads its files when it starts and on SIGHUP, and prints them. What it has read is in the
+# environment of its child, where the test can see it.
+PROGRAM='trap "again=1" HUP; trap "kill -9 \$child; exit 0" TERM; cd "${WARDROOM_SECRETS_DIR:-/run/secrets}";'
+PROGRAM="$PROGRAM"' while :; do again=; has=$(grep -s "" /dev/null *); echo "$has";'
+PROGRAM="$PROGRAM"' HAS=$has sleep 9999 & child=$!;'
+PROGRAM="$PROGRAM"' [ "$again" ] || wait $child; kill -9 $child; done'
+export PROGRAM IMAGE
+
+is_root() { [ "$(id -u)" = 0 ]; }
+
+# Repeats a command until it succeeds, for at most a minute.
+retry() {
+  local end=$(($(date +%s) + 60))
+  until "$@" >"$LAB/retry" 2>&1; do
+    [ "$(date +%s)" -lt $end ] || { echo "the lab gave up on: $*"; cat "$LAB/retry"; return 99; }
+    sleep 0.05
+  done
+}
+
+has_ended() { ! grep -qs . "/proc/$1/cmdline"; }
+
+# --- Commands
+
+on() { local node=$1; shift; XDG_RUNTIME_DIR=$MEMORY/$node "$WARDROOM" --host "unix://$LAB/$node/socket" "$@"; }
+w() { on n1 "$@"; }
+by() { local user=$1; shift; $NETWORK "$WARDROOM" --host "wardroom://$(address n1)" --bundle "$LAB/$user.pem" "$@"; }
+
+# --- The lab
+
+# With root, each node has a network namespace, and a cable to a bridge in that of n1.
+address() { if [ "$NETWORK" ]; then echo "10.77.0.${1#n}:2377"; else echo "$LOOPBACK.${1#n}:23770"; fi; }
+network_of() { [ -z "$NETWORK" ] || echo "nsenter --net=/proc/$(cat "$LAB/$1.network")/ns/net"; }
+has_own_network() { [ "$(readlink "/proc/$1/ns/net")" != "$(readlink /proc/$$/ns/net)" ]; }
+
+new_network() {
+  local node
+  for node in $NODES; do
+    unshare --net sleep infinity >/dev/null 2>&1 &
+    echo $! >"$LAB/$node.network"
+    retry has_own_network $!
+  done
+  NETWORK="nsenter --net=/proc/$(cat "$LAB/n1.network")/ns/net"
+  $NETWORK ip link add eth0 address 02:00:00:00:00:01 type bridge forward_delay 0
+  for node in $NODES; do
+    [ $node = n1 ] || $NETWORK ip link add $node up master eth0 type veth peer eth0 netns "$(cat "$LAB/$node.network")"
+    printf 'address add 10.77.0.%s/24 dev eth0\nlink set eth0 up\nlink set lo up\n' ${node#n} |
+      $(network_of $node) ip -batch -
+  done
+}
+
+# new_lab MANAGERS
+new_lab() {
+  MANAGERS=$1
+  LAB=$(mktemp -d) MEMORY=$(mktemp -d /dev/shm/lab.XXXXXX) NETWORK=
+  LOOPBACK=127.$(($$ / 256 % 255 + 1)).$(($$ % 256))
+  export LAB HOME="$LAB"
+  trap end_lab EXIT
+  trap 'exit 130' INT TERM PIPE
+  cd "$LAB" && mkdir $NODES ci source && (cd "$MEMORY" && mkdir $NODES ci n1/rendered) || return 99
+  chmod 711 "$MEMORY"
+  echo $IDENTITY >identity
+  if is_root; then new_network; fi
+  local node
+  for node in $NODES; do start $node || return 99; done
+  w swarm init --advertise-addr "$(address n1)" --listen-addr "$(address n1)" --dispatcher-heartbeat 1s >/dev/null &&
+    enter n2 && enter n3 && enter n4 &&
+    retry w team create a 'a_*' 'a.*' && w team create b 'b_*' 'b.*' &&
+    w node update --availability drain n4 && w node update --label-add wardroom.team=a n4 &&
+    w node update --availability active n4 &&
+    w operator add ann --role operator --team a --out ann.pem &&
+    w operator add bob --role operator --team b --out bob.pem &&
+    w source add store exec --program store || return 99
+}
+
+# Ends all processes and containers that the lab has started. Each has $LAB in its environment or in its arguments.
+end_lab() {
+  local pids
+  pids=$(cat "$LAB"/n?/pid "$LAB"/*.network "$LAB"/*.job 2>/dev/null)
+  kill -9 $pids 2>/dev/null
+  end_programs "LAB=$LAB"
+  if [ -e "$LAB/has-containers" ]; then
+    docker ps --all --quiet --filter "label=lab=$LAB" | xargs -r docker rm --force
+  fi >/dev/null 2>&1
+  cd / && rm -rf "$LAB" "$MEMORY"
+}
+
+# Kills the processes that have a variable which matches the pattern.
+end_programs() {
+  local pid
+  for pid in $(env -u LAB grep -lszx "$1" /proc/[0-9]*/environ | cut -d/ -f3); do kill -9 $pid 2>/dev/null; done
+}
+
+# A daemon of root would keep its files in /run/wardroom, which all machines of all labs share.
+OWN_RUN='mkdir -p /run/wardroom && mount -t tmpfs lab /run/wardroom && : >/run/wardroom/secrets && exec "$@"'
+
+# Replaces this shell by a program of a machine: exec_on MACHINE NODE_OF_ITS_NETWORK PROGRAM...
+exec_on() {
+  local network=$2
+  export XDG_RUNTIME_DIR="$MEMORY/$1"
+  shift 2
+  [ "$NETWORK" ] || exec "$@"
+  exec $(network_of $network) unshare --mount --propagation slave sh -c "$OWN_RUN" sh "$@"
+}
+
+start() {
+  local state=$LAB/$1/state
+  mkdir -p -m 700 "$state" "$state/hooks"
+  printf '#!/bin/sh\ncat "%s/source/$WARDROOM_SECRET" >&3\n' "$LAB" >"$state/hooks/store"
+  chmod 700 "$state/hooks/store"
+  exec_on $1 $1 "$WARDROOM" daemon --hostname $1 --state-dir "$state" --socket "$LAB/$1/socket" >>"$LAB/$1/log" 2>&1 &
+  echo $! >"$LAB/$1/pid"
+  retry on $1 swarm info
+}
+
+# Joins a machine to the cluster.
+enter() {
+  local role=worker
+  [ $MANAGERS = 1 ] || [ $1 = n4 ] || role=manager
+  retry w swarm join-token -q $role && mv "$LAB/retry" "$LAB/join-token" &&
+    on $1 swarm join --token-file "$LAB/join-token" --advertise-addr "$(address $1)" --listen-addr "$(address $1)" \
+      "$(address n1)"
+}
+
+# --- Faults. The file `fault` of a machine says what is wrong with it. There is one fault at a time.
+
+begin_fault() { ! ls "$LAB"/n?/fault >/dev/null 2>&1 && echo $2 >"$LAB/$1/fault"; }
+
+signal_daemon() {
+  local pid
+  pid=$(cat "$LAB/$1/pid" 2>/dev/null) || return 0
+  kill -$2 $pid
+  wait $pid 2>/dev/null
+  rm "$LAB/$1/pid"
+}
+
+stop() { if begin_fault $1 stopped; then signal_daemon $1 TERM; fi; }
+
+# As under systemd, the processes of a daemon end with it. Its files and containers stay.
+crash() {
+  begin_fault $1 crashed || return 0
+  signal_daemon $1 KILL
+  end_programs "MACHINE=$MEMORY/$1"
+}
+
+cut_off() { if begin_fault $1 cut; then $NETWORK ip link set $1 nomaster; fi; }
+
+is_worker() { w node ls --format '{{.Hostname}} {{.ManagerStatus}}' | grep -qx "$1 *"; }
+
+# Removes the machine with the fault from the cluster. It keeps all that it has.
+remove_by_force() {
+  [ -e "$LAB/$1/fault" ] && [ ! -e "$LAB/$1/removed" ] || return 0
+  [ $MANAGERS = 1 ] || { w node demote --yes $1; retry is_worker $1; }
+  w node rm --force --yes $1 && : >"$LAB/$1/removed"
+}
+
+# Installs a machine anew.
+wipe() {
+  signal_daemon $1 KILL
+  end_programs "MACHINE=$MEMORY/$1"
+  if [ -e "$LAB/has-containers" ]; then
+    docker ps --all --quiet --filter "label=lab=$LAB" | while read -r id; do
+      if docker inspect $id | grep -q "$MEMORY/$1/"; then docker rm --force $id; fi
+    done
+  fi
+  rm -rf "$LAB/$1/state" "${MEMORY:?}/$1"
+  mkdir -p "$MEMORY/$1/rendered"
+}
+
+heal() {
+  local node
+  for node in $NODES; do
+    [ -e "$LAB/$node/fault" ] || continue
+    if [ -e "$LAB/$node/removed" ]; then wipe $node; fi
+    if grep -q cut "$LAB/$node/fault"; then $NETWORK ip link set $node master eth0; fi
+    [ -e "$LAB/$node/pid" ] || start $node || return 99
+    if [ -e "$LAB/$node/removed" ]; then
+      w secret write-off --node $node --reason 'installed anew' --yes
+      enter $node || return 99
+    fi
+    rm -f "$LAB/$node/fault" "$LAB/$node/removed"
+  done
+  retry w swarm join-token -q worker
+}
+
+# --- Backups
+
+backup() { rm -f backup.age; w backup create --recipient $RECIPIENT backup.age; }
+
+# The only manager is lost, and a new machine with its address takes its place.
+restore() {
+  [ -e backup.age ] && [ ! -e n1/fault ] || return 0
+  end_job KILL 1 2
+  wipe n1
+  start n1 &&
+    w backup restore --identity-file identity --advertise-addr "$(address n1)" --listen-addr "$(address n1)" \
+      backup.age &&
+    w swarm update --old-cluster-gone || return 99
+  w secret write-off --node n1 --reason 'installed anew' --yes
+  return 0
+}
+
+# --- Jobs: commands that keep running
+
+has_begun() { [ -s "$LAB/$1.out" ] || [ -e "$MEMORY/n1/rendered/job$1" ] || has_ended "$(cat "$LAB/$1.job")"; }
+
+# job NUMBER USER ARGUMENT...
+job() {
+  local number=$1 user=$2
+  shift 2
+  end_job TERM $number
+  if [ $user = admin ]; then
+    exec_on n1 n1 "$WARDROOM" --host "unix://$LAB/n1/socket" "$@" >"$number.out" 2>>n1/log &
+  else
+    WARDROOM_TOKEN_FILE=$LAB/$user.token exec_on ci n1 "$WARDROOM" "$@" >"$number.out" 2>>ci/log &
+  fi
+  echo $! >"$number.job"
+  retry has_begun $number
+}
+
+# end_job SIGNAL NUMBER...
+end_job() {
+  local signal=$1 number
+  shift
+  for number; do
+    [ -e $number.job ] || continue
+    kill -$signal "$(cat $number.job)" 2>/dev/null
+    wait "$(cat $number.job)" 2>/dev/null
+    rm -f $number.job $number.out
+  done
+}
+
+add_runner() { w operator add "$@" --role runner >"$1.new" && mv "$1.new" "$1.token"; }
+
+# What the manual says to do about rendered files.
+erase_rendered() {
+  end_job TERM 1 2
+  rm -f "$MEMORY"/n1/rendered/*
+  w secret write-off "$1" --node n1 --reason 'removed by hand' --yes
+}
+
+# --- Services
+
+QUICK='--update-monitor 300ms --update-delay 300ms --rollback-monitor 300ms --restart-delay 2s'
+
+# service_of EXECUTOR USER ARGUMENT...
+service_of() {
+  local executor=$1 user=$2
+  shift 2
+  set -- service create $QUICK --constraint node.hostname!=n1 "$@"
+  case $executor in
+    process) set -- "$@" --env "LAB=$LAB" --env "MACHINE=$MEMORY/{{.Node.Hostname}}" -- sh -c "$PROGRAM" ;;
+    files) set -- "$@" --executor files --reload-cmd true ;;
+    container)
+      : >"$LAB/has-containers"
+      set -- "$@" --no-resolve-image --container-label "lab=$LAB" --env "LAB=$LAB" "$IMAGE" sh -c "$PROGRAM"
+      ;;
+  esac
+  if [ $user = admin ]; then w "$@"; else by $user "$@"; fi
+}
+
+# stack_file ON_CHANGE VALUE [TEMPLATE]
+stack_file() {
+  printf %s "$2" >stack.db
+  printf %s "${3:-}" >stack.url
+  cat >stack.yml <<END
+services:
+  web:
+    command: [sh, -c, "\${PROGRAM}"]
+    environment: [LAB, "MACHINE=$MEMORY/{{.Node.Hostname}}"]
+    x-wardroom: {executor: process}
+    secrets: [{source: db, x-on-change: "$1"}${3:+, url}]
+    deploy:
+      replicas: 2
+      placement: {constraints: [node.hostname!=n1]}
+      update_config: {monitor: 300ms, delay: 300ms}
+      restart_policy: {delay: 2s}
+secrets:
+  db: {file: stack.db}
+  ${3:+"url: {file: stack.url, template_driver: golang}"}
+END
+}

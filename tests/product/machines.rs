@@ -1,0 +1,167 @@
+//! Reads what is really on the machines of a lab: faults, programs and files. Nothing here asks wardroom.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use crate::lab::Lab;
+
+pub(crate) const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
+/// Where the jobs of runners run.
+pub(crate) const CI: &str = "ci";
+/// Where the directory of a task has the files that its container sees elsewhere, such as configs.
+pub(crate) const ABSOLUTE: &str = "..absolute";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Stopped,
+    Crashed,
+    Cut,
+}
+
+/// The directory with the files of a task.
+pub(crate) struct TaskDirectory {
+    pub path: PathBuf,
+}
+
+/// A running `$PROGRAM` of `lab.sh`.
+#[derive(Debug)]
+pub(crate) struct Program {
+    pub pid: u32,
+    pub task: String,
+    /// The contents of its files when it last read them, by target.
+    pub has: BTreeMap<String, String>,
+}
+
+pub(crate) struct File {
+    pub machine: &'static str,
+    pub path: PathBuf,
+    pub text: String,
+}
+
+pub(crate) struct Machines {
+    pub faults: BTreeMap<&'static str, Fault>,
+    /// The machine that was removed by force, and still has all that it had.
+    pub removed: Option<&'static str>,
+    /// By the id of the task.
+    pub tasks: BTreeMap<String, TaskDirectory>,
+    disks: PathBuf,
+    memory: PathBuf,
+    programs: OnceCell<Vec<Program>>,
+    files: OnceCell<Vec<File>>,
+}
+
+impl Machines {
+    pub(crate) fn of(lab: &Lab) -> Self {
+        let fault = |node| match fs::read_to_string(lab.disks.join(node).join("fault")).ok()?.trim() {
+            "stopped" => Some((node, Fault::Stopped)),
+            "crashed" => Some((node, Fault::Crashed)),
+            _ => Some((node, Fault::Cut)),
+        };
+        let mut tasks = BTreeMap::new();
+        for machine in NODES.into_iter().chain([CI]) {
+            for task in entries(&lab.memory.join(machine).join("wardroom")).flat_map(|root| entries(&root)) {
+                let path = task.join("secrets");
+                if path.is_dir() {
+                    tasks.insert(file_name(&task), TaskDirectory { path });
+                }
+            }
+        }
+        Self {
+            faults: NODES.into_iter().filter_map(fault).collect(),
+            removed: NODES.into_iter().find(|node| lab.disks.join(node).join("removed").exists()),
+            tasks,
+            disks: lab.disks.clone(),
+            memory: lab.memory.clone(),
+            programs: OnceCell::new(),
+            files: OnceCell::new(),
+        }
+    }
+
+    /// Whether a machine is in order. Jobs depend on the manager at which they were started.
+    pub(crate) fn works(&self, machine: &str) -> bool {
+        !self.faults.contains_key(if machine == CI { "n1" } else { machine })
+    }
+
+    pub(crate) fn programs(&self) -> &[Program] {
+        self.programs.get_or_init(|| entries(Path::new("/proc")).filter_map(|it| program(&it, self)).collect())
+    }
+
+    /// Every file in the memory of a machine. They are read only when a check asks for them: a worker without root
+    /// takes every reader for the program, and would not restart one that still has the old value.
+    pub(crate) fn files(&self) -> &[File] {
+        self.files.get_or_init(|| {
+            let of = |machine| files_below(&self.memory.join(machine)).into_iter().map(move |path| (machine, path));
+            let read = |(machine, path)| Some(File { machine, text: fs::read_to_string(&path).ok()?, path });
+            NODES.into_iter().chain([CI]).flat_map(of).filter_map(read).collect()
+        })
+    }
+
+    pub(crate) fn files_with<'a>(&'a self, marker: &'a str) -> impl Iterator<Item = &'a File> {
+        self.files().iter().filter(move |file| file.text.contains(marker))
+    }
+}
+
+impl TaskDirectory {
+    pub(crate) fn targets(&self) -> Vec<String> {
+        let is_target = |path: &PathBuf| path.is_file() && !file_name(path).starts_with("..");
+        let absolute = entries(&self.path.join(ABSOLUTE)).map(|path| format!("{ABSOLUTE}/{}", file_name(&path)));
+        entries(&self.path).filter(is_target).map(|path| file_name(&path)).chain(absolute).collect()
+    }
+}
+
+impl File {
+    /// Whether `wardroom render` has written it.
+    pub(crate) fn is_rendered(&self) -> bool {
+        self.path.parent().is_some_and(|directory| directory.ends_with("rendered"))
+    }
+}
+
+/// The program whose child is this process.
+fn program(process: &Path, machines: &Machines) -> Option<Program> {
+    if fs::read(process.join("cmdline")).ok()? != b"sleep\09999\0" {
+        return None;
+    }
+    let environment = fs::read_to_string(process.join("environ")).ok()?;
+    let variable = |name: &str| environment.split('\0').find_map(|entry| entry.strip_prefix(name)?.strip_prefix('='));
+    if Path::new(variable("LAB")?) != machines.disks {
+        return None;
+    }
+    let status = fs::read_to_string(process.join("status")).ok()?;
+    let pid = status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?;
+    let has = variable("HAS")?.lines().filter_map(|line| line.split_once(':'));
+    let has = has.map(|(target, text)| (target.to_owned(), text.to_owned())).collect();
+    // It works in the directory of its task, which may have another path there.
+    let inode = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    let directory = inode(&process.join("cwd"))?;
+    let task = machines.tasks.iter().find(|(_, task)| inode(&task.path) == Some(directory))?.0.clone();
+    is_running(pid).then_some(Program { pid, task, has })
+}
+
+/// Whether this process is still a `$PROGRAM`.
+pub(crate) fn is_running(pid: u32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|arguments| arguments.contains("sleep 9999"))
+}
+
+/// Links are not followed.
+pub(crate) fn files_below(directory: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for path in entries(directory) {
+        match path.symlink_metadata() {
+            Ok(found) if found.is_dir() => files.extend(files_below(&path)),
+            Ok(found) if found.is_file() => files.push(path),
+            _ => {}
+        }
+    }
+    files
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn file_name(path: &Path) -> String {
+    path.file_name().unwrap().to_string_lossy().into_owned()
+}

@@ -1,0 +1,95 @@
+//! The whole-product test. From a seed, it types random command lines at real daemons, and after each one compares what
+//! wardroom has said with the files and processes of the machines.
+//!
+//! - `lab.sh` has the machines, as shell functions. [`lab`] types lines into such a shell.
+//! - [`scenario`] draws the [`step`]s of a seed from the [`actions`].
+//! - [`world`] reads the [`machines`], and the [`intent`]: what the users have asked for.
+//! - [`run`] applies the [`checks`] to each step, and [`shrink`] makes a failure short.
+#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+mod actions;
+mod checks;
+mod intent;
+mod lab;
+mod machines;
+#[path = "../simulation/random_choices.rs"]
+#[expect(dead_code, reason = "the simulation uses the rest")]
+mod random_choices;
+mod run;
+mod scenario;
+mod shrink;
+mod step;
+mod world;
+
+use std::io::Write;
+use std::ops::Range;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use crate::scenario::{Powers, Scenario};
+
+#[test]
+fn fixed_seeds_keep_every_promise() {
+    Campaign { seeds: 1..5, steps: 30, jobs: 4, shrinks_for: Duration::from_secs(60) }.run();
+}
+
+/// `tests/README.md` has the variables.
+#[test]
+#[ignore = "takes an hour"]
+fn campaign() {
+    let number = |name, default| std::env::var(name).map_or(default, |text: String| text.parse().unwrap());
+    let first = number("FIRST_SEED", 1);
+    Campaign {
+        seeds: first..first + number("SEEDS", 300),
+        steps: number("STEPS", 60),
+        jobs: number("JOBS", 8),
+        shrinks_for: Duration::from_secs(number("SHRINK_SECONDS", 300)),
+    }
+    .run();
+}
+
+struct Campaign {
+    seeds: Range<u64>,
+    steps: u64,
+    /// How many seeds run side by side.
+    jobs: u64,
+    shrinks_for: Duration,
+}
+
+impl Campaign {
+    fn run(&self) {
+        let powers = Powers::of_this_machine();
+        let seeds = Mutex::new(self.seeds.clone());
+        let next_seed = || seeds.lock().unwrap().next();
+        let failed = Mutex::new(Vec::new());
+        std::thread::scope(|scope| {
+            for _ in 0..self.jobs {
+                scope.spawn(|| {
+                    while let Some(seed) = next_seed() {
+                        if !self.passes(seed, powers) {
+                            failed.lock().unwrap().push(seed);
+                        }
+                    }
+                });
+            }
+        });
+        let failed = failed.into_inner().unwrap();
+        assert!(failed.is_empty(), "these seeds break a promise: {failed:?}; their scripts are above");
+    }
+
+    fn passes(&self, seed: u64, powers: Powers) -> bool {
+        let scenario = Scenario::draw(seed, self.steps, powers);
+        let violations = run::run(&scenario);
+        let report = match violations.first() {
+            None => format!("seed {seed}: ok\n"),
+            Some(first) => {
+                let (short, violation) = shrink::shrink(&scenario, first, self.shrinks_for);
+                let all: Vec<String> = violations.iter().map(|it| format!("seed {seed}: {it}")).collect();
+                format!("{}\n\n{}\n", all.join("\n"), short.script(&violation))
+            }
+        };
+        // Unlike `eprintln!`, this shows while a campaign runs.
+        std::io::stderr().write_all(report.as_bytes()).unwrap();
+        violations.is_empty()
+    }
+}

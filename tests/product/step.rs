@@ -1,0 +1,142 @@
+//! One line that the test types, and what the checks need to know about it.
+
+/// What the value of a secret's next version is.
+#[derive(Clone, Debug)]
+pub(crate) enum Offer {
+    Text(String),
+    SameAsVersion(u32),
+}
+
+/// The versions of which a command says, by exiting with 0, that they are erased.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Erases {
+    All,
+    Version(u32),
+    /// The one that was current before the command.
+    Current,
+}
+
+/// Whose programs a step may restart, besides those that depend on its names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Disturbs {
+    #[default]
+    Nobody,
+    Node(&'static str),
+    Everybody,
+}
+
+#[derive(Clone, Debug, Default)]
+enum Line {
+    /// Functions of `lab.sh`.
+    Shell(String),
+    Wardroom(String),
+    /// The executor and the options of `service create`.
+    NewService(&'static str, String),
+    #[default]
+    Empty,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Step {
+    line: Line,
+    /// What the line begins with, such as a pipe.
+    input: String,
+    /// `None` is the admin.
+    pub member: Option<&'static str>,
+    /// The secrets, configs and services that the line is about. A name that ends with `*` is a pattern.
+    pub names: Vec<String>,
+    pub offers: Vec<(String, Offer)>,
+    /// Of the first name.
+    pub erases: Option<Erases>,
+    pub disturbs: Disturbs,
+    pub is_restore: bool,
+    has_plan: bool,
+    asks: bool,
+}
+
+impl Step {
+    pub(crate) fn shell(line: impl Into<String>) -> Self {
+        Self { line: Line::Shell(line.into()), ..Self::default() }
+    }
+
+    pub(crate) fn wardroom(arguments: impl Into<String>) -> Self {
+        Self { line: Line::Wardroom(arguments.into()), ..Self::default() }
+    }
+
+    pub(crate) fn new_service(executor: &'static str, options: String) -> Self {
+        Self { line: Line::NewService(executor, options), ..Self::default() }
+    }
+
+    pub(crate) fn about(mut self, name: &str) -> Self {
+        self.names.push(name.to_owned());
+        self
+    }
+
+    pub(crate) fn offering(mut self, name: &str, offer: Offer) -> Self {
+        self.offers.push((name.to_owned(), offer));
+        self.about(name)
+    }
+
+    /// Gives the secret's next value to the command on standard input.
+    pub(crate) fn with_value(self, name: &str, text: &str) -> Self {
+        Self { input: format!("printf %s '{text}' | "), ..self.offering(name, Offer::Text(text.to_owned())) }
+    }
+
+    /// Runs a line first that writes the files which the command needs.
+    pub(crate) fn after(self, line: &str) -> Self {
+        Self { input: format!("{line}; "), ..self }
+    }
+
+    /// The command has `--plan`.
+    pub(crate) fn planned(self) -> Self {
+        Self { has_plan: true, ..self }
+    }
+
+    /// The command has `--plan`, and needs `--yes`.
+    pub(crate) fn confirmed(self) -> Self {
+        Self { asks: true, ..self.planned() }
+    }
+
+    pub(crate) fn erasing(self, erases: Erases) -> Self {
+        Self { erases: Some(erases), ..self }
+    }
+
+    pub(crate) fn disturbing(self, disturbs: Disturbs) -> Self {
+        Self { disturbs, ..self }
+    }
+
+    /// Whether the line is one command of wardroom, whose exit code is the line's.
+    pub(crate) fn is_command(&self) -> bool {
+        !matches!(self.line, Line::Shell(_))
+    }
+
+    pub(crate) fn is_about(&self, name: &str) -> bool {
+        self.names.iter().any(|pattern| matches(pattern, name))
+    }
+
+    pub(crate) fn line(&self) -> String {
+        self.line_with(if self.asks { " --yes" } else { "" })
+    }
+
+    pub(crate) fn plan_line(&self) -> Option<String> {
+        self.has_plan.then(|| self.line_with(" --plan"))
+    }
+
+    fn line_with(&self, flag: &str) -> String {
+        let command = match (&self.line, self.member) {
+            (Line::Shell(line), _) => line.clone(),
+            (Line::Wardroom(arguments), None) => format!("w {arguments}"),
+            (Line::Wardroom(arguments), Some(member)) => format!("by {member} {arguments}"),
+            (Line::NewService(executor, options), member) => {
+                format!("service_of {executor} {} {options}", member.unwrap_or("admin"))
+            }
+            (Line::Empty, _) => ":".to_owned(),
+        };
+        format!("{}{command}{flag}", self.input)
+    }
+}
+
+/// All patterns of this test have their `*` at the end.
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+}

@@ -1,0 +1,94 @@
+//! One look at a lab: what should be, and what is.
+
+use wardroom_api::v1::{Availability, NodeState, Service, ServiceSpec, Task, TaskState, UpdateState};
+
+use crate::intent::Intent;
+use crate::lab::Lab;
+use crate::machines::{Machines, TaskDirectory};
+
+pub(crate) struct World {
+    pub intent: Intent,
+    pub machines: Machines,
+}
+
+/// A task that runs on a machine which works.
+pub(crate) struct RunningTask<'a> {
+    pub task: &'a Task,
+    pub service: &'a Service,
+    pub spec: &'a ServiceSpec,
+    pub directory: Option<&'a TaskDirectory>,
+}
+
+impl World {
+    pub(crate) fn of(lab: &Lab, intent: &mut Intent) -> Self {
+        intent.refresh(lab);
+        Self { intent: intent.clone(), machines: Machines::of(lab) }
+    }
+
+    pub(crate) fn hostname(&self, task: &Task) -> &str {
+        match self.intent.view.nodes.get(&task.node_id) {
+            Some(node) if node.runner => crate::machines::CI,
+            Some(node) => &node.hostname,
+            None => "",
+        }
+    }
+
+    /// Whether the task is on a node that is ready, and whose machine works.
+    pub(crate) fn is_reachable(&self, task: &Task) -> bool {
+        let node = self.intent.view.nodes.get(&task.node_id);
+        node.is_some_and(|node| node.state() == NodeState::Ready) && self.machines.works(self.hostname(task))
+    }
+
+    pub(crate) fn running(&self) -> impl Iterator<Item = RunningTask<'_>> {
+        let runs = |task: &&Task| task.state() == TaskState::Running && self.is_reachable(task);
+        self.intent.view.tasks.values().filter(runs).filter_map(|task| {
+            let service = self.intent.view.services.get(&task.service_id)?;
+            let directory = self.machines.tasks.get(&task.id);
+            Some(RunningTask { task, service, spec: service.spec.as_ref()?, directory })
+        })
+    }
+
+    /// Whether a service may have too few tasks, because no machine that it may use works.
+    pub(crate) fn has_no_machine(&self, spec: &ServiceSpec) -> bool {
+        let is_confined = spec.constraints.iter().any(|constraint| constraint.contains("wardroom.team"));
+        let allowed: &[&str] = if is_confined { &["n4"] } else { &["n2", "n3"] };
+        !self.intent.view.nodes.values().any(|node| {
+            let name = node.hostname.as_str();
+            allowed.contains(&name) && self.machines.works(name) && node.availability() == Availability::Active
+        })
+    }
+
+    /// Whether a service has a reason not to be as its spec says, until a user acts or a fault ends.
+    pub(crate) fn is_stuck(&self, service: &Service) -> bool {
+        let spec = service.spec.as_ref().unwrap();
+        is_paused(service) || self.intent.is_impossible(spec) || self.has_no_machine(spec)
+    }
+
+    /// Whether the service has a secret whose rotation has not ended.
+    pub(crate) fn is_rotating(&self, spec: &ServiceSpec) -> bool {
+        self.intent.rotating().iter().any(|secret| spec.grants_secret(secret))
+    }
+
+    /// Whether the service's tasks must have exactly what its spec says now.
+    pub(crate) fn must_be_exact(&self, service: &Service) -> bool {
+        let spec = service.spec.as_ref().unwrap();
+        self.intent.is_current && !is_updating(service) && !self.is_stuck(service) && !self.is_rotating(spec)
+    }
+
+    /// No fault, nothing stuck and nothing under way.
+    pub(crate) fn is_calm(&self) -> bool {
+        self.machines.faults.is_empty() && self.intent.specs().all(|(service, _)| self.must_be_exact(service))
+    }
+}
+
+pub(crate) fn is_paused(service: &Service) -> bool {
+    update_state(service).is_some_and(|state| matches!(state, UpdateState::Paused | UpdateState::RollbackPaused))
+}
+
+pub(crate) fn is_updating(service: &Service) -> bool {
+    update_state(service).is_some_and(|state| matches!(state, UpdateState::Updating | UpdateState::RollbackStarted))
+}
+
+fn update_state(service: &Service) -> Option<UpdateState> {
+    service.update_status.as_ref().map(wardroom_api::v1::UpdateStatus::state)
+}
