@@ -25,6 +25,8 @@ struct TaskProblems {
     notification: String,
     /// The changed files, until the workload was notified.
     unnotified: Option<Vec<AssignedFile>>,
+    /// The targets whose files have changed while their grants had no signal.
+    unsignalled: BTreeSet<String>,
     /// Why the state of the workload is unknown.
     watching: String,
 }
@@ -34,6 +36,21 @@ impl TaskProblems {
         let all = [&self.files, &self.notification, &self.watching];
         let problems: Vec<&str> = all.into_iter().map(String::as_str).filter(|problem| !problem.is_empty()).collect();
         problems.join("; ")
+    }
+
+    /// Notes the `changed` files among the `present` ones. A grant may get its signal only after its file has changed,
+    /// as in a deployment that changes both. The program needs that signal, too.
+    fn note_changes(&mut self, changed: Vec<AssignedFile>, present: &[AssignedFile]) {
+        // The workload may not know of earlier changes yet.
+        let unnotified = self.unnotified.get_or_insert_default();
+        unnotified.retain(|file| present.contains(file));
+        for file in present.iter().filter(|file| file.signal.is_some()) {
+            if self.unsignalled.remove(&file.target) && !changed.contains(file) {
+                unnotified.push(file.clone());
+            }
+        }
+        self.unsignalled.extend(changed.iter().filter(|file| file.signal.is_none()).map(|file| file.target.clone()));
+        unnotified.extend(changed);
     }
 
     /// Whether the workload still has to be notified, although nothing has failed.
@@ -170,11 +187,7 @@ impl TaskRunner {
             match self.place(executor, &wanted.files, attempt) {
                 PublishOutcome::Done { changed } => {
                     problems.notification.clear();
-                    // The workload may not know of earlier changes yet.
-                    let unnotified = problems.unnotified.get_or_insert_default();
-                    let insertions = self.file_sets.insertions();
-                    unnotified.retain(|file| wanted.files.contains(file) || insertions.contains(file));
-                    unnotified.extend(changed);
+                    problems.note_changes(changed, &[wanted.files.clone(), self.file_sets.insertions()].concat());
                 }
                 PublishOutcome::Overtaken => {}
                 PublishOutcome::Failed(error) => {

@@ -248,6 +248,9 @@ async fn a_grant_with_a_signal_signals_the_workload_once() {
     test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), file("c", 6)]);
     test.until(|received| received.holding("t1", 6, "c") == Some(HoldingState::Present)).await;
     assert_eq!(test.workloads.signals(), 1, "what changed asks for no signal");
+    test.bring(Desired::Running, vec![with_signal("a", 4), with_signal("b", 5), with_signal("c", 6), file("d", 7)]);
+    test.until(|received| received.holding("t1", 7, "d") == Some(HoldingState::Present)).await;
+    assert_eq!(test.workloads.signals(), 2, "the program has not heard of c's new version yet");
 }
 
 #[tokio::test(start_paused = true)]
