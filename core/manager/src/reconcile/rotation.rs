@@ -220,11 +220,14 @@ fn failure(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String
     })
 }
 
-/// Returns the failure of a task that started with the new version, if its slot failed before the rotation too.
+/// Returns the failure of a task that was given the new version, if its slot failed before the rotation too. Here a
+/// rejected task counts, because the rotation would otherwise wait for its slot forever.
 fn fails_as_before(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Option<String> {
     let mut tasks = change_order.tasks().filter(|task| task.created_at_ms > rotation.started_at_ms);
     let task = tasks.find(|task| {
-        has_failed_with(change_order, task, rotation) && change_order.was_failing(task, rotation.started_at_ms)
+        let is_rejected = task.status.state == TaskState::Rejected && has(task, rotation);
+        (is_rejected || has_failed_with(change_order, task, rotation))
+            && change_order.was_failing(task, rotation.started_at_ms)
     })?;
     Some(format!("task {} fails with the new version as it did with the previous one: {}", task.name, reason(task)))
 }

@@ -284,6 +284,20 @@ fn a_service_that_failed_before_the_rotation_ends_it_without_a_rollback() {
 }
 
 #[test]
+fn a_service_whose_tasks_are_all_rejected_does_not_hold_up_a_rotation_forever() {
+    let mut cluster = failing();
+    let id = cluster.rotate("db");
+    for _ in 0..2 {
+        cluster.wait_ms(60_000);
+        cluster.settle();
+        let task = cluster.live()[0].id.clone();
+        cluster.report(&task, TaskState::Rejected);
+    }
+    cluster.settle();
+    assert_eq!(cluster.phase(&id), RotationPhase::Failed);
+}
+
+#[test]
 fn a_rotation_is_not_done_while_a_reload_hook_runs() {
     let mut cluster = running(OnChange::Swap, 1);
     let id = cluster.rotate("db");
