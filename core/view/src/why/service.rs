@@ -4,7 +4,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
 
 use super::{Link, Step, StepResult, Why, task};
-use crate::grants;
+use crate::{grants, members};
 
 pub(super) fn chain(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
     let service = view.services.get(service_id);
@@ -27,7 +27,7 @@ pub(super) fn chain(view: &ClusterView, service_id: &str, secret_id: &str, task_
         why.links.push(not_granted(&why));
         return why;
     }
-    let wanted: Vec<&v1::Task> = wanted(view, service_id, task_id);
+    let wanted: Vec<&v1::Task> = wanted(view, spec, service_id, task_id);
     for grant in &grants {
         let at = why.links.len();
         why.links.push(granted(grant, &why));
@@ -114,8 +114,13 @@ fn moving(view: &ClusterView, secret: &v1::Secret) -> String {
 }
 
 /// The tasks that should run, by name, or only the requested one, in any state.
-fn wanted<'a>(view: &'a ClusterView, service_id: &str, task_id: Option<&str>) -> Vec<&'a v1::Task> {
-    let should_run = |task: &&v1::Task| task.desired() == TaskState::Running && !is_replaced(view, task);
+fn wanted<'a>(
+    view: &'a ClusterView,
+    spec: &v1::ServiceSpec,
+    service_id: &str,
+    task_id: Option<&str>,
+) -> Vec<&'a v1::Task> {
+    let should_run = |task: &&v1::Task| task.desired() == TaskState::Running && !is_over(view, spec, task);
     let mut wanted: Vec<&v1::Task> = match task_id {
         Some(id) => view.tasks.get(id).into_iter().collect(),
         None => view.tasks_of_service(service_id).filter(should_run).collect(),
@@ -124,10 +129,21 @@ fn wanted<'a>(view: &'a ClusterView, service_id: &str, task_id: Option<&str>) ->
     wanted
 }
 
-/// Whether the task has ended, and its slot has a later one. The task of a lost node keeps its desired state.
-fn is_replaced(view: &ClusterView, task: &v1::Task) -> bool {
-    let is_later = |other: &v1::Task| other.name == task.name && other.created_at_ms > task.created_at_ms;
-    task.state() > TaskState::Running && view.tasks_of_service(&task.service_id).any(is_later)
+/// Whether the task has ended and is not missed: its slot has a later one, or the service has enough others. The task
+/// of a lost node keeps its desired state.
+fn is_over(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task) -> bool {
+    if task.state() <= TaskState::Running {
+        return false;
+    }
+    let tasks = || view.tasks_of_service(&task.service_id);
+    if tasks().any(|other| other.name == task.name && other.created_at_ms > task.created_at_ms) {
+        return true;
+    }
+    if spec.global {
+        return task.state() == TaskState::Orphaned && !view.nodes.get(&task.node_id).is_some_and(members::is_down);
+    }
+    let live = tasks().filter(|other| other.desired() == TaskState::Running && other.state() <= TaskState::Running);
+    live.count() >= spec.replicas as usize
 }
 
 fn no_task(view: &ClusterView, spec: &v1::ServiceSpec, service_id: &str, task_id: Option<&str>) -> Link {

@@ -267,6 +267,8 @@ fn a_task_that_was_replaced_after_its_node_was_down_is_left_out() {
     let mut view = whole();
     let running = view.tasks.get("t").unwrap().clone();
     let lost = v1::Task { id: "old".into(), state: TaskState::Orphaned.into(), created_at_ms: -1, ..running };
-    view.tasks.insert("old".into(), lost);
+    view.tasks.insert("old".into(), lost.clone());
     assert!(why(&view, "w", "s", None).is_whole());
+    view.tasks.insert("old".into(), v1::Task { name: "web.2".into(), slot: 2, ..lost });
+    assert!(why(&view, "w", "s", None).is_whole(), "so is one whose slot is no longer needed");
 }
