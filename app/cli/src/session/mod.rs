@@ -318,6 +318,10 @@ impl Session {
         while let Ok(Some(page)) = pages.next(self).await {
             names.extend(page.objects.into_iter().filter_map(name));
         }
+        // Then something else is missing, such as a version.
+        if names.iter().any(|name| name == reference) {
+            return report;
+        }
         let noun = noun(kind);
         match did_you_mean::suggest(reference, names.iter().map(String::as_str)) {
             Some(name) => report.hint(format!("did you mean {name}? `wardroom {noun} ls` lists all")),
