@@ -68,10 +68,6 @@ impl Intent {
         self.view.services.values().map(|service| (service, service.spec.as_ref().unwrap()))
     }
 
-    pub(crate) fn spec_of_task(&self, task: &str) -> Option<&ServiceSpec> {
-        self.view.services.get(&self.view.tasks.get(task)?.service_id)?.spec.as_ref()
-    }
-
     /// The version that a grant stands for, if it has a value.
     pub(crate) fn version(&self, grant: &Grant) -> Option<&Version> {
         let secret = self.view.secrets.get(&grant.secret_id)?;

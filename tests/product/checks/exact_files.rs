@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::v1::TaskState;
+
 use super::{Check, Turn, Verdict};
 use crate::machines::File;
 use crate::scenario::MARKER;
-use crate::world::{RunningTask, World};
+use crate::world::{RunningTask, World, is_paused, is_updating};
 
 pub(super) struct ExactFiles;
 
@@ -40,11 +42,23 @@ fn exact(world: &World, running: &RunningTask<'_>) -> Verdict {
 fn granted(world: &World, file: &File) -> Verdict {
     let mut tasks = world.machines.tasks.iter();
     let task = tasks.find(|(_, directory)| file.path.starts_with(&directory.path));
-    let grants = task.and_then(|(id, _)| world.intent.spec_of_task(id)).into_iter().flat_map(|spec| &spec.grants);
-    let secrets = grants.filter_map(|grant| world.intent.view.secrets.get(&grant.secret_id));
+    let ids = task.map(|(id, _)| secrets_of(world, id)).unwrap_or_default();
+    let secrets = ids.into_iter().filter_map(|id| world.intent.view.secrets.get(id));
     let allowed: BTreeSet<&str> = secrets.flat_map(|secret| world.intent.stored_markers(secret)).collect();
     match file.text.split('/').find(|part| part.starts_with(MARKER) && !allowed.contains(part)) {
         Some(marker) => Err(format!("{} has {marker} without a grant, in {}", file.machine, file.path.display())),
         None => Ok(()),
     }
+}
+
+/// The ids of the secrets that a task may have. Until an update has replaced it, it keeps those of an earlier spec.
+fn secrets_of<'a>(world: &'a World, task: &str) -> Vec<&'a String> {
+    let view = &world.intent.view;
+    let Some(task) = view.tasks.get(task).filter(|it| it.state() <= TaskState::Running) else { return Vec::new() };
+    let Some(service) = view.services.get(&task.service_id) else { return Vec::new() };
+    let mut ids: Vec<_> = service.spec.iter().flat_map(|spec| &spec.grants).map(|grant| &grant.secret_id).collect();
+    if is_paused(service) || is_updating(service) {
+        ids.extend(task.files.iter().map(|file| &file.secret_id));
+    }
+    ids
 }

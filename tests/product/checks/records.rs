@@ -67,7 +67,7 @@ impl Records {
             return Err(format!("`{line}` does not name {missing}: {}", report.json()));
         }
         let marker = turn.now.intent.marker(version).unwrap();
-        match turn.now.machines.files_with(marker).next() {
+        match turn.now.machines.files_with(marker).find(|file| file.path.exists()) {
             Some(file) if report.json()["closed"] == true => {
                 Err(format!("`{line}` calls the leak closed, but {} has the value", file.path.display()))
             }
@@ -78,7 +78,9 @@ impl Records {
 
 /// A job is known by the name of its runner.
 fn machines_with<'a>(world: &'a World, marker: &'a str) -> impl Iterator<Item = &'static str> {
-    world.machines.files_with(marker).map(|file| if file.machine == CI { "cid" } else { file.machine })
+    // A replaced file is erased after a short while, which may have passed during the command.
+    let files = world.machines.files_with(marker).filter(|file| file.path.exists());
+    files.map(|file| if file.machine == CI { "cid" } else { file.machine })
 }
 
 fn holders(turn: &Turn<'_>, secret: &Secret) -> Verdict {
