@@ -38,6 +38,12 @@ fn a_template_is_erased_with_its_input_and_returns_with_it() {
     assert_eq!(std::fs::read_to_string(&url).unwrap(), "app:hunter-two@db", "in the same task");
     demo.line("why app url").ok();
 
+    let plan = demo.line("service update --plan --secret-rm pw app").ok();
+    assert!(plan.contains("template url inserts pw: its file is erased too"), "{plan}");
+    demo.feed(&["secret", "create", "--template-driver", "golang", "typo", "-"], br#"{{secret "wp"}}"#).ok();
+    let plan = demo.line("service update --plan --secret-add typo app").ok();
+    assert!(plan.contains("template typo is not checked"), "{plan}");
+
     demo.line("service update --detach --secret-rm pw app").ok();
     until("the template is erased with the grant", || (!url.exists()).then_some(()));
 }

@@ -68,7 +68,10 @@ pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<Stri
     let current = secrets.iter().filter(|secret| secret.current > 0);
     let kept = current.filter_map(|secret| {
         let same = secret.versions_with_value_of(secret.current_version()?).rev().filter(|it| it.has_value());
-        same.map(|it| (it.number, obstacles(view, secret, it.number, now_ms))).find(|(_, until)| !until.is_empty())
+        // The change also waits for what earlier rotations should have erased.
+        let earlier = kept(view, view.rotations.of(&secret.id)).into_iter().filter_map(|it| stored_version(view, it));
+        let numbers = same.map(|it| it.number).chain(earlier);
+        numbers.map(|number| (number, obstacles(view, secret, number, now_ms))).find(|(_, until)| !until.is_empty())
     });
     let kept: Vec<(u32, Vec<String>)> = kept.collect();
     let until = all(kept.iter().flat_map(|(_, until)| until));

@@ -93,9 +93,9 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     for (name, at) in variables {
         let value = at.value.unwrap_or_default();
         let secret = format!("{}.{name}", import.name);
-        let step = match existing.get(&secret) {
-            _ if value.is_empty() => ImportStep::Empty,
-            None => ImportStep::Create,
+        let (step, restarted) = match existing.get(&secret) {
+            _ if value.is_empty() => (ImportStep::Empty, Vec::new()),
+            None => (ImportStep::Create, Vec::new()),
             Some(known) => compare(known, &value, session).await?,
         };
         let state = match step {
@@ -108,7 +108,9 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
             ImportStep::Empty if kept.contains_key(&secret) => "keeps its value: it is empty in the file",
             ImportStep::Empty => "skipped: the value is empty",
         };
-        table.row([&name, &secret, &value.len().to_string(), state]);
+        let restarts =
+            if restarted.is_empty() { String::new() } else { format!("; may restart {}", restarted.join(", ")) };
+        table.row([&name, &secret, &value.len().to_string(), &format!("{state}{restarts}")]);
         steps.push(PlannedImport { secret, value, step });
     }
     let created = steps.iter().filter(|planned| planned.step == ImportStep::Create);
@@ -240,20 +242,30 @@ async fn create(env: &str, name: &str, value: &Zeroizing<String>, session: &Sess
     Ok(session.call(message).await?.index)
 }
 
-/// As with a stack, an unchanged file does not undo a rotation or a revocation.
-async fn compare(secret: &v1::Secret, value: &Zeroizing<String>, session: &Session) -> Result<ImportStep, Report> {
+/// Returns the step, and the services that it may restart. Refuses what the rotation would refuse. As with a stack, an
+/// unchanged file does not undo a rotation or a revocation.
+async fn compare(
+    secret: &v1::Secret,
+    value: &Zeroizing<String>,
+    session: &Session,
+) -> Result<(ImportStep, Vec<String>), Report> {
     let Some(plan) = rotate(&secret.name, value, true, session).await?.plan else {
         let is_recorded = last_deployed(secret).max(1) == secret.current;
-        return Ok(if is_recorded { ImportStep::Stays } else { ImportStep::Record(secret.current) });
+        return Ok((if is_recorded { ImportStep::Stays } else { ImportStep::Record(secret.current) }, Vec::new()));
     };
     if let Some(replaced) = replaced(secret, &plan) {
-        return Ok(ImportStep::Replaced(replaced));
+        return Ok((ImportStep::Replaced(replaced), Vec::new()));
     }
-    Ok(match restored(secret, &plan) {
+    plan::check_runnable(&plan).map_err(|report| report.after(&format!("secret {}", secret.name)))?;
+    let step = match restored(secret, &plan) {
         Some(number) if secret.version(number).is_some_and(|it| !it.has_value()) => ImportStep::Revive(number),
         Some(number) => ImportStep::Restore(number),
         None => ImportStep::Rotate,
-    })
+    };
+    let restarts = plan.steps.iter().filter(|step| step.action() == v1::PlanAction::Restart);
+    let mut restarted: Vec<String> = restarts.map(|step| step.subject.clone()).collect();
+    restarted.dedup();
+    Ok((step, restarted))
 }
 
 /// Rotates the secret, and records which version has the file's value. Returns the index of the rotation.

@@ -45,7 +45,7 @@ impl State {
         service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret) && inserts(grant)).collect()
     }
 
-    fn is_template(&self, secret: &SecretId) -> bool {
+    pub fn is_template(&self, secret: &SecretId) -> bool {
         self.secrets().get(secret).is_some_and(|secret| secret.template != Template::None)
     }
 

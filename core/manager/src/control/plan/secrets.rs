@@ -59,8 +59,8 @@ pub(crate) fn rotation(
 
     let holders = Holders::of(state, &secret.id, |version| Some(version) == secret.current);
     plan.0.checks.push(holders.check());
-    let is_erased = |number| erase_old && secret.versions.get(&number).is_some_and(|it| has_current_value(secret, it));
-    plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_erased));
+    // The change also reports the copies of earlier values.
+    plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, |_| erase_old));
     match followers {
         0 => plan.check(CheckLevel::Warn, "no service follows it, so no task gets the new version"),
         1 => plan.check(CheckLevel::Ok, "1 grant follows it"),

@@ -13,7 +13,7 @@ use wardroom_state::model::service::{
 };
 use wardroom_state::model::task::Task;
 
-use crate::control::plan::{Health, Plan, counted, hostnames, nodes_of, parts_of_service, step, tasks};
+use crate::control::plan::{Health, Plan, check, counted, hostnames, nodes_of, parts_of_service, step, tasks};
 use crate::placement::satisfies;
 use crate::reconcile::change_order::ChangeOrder;
 use crate::stale_values::{VersionInUse, will_use};
@@ -30,14 +30,23 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
     let added: Vec<&Grant> = spec.grants.iter().filter(|grant| !service.spec.grants.contains(grant)).collect();
 
     let mut plan = Plan::new(state, health);
-    for grant in &removed {
+    let is_kept = |grant: &Grant, among: &[&Grant]| {
+        among.iter().any(|it| (&it.target, &it.secret, it.pinned) == (&grant.target, &grant.secret, grant.pinned))
+    };
+    let leaving: Vec<&Grant> = removed.iter().copied().filter(|old| !is_kept(old, &added)).collect();
+    let (changed, arriving): (Vec<&Grant>, Vec<&Grant>) = added.iter().partition(|new| is_kept(new, &removed));
+    for grant in &changed {
+        let detail = format!("{} stays in {count}, with the new settings of its grant", grant.target);
+        plan.step(PlanAction::Keep, format!("secret {}", name(grant)), detail);
+    }
+    for grant in &leaving {
         plan.step(
             PlanAction::Erase,
             format!("secret {}", name(grant)),
             format!("{} is removed from {count}", grant.target),
         );
     }
-    for grant in &added {
+    for grant in &arriving {
         let detail = format!("is added as {} to {count}", grant.target);
         plan.step(PlanAction::Create, format!("secret {}", name(grant)), detail);
     }
@@ -49,6 +58,7 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
         let has_new_value = |new: &&&Grant| {
             let mut before = removed.iter().filter(|old| old.target == new.target);
             before.any(|old| (&old.secret, old.pinned) != (&new.secret, new.pinned))
+                || running.iter().any(|task| has_read_other_version(state, spec, task, &new.target))
         };
         let mut targets = Vec::new();
         for grant in added.iter().filter(has_new_value) {
@@ -83,13 +93,44 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
             plan.check(CheckLevel::Warn, text);
         }
     }
+    plan.0.checks.extend(template_checks(state, service, spec));
     let only = |some: &[&Grant]| if some.is_empty() { Vec::new() } else { hosts.clone() };
-    plan.0.leaves = only(&removed);
-    plan.0.arrives = only(&added);
+    plan.0.leaves = only(&leaving);
+    plan.0.arrives = only(&arriving);
     let secrets = service.spec.grants.iter().map(|grant| state.secrets().get(&grant.secret));
     let secrets = secrets.map(|secret| secret.map_or(0, |secret| secret.version_index).to_string());
     // The requested spec is part of the basis, so that the same request on the same state gives the same one.
     Ok(plan.on_basis(&format!("update {spec:?}"), parts_of_service(state, service).into_iter().chain(secrets)))
+}
+
+/// Whether the program last read a value from this file that `spec` no longer grants: under an earlier grant, or with
+/// `on-change=swap`.
+fn has_read_other_version(state: &State, spec: &ServiceSpec, task: &Task, target: &str) -> bool {
+    let mut keys = state.holdings_of_task(&task.id).map(|(key, _)| key).filter(|key| key.file_target() == target);
+    keys.any(|key| {
+        let VersionInUse::Earlier(read, _) = will_use(state, task, &key.target) else { return false };
+        let mut grants = spec.grants.iter().filter(|grant| grant.secret == read.secret);
+        !grants.any(|grant| state.version_wanted(grant).is_some_and(|wanted| wanted.number == read.version))
+    })
+}
+
+/// Warns of templates that lose a value which they insert, and of new ones: only a worker learns what those insert.
+fn template_checks(state: &State, service: &Service, spec: &ServiceSpec) -> Vec<v1::PlanCheck> {
+    let has_target = |target: &str| spec.grants.iter().any(|grant| grant.target == target);
+    let mut texts = Vec::new();
+    for input in service.spec.grants.iter().filter(|grant| !has_target(&grant.target)) {
+        for template in state.templates_with(service, input).iter().filter(|it| has_target(&it.target)) {
+            let (template, input) = (&template.target, &input.target);
+            texts.push(format!("template {template} inserts {input}: its file is erased too, and no new task starts"));
+        }
+    }
+    let is_new = |new: &Grant| service.spec.grants.iter().all(|old| old.secret != new.secret);
+    for grant in spec.grants.iter().filter(|grant| state.is_template(&grant.secret) && is_new(grant)) {
+        let template = &grant.target;
+        texts
+            .push(format!("template {template} is not checked: tasks fail if it inserts a file that they do not have"));
+    }
+    texts.into_iter().map(|text| check(CheckLevel::Warn, text)).collect()
 }
 
 /// How many tasks the leader replaces with that spec, whatever their programs read. That includes those that a paused
