@@ -339,6 +339,12 @@ fn containers_with_a_revoked_secret_are_listed_until_they_stop() {
     swarm.docker(&["service", "scale", "-d", "needy=0"]).ok();
     until("the secret is gone", || (!is_reported()).then_some(()));
     assert_eq!(swarm.run(&["secret", "ls", "--format", "json"]).json(), serde_json::json!([]));
+
+    let node = swarm.docker(&["node", "ls", "-q"]).ok();
+    for flag in ["--plan", "--yes"] {
+        swarm.run(&["node", "demote", node.trim(), flag]).refused(2, &["is the last manager"]);
+        swarm.run(&["node", "rm", node.trim(), flag]).refused(2, &["demote it first"]);
+    }
 }
 
 /// A login takes much longer than a request, so all requests of a command share one.

@@ -48,6 +48,27 @@ async fn own_address(engine: &Engine) -> Result<String, EngineError> {
     Ok(node.manager_address().to_owned())
 }
 
+/// Refuses what Docker would refuse, with Docker's code, so that a plan refuses it too.
+fn check_removal(node: &Node, force: bool) -> Result<(), Status> {
+    let name = &node.description.hostname;
+    if node.spec.role == "manager" && node.manager_status.is_some() {
+        return Err(Status::invalid_argument(format!("{name} is a manager; demote it first")));
+    }
+    if node.status.state == "ready" && !force {
+        return Err(Status::invalid_argument(format!("{name} is not down; let it leave the swarm, or use --force")));
+    }
+    Ok(())
+}
+
+/// The same for a demotion.
+fn check_demotion(node: &Node, nodes: &[Node]) -> Result<(), Status> {
+    if nodes.iter().any(|other| other.id != node.id && other.spec.role == "manager") {
+        return Ok(());
+    }
+    let name = &node.description.hostname;
+    Err(Status::invalid_argument(format!("{name} is the last manager; promote another node first")))
+}
+
 impl Swarm {
     /// Sends an unchanged spec with one of Docker's switches, which are not part of the spec.
     pub(super) async fn update_with_switch(&self, switch: &str) -> Result<(), Status> {
@@ -76,6 +97,9 @@ impl Swarm {
         let node = snapshot.node(&request.reference)?;
         let id = node.id.clone();
         let hostname = node.description.hostname.clone();
+        if request.role() == v1::Role::Worker {
+            check_demotion(node, &snapshot.docker.nodes)?;
+        }
         let availability = (request.availability != 0).then(|| request.availability().word());
         let role = (request.role != 0).then(|| request.role().word());
         let change = |spec: &mut Value| {
@@ -109,6 +133,7 @@ impl Swarm {
         let snapshot = self.snapshot().await?;
         let node = snapshot.node(&request.reference)?;
         let id = node.id.clone();
+        check_removal(node, request.force)?;
         if !request.plan_only {
             let files = snapshot.of_kind(v1::Kind::Holding).cloned().filter_map(v1::Holding::of);
             let files = files.filter(|file| file.node_id == id && !file.secret_name.starts_with(CONFIG));
