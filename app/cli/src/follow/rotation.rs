@@ -44,17 +44,22 @@ pub async fn wait(
     let is_swarm = session.target.is_swarm();
     let output = &mut session.output;
     let seen;
-    let following = wait::until_stalled(
-        &client,
-        WATCHED,
-        index,
-        |view| observe(view, rotation_id, is_swarm),
-        |word| {
-            if Output::is_live() {
-                output.progress(word);
+    let mut steps: Vec<String> = Vec::new();
+    // A task that fails again and again moves the numbers back and forth, which is no progress.
+    let observe_new = |view: &ClusterView| match observe(view, rotation_id, is_swarm) {
+        Observation::Pending { progress, timeout } => {
+            if !steps.contains(&progress) {
+                steps.push(progress);
             }
-        },
-    );
+            Observation::Pending { progress: steps[steps.len() - 1].clone(), timeout }
+        }
+        done @ Observation::Done(_) => done,
+    };
+    let following = wait::until_stalled(&client, WATCHED, index, observe_new, |word| {
+        if Output::is_live() {
+            output.progress(word);
+        }
+    });
     let command = format!("wardroom rotation inspect {rotation_id}");
     let ended = wait::unless_interrupted(&command, following).await;
     session.output.end_progress();

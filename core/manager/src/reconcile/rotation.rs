@@ -86,7 +86,7 @@ fn roll_forward(
     let mut verifies = false;
     let mut fails = None;
     for (change_order, of_service) in turns.iter().zip(progress) {
-        let moved = is_moved(change_order, rotation, rotation.to);
+        let moved = is_moved(change_order, rotation, rotation.to) && is_filled(change_order);
         if moved && of_service.proven == of_service.tasks && of_service.settled == of_service.tasks {
             continue;
         }
@@ -159,7 +159,12 @@ fn roll_back(state: &State, rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> (
     let mut held = state.holdings_of_version(&rotation.secret, rotation.to);
     // Tasks have to prove the version that the rotation started from.
     let back = Rotation { to: from, ..rotation.clone() };
-    let is_withdrawn = turns.iter().all(|change_order| is_moved(change_order, rotation, from))
+    let is_back = |change_order: &ChangeOrder<'_>| {
+        // A service that failed before the rotation may never fill its slots.
+        let is_complete = is_filled(change_order) || fails_as_before(change_order, &back).is_some();
+        is_complete && is_moved(change_order, rotation, from)
+    };
+    let is_withdrawn = turns.iter().all(is_back)
         && !held.any(|(key, holding)| holding.is_live() && (holding.owed || !stays_with_task(state, key)));
     if !is_withdrawn {
         return (RotationPhase::RollingBack, rotation.message.clone());
@@ -190,7 +195,7 @@ fn undelivered(state: &State, task: &Task, rotation: &Rotation) -> Option<String
     Some(format!("task {}: file {}: {}", task.name, key.file_target(), holding.message))
 }
 
-/// Whether every slot has its task, and every task was given `version` and may use no other value.
+/// Whether every task was given `version` and may use no other value.
 fn is_moved(change_order: &ChangeOrder<'_>, rotation: &Rotation, version: u32) -> bool {
     let given = |task: &Task| {
         let mut targets = change_order.service.followed_by(task, rotation);
@@ -199,14 +204,15 @@ fn is_moved(change_order: &ChangeOrder<'_>, rotation: &Rotation, version: u32) -
             files.any(|file| file.target == target && file.secret == rotation.secret && file.version == version)
         })
     };
-    // Whether no slot waits for its next task.
-    let is_filled = || {
-        change_order.slots().iter().all(|place| {
-            let occupied = place.tasks.iter().any(|task| !task.status.state.is_final());
-            occupied || change_order.restart(place) == Restart::Never
-        })
-    };
-    change_order.unended().all(|task| given(task) && !lags_behind(change_order, task, rotation)) && is_filled()
+    change_order.unended().all(|task| given(task) && !lags_behind(change_order, task, rotation))
+}
+
+/// Whether no slot waits for its next task.
+fn is_filled(change_order: &ChangeOrder<'_>) -> bool {
+    change_order.slots().iter().all(|place| {
+        let occupied = place.tasks.iter().any(|task| !task.status.state.is_final());
+        occupied || change_order.restart(place) == Restart::Never
+    })
 }
 
 /// Returns the first failure that the new version caused: a task that ran and then ended by itself, or a file that

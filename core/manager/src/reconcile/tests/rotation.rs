@@ -286,14 +286,15 @@ fn a_service_that_failed_before_the_rotation_ends_it_without_a_rollback() {
 #[test]
 fn a_service_whose_tasks_are_all_rejected_does_not_hold_up_a_rotation_forever() {
     let mut cluster = failing();
+    let task = cluster.live()[0].id.clone();
+    cluster.fail(&task);
     let id = cluster.rotate("db");
-    for _ in 0..2 {
-        cluster.wait_ms(60_000);
-        cluster.settle();
-        let task = cluster.live()[0].id.clone();
-        cluster.report(&task, TaskState::Rejected);
-    }
-    cluster.settle();
+    cluster.rounds();
+    cluster.wait_ms(60_000);
+    cluster.rounds();
+    let task = cluster.live()[0].id.clone();
+    cluster.report(&task, TaskState::Rejected);
+    cluster.rounds();
     assert_eq!(cluster.phase(&id), RotationPhase::Failed);
 }
 
