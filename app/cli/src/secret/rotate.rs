@@ -115,7 +115,8 @@ async fn report(
 }
 
 /// The objects that the text of a rotation's plan needs.
-const AFFECTED: &[Kind] = &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Holding];
+const AFFECTED: &[Kind] =
+    &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Holding, Kind::Rotation];
 
 async fn plan_rotation(
     request: &v1::RotateSecretRequest,
