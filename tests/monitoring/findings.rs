@@ -61,6 +61,11 @@ fn values_are_found_where_they_do_not_belong() {
         let label = format!("env={}", name.split('.').next().unwrap());
         manager.feed(&["secret", "create", "--label", &label, name, "-"], value.as_bytes()).ok();
     }
+    for (noun, name, text) in
+        [("secret", "url", r#"pg://u:{{secret "dev.KEY"}}@db"#), ("config", "db.ini", r#"pass={{secret "dev.KEY"}}"#)]
+    {
+        manager.feed(&[noun, "create", "--template-driver", "golang", name, "-"], text.as_bytes()).ok();
+    }
     manager.feed(&["config", "create", "app.ini", "-"], format!("[db]\nport=8080\npass={VALUE}\n").as_bytes()).ok();
     line(manager, &format!("service create -d --name web --replicas 0 -e URL=pg://u:{VALUE}@db -e PORT=8080 -- true"));
     let names = ["exposed-value/web/URL", "exposed-value/config/app.ini", "same-value/dev.KEY"];
@@ -69,6 +74,7 @@ fn values_are_found_where_they_do_not_belong() {
     }
     let all = line(manager, "status --all");
     assert!(!all.contains(VALUE) && !all.contains("/web/PORT") && !all.contains("same-value/dev.PORT"), "{all}");
+    assert!(!all.contains("exposed-value/config/db.ini"), "a placeholder is no value: {all}");
     line(manager, "secret rotate -y --generate 32 dev.KEY");
     line(manager, "secret rotate -y --generate 32 prod.KEY");
     for name in names {

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::yield_now;
-use wardroom_api::scan::{WINDOW, mark, pieces};
+use wardroom_api::scan::{Piece, WINDOW, mark, pieces};
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{SecretId, ServiceId};
 use wardroom_state::model::monitoring::{Finding, Severity};
-use wardroom_state::model::secret::Secret;
+use wardroom_state::model::secret::{Secret, Template};
 use wardroom_state::model::service::Service;
 use wardroom_state::validate::{CONFIG, SOURCE};
 use wardroom_state::{Objects, State};
@@ -142,7 +142,7 @@ impl Inventory {
             let Some(value) = (has_texts || is_variable).then(|| current_value(context, secret)).flatten() else {
                 continue;
             };
-            let pieces = pieces(value.expose());
+            let pieces = secret_pieces(secret, &value);
             digests.marks.extend(pieces.iter().map(|piece| (mark(piece.window, key, u32::BITS), &secret.id)));
             // A value without a password in it, such as a port, may well be the same everywhere.
             if is_variable && !pieces.is_empty() {
@@ -170,7 +170,7 @@ impl Inventory {
         let mut found = Vec::new();
         for secret in candidates.into_iter().filter_map(|id| self.secrets.get(id)) {
             yield_now().await;
-            let pieces = current_value(context, secret).map(|value| pieces(value.expose())).unwrap_or_default();
+            let pieces = current_value(context, secret).map(|value| secret_pieces(secret, &value)).unwrap_or_default();
             if pieces.iter().any(|piece| memchr::memmem::find(text, &piece.text).is_some()) {
                 found.push(secret);
             }
@@ -184,6 +184,15 @@ impl Inventory {
 fn current_value(context: &Context, secret: &Secret) -> Option<SecretBytes> {
     let version = secret.versions.get(&secret.current?)?;
     secret_values::open(context, &secret.id, &version.id, version.sealed.as_ref()?).ok()
+}
+
+/// The passwords and keys in a value. The placeholders of a template are none, and other templates have them too.
+fn secret_pieces(secret: &Secret, value: &SecretBytes) -> Vec<Piece> {
+    let mut found = pieces(value.expose());
+    if secret.template != Template::None {
+        found.retain(|piece| !piece.text.windows(2).any(|pair| pair == b"{{" || pair == b"}}"));
+    }
+    found
 }
 
 fn names(secrets: &[&Secret]) -> String {
