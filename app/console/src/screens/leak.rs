@@ -12,6 +12,9 @@ use crate::rows::gather::has_secret;
 use crate::theme::sign;
 use crate::widgets::{Text, dim, extent, good, key, plain, warning, wrap};
 
+/// People and backups matter more than the limits, which are the same for every leak.
+const OTHERS_ROWS: u16 = 6;
+
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
     let leaked = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
     let area = subject(canvas, area, "Secrets", &format!("{leaked} has leaked"), Text::default());
@@ -26,20 +29,24 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     let sentences = |all: &[String]| -> Vec<Text> {
         all.iter().flat_map(|sentence| wrap(sentence, area.width.saturating_sub(2).into())).map(dim).collect()
     };
-    let others = sentences(&exposure.others);
+    let mut others = sentences(&exposure.others);
     let limits = sentences(&exposure.limits);
     let steps = extent(exposure.steps.len()) + 2;
     let [holders, below_holders, closing, cannot] = stack(
         area,
         [
             Height::new(4, height(model, ListId::LeakHolders)),
-            Height::new(1, extent(others.len())),
+            Height::new(OTHERS_ROWS, extent(others.len())),
             Height::new(steps, steps),
-            Height::new(3, extent(limits.len()) + 1),
+            Height::new(1, extent(limits.len()) + 1),
         ],
     );
     let title = format!("Who had {}", exposure.version_names());
     list::draw(canvas, holders, model, ListId::LeakHolders, &title, dim(exposure.period()));
+    if others.len() > usize::from(below_holders.height) {
+        others.truncate(usize::from(below_holders.height).saturating_sub(1));
+        others.push(warning(format!("{} more may have it: the report names all", sign::MORE)));
+    }
     canvas.lines(below_holders, others);
     list::draw(canvas, closing, model, ListId::LeakSteps, "Closing it", progress(exposure));
     if let Some(command) = exposure.next_command().filter(|_| closing.height == steps) {
