@@ -28,6 +28,14 @@ impl Check for NewValues {
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         self.allowed.extend(outdated(turn.now).into_iter().map(|it| it.held));
+        if turn.step.is_restore {
+            // The backup does not know that a program has read a file which it got and lost afterwards.
+            for program in turn.now.machines.programs() {
+                let targets = turn.now.machines.tasks[&program.task].targets();
+                let lost = program.has.iter().filter(|(target, _)| !targets.contains(target));
+                self.allowed.extend(lost.map(|(_, text)| (program.pid, text.clone())));
+            }
+        }
         Ok(())
     }
 }
