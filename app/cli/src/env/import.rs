@@ -256,7 +256,7 @@ async fn compare(
     if let Some(replaced) = replaced(secret, &plan) {
         return Ok((ImportStep::Replaced(replaced), Vec::new()));
     }
-    plan::check_runnable(&plan).map_err(|report| report.after(&format!("secret {}", secret.name)))?;
+    plan::check_runnable(&plan).map_err(|report| report.after(format!("secret {}", secret.name)))?;
     let step = match restored(secret, &plan) {
         Some(number) if secret.version(number).is_some_and(|it| !it.has_value()) => ImportStep::Revive(number),
         Some(number) => ImportStep::Restore(number),
