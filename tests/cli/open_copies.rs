@@ -3,7 +3,7 @@
 use std::process::Stdio;
 
 use harness::process::Demo;
-use harness::until::until;
+use harness::until::{exit_of, until};
 
 use crate::binary;
 
@@ -55,7 +55,7 @@ fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     assert!(!file.exists());
     let pid = rustix::process::Pid::from_child(&watching);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-    watching.wait().unwrap();
+    exit_of(&mut watching);
 
     let (once, file) = job("once");
     let path = file.display().to_string();

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::process::Stdio;
 
 use harness::process::Demo;
-use harness::until::until;
+use harness::until::{exit_of, until};
 
 use crate::binary;
 
@@ -88,7 +88,7 @@ fn a_rendered_configuration_follows_a_rotation() {
     });
     let pid = rustix::process::Pid::from_child(&watching);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-    watching.wait().unwrap();
+    exit_of(&mut watching);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn audit_records_are_forwarded_once_and_sent_later_after_a_failure() {
         demo.feed(&["secret", "create", name, "-"], b"x").ok();
         all(name);
         forward.kill().unwrap();
-        forward.wait().unwrap();
+        exit_of(&mut forward);
     }
 
     // While the server does not run, the records wait and the command reports them.
@@ -150,7 +150,7 @@ fn audit_records_are_forwarded_once_and_sent_later_after_a_failure() {
     stream.write_all(b"HTTP/1.1 204 X\r\n\r\n").unwrap();
     until("one record is sent", || std::fs::read_to_string(&position).ok().filter(|text| text.starts_with("1 ")));
     forward.kill().unwrap();
-    forward.wait().unwrap();
+    exit_of(&mut forward);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn a_record_that_the_receiver_refuses_is_kept_in_a_file() {
         std::fs::read_to_string(&position).ok().filter(|text| text.starts_with("2 "))
     });
     forward.kill().unwrap();
-    forward.wait().unwrap();
+    exit_of(&mut forward);
     let kept = std::fs::read_to_string(folder.path().join("position.refused")).unwrap();
     let kept: serde_json::Value = serde_json::from_str(&kept).unwrap();
     assert_eq!(kept["sequence"], 1);

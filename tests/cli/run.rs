@@ -12,7 +12,7 @@ use harness::canary::Canary;
 use harness::memory::scan;
 use harness::process::{CommandOutput, Demo};
 use harness::skip::{root_or_skip, skipped};
-use harness::until::{DEADLINE, until};
+use harness::until::{DEADLINE, exit_of, until};
 use rustix::io::ioctl_fionread;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -132,7 +132,7 @@ fn a_slow_reader_gets_the_output_unchanged() {
     let mut text = Vec::new();
     output.read_to_end(&mut text).unwrap();
     assert_eq!(text, VALUE);
-    assert!(run.wait().unwrap().success());
+    assert!(exit_of(&mut run).success());
     nothing_left(&demo);
 }
 
@@ -254,7 +254,7 @@ fn variables_of_a_container_are_wiped_once_it_is_created() {
     assert!(was_sent, "the container gets the value");
     until("the value is wiped", || (!is_in_memory()).then_some(()));
     child.kill().unwrap();
-    child.wait().unwrap();
+    exit_of(&mut child);
 }
 
 /// Starts a program that prints the directory of its secrets and each signal that it receives.
@@ -289,7 +289,7 @@ fn signals_are_forwarded_and_files_are_erased_before_the_end() {
     assert_eq!(line(&mut lines), "got USR1");
     kill_process(pid, Signal::TERM).unwrap();
     assert_eq!(line(&mut lines), "got TERM");
-    assert_eq!(child.wait().unwrap().code(), Some(7));
+    assert_eq!(exit_of(&mut child).code(), Some(7));
     nothing_left(&demo);
 }
 
@@ -300,7 +300,7 @@ fn a_killed_run_leaves_no_files() {
     let held = demo.run(&["secret", "holders", "db", "--format", "json"]).json();
     assert_eq!(held[0]["state"], "present", "the file exists while the program runs");
     child.kill().unwrap();
-    child.wait().unwrap();
+    exit_of(&mut child);
     until("the worker has removed the files", || {
         let services = demo.run(&["service", "ls", "--format", "json"]).json();
         (services == serde_json::json!([])).then_some(())
@@ -311,8 +311,11 @@ fn a_killed_run_leaves_no_files() {
 /// The program's output under `run --on-change`: one line before a rotation and one after it.
 fn output_around_rotation(on_change: &str, script: &str) -> Vec<String> {
     let demo = demo();
-    let mut child = demo
-        .command(&["run", "--env", "PW=db", "--on-change", on_change, "--", "sh", "-c", script])
+    // As under `nohup`.
+    let mut child = Command::new("sh")
+        .args(["-c", "trap '' HUP; exec \"$@\"", "sh"])
+        .arg(binary())
+        .args(["--host", &demo.host(), "run", "--env", "PW=db", "--on-change", on_change, "--", "sh", "-c", script])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -322,7 +325,7 @@ fn output_around_rotation(on_change: &str, script: &str) -> Vec<String> {
     demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"newer").ok();
     let after = line(&mut lines);
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
-    assert_eq!(child.wait().unwrap().code(), Some(5), "the program's own status");
+    assert_eq!(exit_of(&mut child).code(), Some(5), "the program's own status");
     nothing_left(&demo);
     vec![before, after]
 }

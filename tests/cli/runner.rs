@@ -8,7 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use harness::process::{CommandOutput, Demo};
-use harness::until::until;
+use harness::until::{exit_of, until};
 
 use crate::binary;
 
@@ -99,7 +99,7 @@ fn a_program_gets_its_secrets_with_a_token_until_they_are_revoked() {
     demo.run(&["secret", "revoke", "prod.db", "--yes"]).ok();
     assert_eq!(shell.ask("ls $WARDROOM_SECRETS_DIR/"), "", "the file is erased when the command has ended");
     drop(shell.process.stdin.take());
-    assert_eq!(shell.process.wait().unwrap().code(), Some(0));
+    assert_eq!(exit_of(&mut shell.process).code(), Some(0));
     nothing_left(&demo);
 
     let audit = demo.run(&["audit", "ls", "--format", "json"]).ok();
@@ -114,7 +114,7 @@ fn a_killed_or_ended_runner_leaves_no_file() {
     let dir = killed.ask("readlink -f $WARDROOM_SECRETS_DIR");
     assert!(Path::new(&dir).join("prod.db").exists());
     killed.process.kill().unwrap();
-    killed.process.wait().unwrap();
+    exit_of(&mut killed.process);
     // The directory of the whole worker is gone, not only that of the task.
     let root = Path::new(&dir).parent().and_then(Path::parent).unwrap();
     until("the files are erased", || (!root.exists()).then_some(()));
@@ -127,7 +127,7 @@ fn a_killed_or_ended_runner_leaves_no_file() {
     demo.run(&["operator", "rm", "ci", "--yes"]).ok();
     until("the runner has no file", || (!ended.ask("ls $WARDROOM_SECRETS_DIR/").contains("prod.db")).then_some(()));
     drop(ended.process.stdin.take());
-    ended.process.wait().unwrap();
+    exit_of(&mut ended.process);
     nothing_left(&demo);
     run(&token, &["run", "--secret", "prod.db", "--", "true"]).refused(4, &["does not know this runner's token"]);
 }

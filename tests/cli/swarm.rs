@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use harness::process::Demo;
-use harness::until::until;
+use harness::until::{exit_of, until};
 use serde_json::Value;
 
 use crate::binary;
@@ -235,10 +235,10 @@ fn prometheus_reads_the_state_of_the_cluster() {
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.ends_with("ok\n"), "{answer}");
     second.kill().unwrap();
-    second.wait().unwrap();
+    exit_of(&mut second);
     demo.stop();
     assert!(fetched(address, "/metrics").contains("\nwardroom_up 0\n"));
     assert!(fetched(address, "/healthz").starts_with("HTTP/1.1 503"));
     server.kill().unwrap();
-    server.wait().unwrap();
+    exit_of(&mut server);
 }

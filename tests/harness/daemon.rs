@@ -12,7 +12,7 @@ use crate::killed::KilledWorkers;
 use crate::netns::Host;
 use crate::ports::reserved_address;
 use crate::process::CommandOutput;
-use crate::until::until;
+use crate::until::{exit_of, until};
 
 /// A daemon, running or not, and its directory, which survives a restart.
 pub struct Daemon {
@@ -183,7 +183,7 @@ impl Daemon {
         let mut child = self.child.take().expect("the daemon runs");
         self.killed.note(child.id());
         child.kill().unwrap();
-        child.wait().unwrap();
+        exit_of(&mut child);
     }
 
     /// Waits until the daemon has exited without [`Self::kill`] or [`Self::stop`].
@@ -197,7 +197,7 @@ impl Daemon {
         let mut child = self.child.take().expect("the daemon runs");
         let pid = rustix::process::Pid::from_child(&child);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-        child.wait().unwrap().code().unwrap_or(-1)
+        exit_of(&mut child).code().unwrap_or(-1)
     }
 }
 

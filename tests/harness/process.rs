@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use serde_json::Value;
 
 use crate::killed::KilledWorkers;
-use crate::until::until;
+use crate::until::{exit_of, until};
 
 /// The binary under test: `WARDROOM_BIN`, or the path that Cargo gave the calling test.
 pub fn binary(from_cargo: &str) -> PathBuf {
@@ -86,7 +86,7 @@ impl Demo {
             || Self::empty(binary),
             |(demo, mut stopper)| {
                 stopper.kill().unwrap();
-                stopper.wait().unwrap();
+                exit_of(&mut stopper);
                 demo
             },
         );
@@ -214,12 +214,12 @@ impl Demo {
         let mut child = self.child.take().expect("the demo runs");
         self.killed.note(child.id());
         child.kill().unwrap();
-        child.wait().unwrap();
+        exit_of(&mut child);
     }
 
     /// Waits until the demo has exited. The caller has ended it by other means.
     pub fn died(&mut self) -> ExitStatus {
-        self.child.take().expect("the demo runs").wait().unwrap()
+        exit_of(&mut self.child.take().expect("the demo runs"))
     }
 
     /// Sends SIGTERM, waits for the exit, and returns the exit code.
@@ -227,7 +227,7 @@ impl Demo {
         let mut child = self.child.take().expect("the demo runs");
         let pid = rustix::process::Pid::from_child(&child);
         rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-        child.wait().unwrap().code().unwrap_or(-1)
+        exit_of(&mut child).code().unwrap_or(-1)
     }
 
     /// Removes all services, secrets and configs. Returns whether that succeeded.

@@ -30,7 +30,7 @@ use start_program::ProgramLaunch;
 use wardroom_agent::executor::Engine;
 use wardroom_agent::one_off::{fetch_image, run_attached};
 use wardroom_api::v1;
-use wardroom_commands::arguments::Run;
+use wardroom_commands::arguments::{OnChange, Run};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report};
 use watch_secrets::SecretWatcher;
@@ -103,7 +103,13 @@ async fn with_secrets(
         user,
         dir: arguments.workdir.clone(),
         variables: Vec::new(),
-        ignored_signals: signals.ignored.clone(),
+        // A shell cannot trap a signal that is ignored at its start, as `nohup` leaves SIGHUP.
+        ignored_signals: signals
+            .ignored
+            .iter()
+            .copied()
+            .filter(|it| arguments.on_change != Some(OnChange::Signal(*it)))
+            .collect(),
     };
     loop {
         changes.seen();
