@@ -17,6 +17,8 @@ jobs:
         with:
           fetch-depth: 0 # the test of an upgrade builds the first release
           persist-credentials: false
+      - name: Install the Rust whose lints the code passes
+        run: rustup default "$(cat .ci/rust-version)"
       - name: Run all checks, as root, so that no test is skipped
         run: |
           sudo apt-get update -qq
