@@ -7,7 +7,6 @@ mod backoff;
 mod call_error;
 pub mod channel;
 mod client;
-mod defaults;
 mod encoded;
 pub mod feeds;
 mod host;
@@ -21,6 +20,7 @@ pub mod receiver;
 mod redact;
 pub mod reference;
 pub mod scan;
+pub mod spec;
 pub mod teams;
 mod view;
 mod words;
@@ -60,3 +60,5 @@ pub const PASSPHRASE_MIN: usize = 12;
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";
 /// The beginning of a rotation's check for a value of an earlier version. The number of the version follows.
 pub const USED_BEFORE: &str = "the value was used before, in version ";
+/// The beginning of the other checks of a plan about the value itself.
+pub const NEW_VALUE: &str = "the new value ";

@@ -69,11 +69,11 @@ mod wire;
 mod worklist;
 
 pub use config::{ManagerConfig, Seams, Timing};
-pub use hooks::{AlertRequest, Hooks, JobIssuer, NoHooks, SourceOperation, SourceReply};
+pub use hooks::{AlertError, AlertRequest, Hooks, JobIssuer, NoHooks, SourceOperation, SourceReply};
 pub use manager::{Manager, StartError};
 pub use net::Peer;
 pub use net::local_socket::{LocalConnection, LocalUser, SocketGroup};
-pub use net::server::{actor_of, is_by_group, serve_local};
+pub use net::server::{actor_of, actor_without_role, is_by_group, serve_local};
 pub use peer::key_transfer::{FetchError, fetch_keys};
 pub use peer::lock_audit::LockEvent;
 pub use propose::forwarding::Proposer;

@@ -80,7 +80,7 @@ pub struct Receiver {
     /// messages that it has not accepted yet
     #[prost(uint32, tag = "5")]
     pub waiting: u32,
-    /// messages that were dropped, because too many waited
+    /// messages that were dropped, because too many waited or it refused them
     #[prost(uint64, tag = "6")]
     pub dropped: u64,
     /// of the last message; heartbeats are not recorded
@@ -96,6 +96,9 @@ pub struct Receiver {
     /// whether its messages are signed
     #[prost(bool, tag = "11")]
     pub signs: bool,
+    /// it gets nothing, because the cluster that this one was restored from may still run
+    #[prost(bool, tag = "12")]
+    pub is_held: bool,
 }
 /// A running `wardroom audit forward`, as it has last reported.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -823,6 +826,9 @@ pub struct Secret {
     pub schedule_error: ::prost::alloc::string::String,
     #[prost(int64, tag = "16")]
     pub schedule_error_at_ms: i64,
+    /// on a Docker Swarm: the plugin that gives each task its value
+    #[prost(string, tag = "17")]
+    pub driver: ::prost::alloc::string::String,
 }
 /// How the next value is created once the current version has reached its maximum age.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3168,6 +3174,9 @@ pub struct ManagerStatus {
     /// it belongs to a demo or a local cluster, whose nodes share one process
     #[prost(bool, tag = "29")]
     pub is_embedded: bool,
+    /// on the leader: node ids of the followers that have accepted no entries for 10 s
+    #[prost(string, repeated, tag = "30")]
+    pub stalled: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SourceStatus {
@@ -4241,7 +4250,7 @@ pub struct ListRequest {
 /// A record must meet every condition that is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditFilter {
-    /// a part of the actor's name or of its node's hostname, in any case
+    /// the actor's name or its node's hostname, in any case
     #[prost(string, tag = "1")]
     pub who: ::prost::alloc::string::String,
     #[prost(int64, tag = "2")]

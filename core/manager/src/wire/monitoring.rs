@@ -14,7 +14,7 @@ pub(crate) fn monitoring(state: &State) -> Option<v1::Monitoring> {
         networks: monitoring.settings.networks.clone().unwrap_or_default(),
         findings: monitoring.findings.values().map(finding).collect(),
         mutes: monitoring.mutes.iter().map(mute).collect(),
-        receivers: monitoring.receivers.iter().map(receiver).collect(),
+        receivers: monitoring.receivers.iter().map(|(name, it)| receiver(state, name, it)).collect(),
         forwarders: monitoring.forwarders.iter().map(forwarder).collect(),
         backup_schedule: monitoring.backup_schedule.as_ref().map(schedule),
         backups: monitoring.backups.iter().map(backup).collect(),
@@ -34,12 +34,13 @@ fn mute((name, mute): (&String, &Mute)) -> v1::Mute {
     copied!(mute => v1::Mute [reason by until_ms] { name: name.clone(), })
 }
 
-fn receiver((name, receiver): (&String, &Receiver)) -> v1::Receiver {
+fn receiver(state: &State, name: &str, receiver: &Receiver) -> v1::Receiver {
     let (delivered_at_ms, delivered) = receiver.delivered.clone().unwrap_or_default();
     let (failing_since_ms, error) = receiver.failure.clone().unwrap_or_default();
     let destination = &receiver.destination;
     copied!(destination => v1::Receiver [target heartbeat_ms] {
-        name: name.clone(),
+        name: name.to_owned(),
+        is_held: state.holds_alerts_of(receiver),
         kind: destination.kind.wire().into(),
         waiting: u32::try_from(receiver.waiting.len()).unwrap_or(u32::MAX),
         dropped: receiver.dropped,

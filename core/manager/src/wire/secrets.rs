@@ -37,6 +37,7 @@ pub(crate) fn secret_without_ends(secret: &Secret) -> v1::Secret {
         schedule: secret.schedule.as_deref().map(schedule),
         schedule_error: secret.schedule_failure.as_deref().map(|(_, reason)| reason.clone()).unwrap_or_default(),
         schedule_error_at_ms: secret.schedule_failure.as_deref().map_or(0, |(at_ms, _)| *at_ms),
+        driver: String::new(),
     })
 }
 
