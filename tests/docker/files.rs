@@ -1,7 +1,8 @@
 //! Checks the files of a task in its container: content, owner and mode, read-only access, and updates without a gap.
 
-use wardroom_agent::executor::Exit;
+use wardroom_agent::executor::{Executor, Exit};
 use wardroom_agent::files::Files;
+use wardroom_api::v1::{Mount, MountKind};
 
 use crate::fixture::{TIMEOUT, bench, lines, task, until_line};
 
@@ -77,4 +78,40 @@ async fn a_read_only_container_has_links_for_its_absolute_targets() {
     let exit = tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap();
     assert_eq!((lines(&job), exit.code), (vec!["one".into(), "two".into(), "closed".into()], 0));
     assert!(bench.files.directory(&task()).exists(), "the files are kept until the task is removed");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_that_leads_into_a_bind_mount_leaves_the_file_of_the_host_alone() {
+    for (mounted_at, target) in
+        [("/etc/app", "/etc/app/db"), ("/run/app", "/var/run/app/db"), ("/var/run/app", "/run/app/db")]
+    {
+        let Some(bench) = bench("a_target_that_leads_into_a_bind_mount_leaves_the_file_of_the_host_alone") else {
+            return;
+        };
+        let host = tempfile::tempdir().unwrap();
+        std::fs::write(host.path().join("db"), "of the host").unwrap();
+        let source = host.path().display().to_string();
+        let mount = Mount { kind: MountKind::Bind.into(), source, target: mounted_at.into(), ..Mount::default() };
+        bench.publish(&[(target, "secret")]);
+        let job = bench.job_with("true", |run| run.mounts = vec![mount]);
+        bench.containers.prepare(&job).await.unwrap();
+        let refusal = bench.containers.start(&job, &[target.into()]).await.err().expect("it is refused").to_string();
+        assert!(refusal.contains(target) && refusal.contains(mounted_at), "{refusal}");
+        assert_eq!(std::fs::read_to_string(host.path().join("db")).unwrap(), "of the host");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_may_lie_below_var_run() {
+    const TARGETS: [&str; 2] = ["/var/run/secrets/tls/key", "/var/run/app/db"];
+    for read_only in [false, true] {
+        let Some(bench) = bench("a_target_may_lie_below_var_run") else {
+            return;
+        };
+        bench.publish(&[(TARGETS[0], "one"), (TARGETS[1], "two")]);
+        let job = bench.job_with(&format!("cat {}", TARGETS.join(" ")), |run| run.read_only = read_only);
+        let mut running = bench.start_with(&job, &TARGETS).await;
+        let exit = tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap();
+        assert_eq!((lines(&job), exit.code), (vec!["onetwo".into()], 0));
+    }
 }

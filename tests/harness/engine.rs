@@ -77,9 +77,10 @@ pub fn busybox_image(name: &str, add: impl FnOnce(&Path)) -> bool {
 pub fn busybox_image_with(docker: Command, name: &str, add: impl FnOnce(&Path)) -> bool {
     let Some(busybox) = static_busybox() else { return false };
     let root = tempfile::tempdir().unwrap();
-    for folder in ["bin", "tmp", "run", "etc", "root"] {
+    for folder in ["bin", "tmp", "run", "etc", "root", "var"] {
         std::fs::create_dir(root.path().join(folder)).unwrap();
     }
+    std::os::unix::fs::symlink("../run", root.path().join("var/run")).unwrap();
     std::fs::copy(&busybox, root.path().join("bin/busybox")).unwrap();
     for applet in APPLETS {
         std::os::unix::fs::symlink("busybox", root.path().join("bin").join(applet)).unwrap();

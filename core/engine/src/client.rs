@@ -266,7 +266,10 @@ impl Engine {
         stream::once(opened).try_flatten().boxed()
     }
 
-    async fn with_timeout<T>(&self, request: impl Future<Output = Result<T, EngineError>>) -> Result<T, EngineError> {
+    pub(crate) async fn with_timeout<T>(
+        &self,
+        request: impl Future<Output = Result<T, EngineError>>,
+    ) -> Result<T, EngineError> {
         let response = tokio::time::timeout(self.timeout, request).await;
         response.map_err(|_elapsed| EngineError::Timeout)?
     }
@@ -460,13 +463,13 @@ pub fn upgrade() -> Headers {
     vec![("connection", "Upgrade".to_owned()), ("upgrade", "tcp".to_owned())]
 }
 
-async fn read_body(response: Response<Incoming>) -> Result<Bytes, EngineError> {
+pub(crate) async fn read_body(response: Response<Incoming>) -> Result<Bytes, EngineError> {
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
     Ok(body.map_err(|error| EngineError::Body(error.into()))?.to_bytes())
 }
 
 /// Null for a body that is not JSON, such as an empty one.
-fn parse(body: &[u8]) -> Value {
+pub(crate) fn parse(body: &[u8]) -> Value {
     serde_json::from_slice(body).unwrap_or_default()
 }
 

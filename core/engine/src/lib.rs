@@ -15,6 +15,7 @@ pub mod json;
 #[cfg(test)]
 mod mock_engine;
 pub mod objects;
+mod path_stat;
 mod program_output;
 pub mod settings;
 

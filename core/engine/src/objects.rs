@@ -47,6 +47,14 @@ pub struct Created {
     pub id: String,
 }
 
+/// A path in a container.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct PathStat {
+    /// For a symbolic link, the absolute path at which all links end.
+    pub link_target: String,
+}
+
 /// The version of an object of a swarm, which a change has to name.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

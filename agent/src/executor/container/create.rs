@@ -7,7 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use wardroom_api::Word;
-use wardroom_api::v1::{Mount, MountKind};
+use wardroom_api::v1::{Mount, MountKind, RunSpec};
+use wardroom_engine::escaped;
 use wardroom_engine::settings::{self, MOUNT, without_empty};
 
 use super::networks::endpoint;
@@ -64,6 +65,19 @@ impl Labels {
         let ours = ours.into_iter().chain(self.owner(job));
         own.chain(ours.map(|(name, value)| (name.to_owned(), value))).collect()
     }
+}
+
+/// The path of the request. An engine that has several platforms of an image would choose its own.
+pub(super) fn path(name: &str, run: &RunSpec) -> String {
+    match platform(run) {
+        "" => format!("/containers/create?name={name}"),
+        platform => format!("/containers/create?name={name}&platform={}", escaped(platform)),
+    }
+}
+
+/// Empty for that of the node.
+pub(super) fn platform(run: &RunSpec) -> &str {
+    run.options.as_ref().map_or("", |options| &options.platform)
 }
 
 /// The container's settings. The engine has its own defaults for those that are missing.

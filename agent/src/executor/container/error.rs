@@ -2,9 +2,11 @@
 
 use std::io;
 
+use wardroom_api::spec::mistakes::Mistake;
 use wardroom_engine::EngineError;
 
 use super::engine::{Engine, LocalEngineError};
+use super::routes::Overlap;
 use crate::sandbox::MOUNT_ON_HOST;
 
 #[derive(Debug, thiserror::Error)]
@@ -21,6 +23,10 @@ pub enum ContainerError {
     Pull { image: String, has_login: bool, source: Box<PullError> },
     #[error("the path of a link is too long for an archive")]
     LinkTooLong(#[source] io::Error),
+    #[error(transparent)]
+    Setting(Mistake),
+    #[error(transparent)]
+    Subnet(Overlap),
     #[error("cannot start '{}': {source}{}", image.escape_default(), start_hints(*lacks_files, *lacks_network))]
     Start { image: String, source: Box<Self>, lacks_files: bool, lacks_network: bool },
     #[error("the engine does not see the secret files; {MOUNT_ON_HOST}")]
@@ -53,6 +59,8 @@ pub enum RegistryError {
 pub(super) enum SetUpError {
     Engine(EngineError),
     LinkTooLong(io::Error),
+    Setting(Mistake),
+    Subnet(Overlap),
 }
 
 impl From<EngineError> for SetUpError {
@@ -67,10 +75,16 @@ impl SetUpError {
         matches!(self, Self::Engine(error) if error.is_not_found() && error.mentions("network"))
     }
 
+    pub(super) fn lacks_platform(&self) -> bool {
+        matches!(self, Self::Engine(error) if error.is_not_found() && error.mentions("platform"))
+    }
+
     pub(super) fn explain(self, engine: &Engine) -> ContainerError {
         match self {
             Self::Engine(error) => engine.explain(error).into(),
             Self::LinkTooLong(error) => ContainerError::LinkTooLong(error),
+            Self::Setting(mistake) => ContainerError::Setting(mistake),
+            Self::Subnet(overlap) => ContainerError::Subnet(overlap),
         }
     }
 }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tokio::time::{Duration, Instant};
 use wardroom_engine::{Engine as Docker, EngineError, Headers, Method, escaped, json};
 
+use super::create;
 use super::engine::Engine;
 use super::error::{ContainerError, PullError, RegistryError};
 use super::objects::{Distribution, InspectedImage, Progress, PullMessage};
@@ -32,11 +33,19 @@ pub(crate) async fn fetch(
     report: impl Fn(String),
 ) -> Result<(), ContainerError> {
     match inspect(docker, &job.run.image).await {
-        Ok(_image) => return Ok(()),
-        Err(error) if error.is_not_found() => {}
-        Err(error) => return Err(engine.explain(error).into()),
+        Ok(_image) => Ok(()),
+        Err(error) if error.is_not_found() => pull(job, docker, engine, report).await,
+        Err(error) => Err(engine.explain(error).into()),
     }
-    pull(job, docker, engine, report).await.map_err(|source| ContainerError::Pull {
+}
+
+pub(super) async fn pull(
+    job: &Job,
+    docker: &Docker,
+    engine: &Engine,
+    report: impl Fn(String),
+) -> Result<(), ContainerError> {
+    download(job, docker, engine, report).await.map_err(|source| ContainerError::Pull {
         image: job.run.image.clone(),
         has_login: job.login.0.is_some(),
         source: Box::new(source),
@@ -49,8 +58,8 @@ fn header(login: &[u8]) -> Option<Headers> {
     is_login.then(|| vec![("x-registry-auth", URL_SAFE.encode(login))])
 }
 
-async fn pull(job: &Job, docker: &Docker, engine: &Engine, report: impl Fn(String)) -> Result<(), PullError> {
-    let platform = job.run.options.as_ref().map_or("", |options| &options.platform);
+async fn download(job: &Job, docker: &Docker, engine: &Engine, report: impl Fn(String)) -> Result<(), PullError> {
+    let platform = create::platform(&job.run);
     let path = format!("/images/create?fromImage={}&platform={}", escaped(&tagged(&job.run.image)), escaped(platform));
     let login = job.login.0.as_ref();
     let login = login.map(|login| header(login.bytes.expose()).ok_or(PullError::InvalidLogin)).transpose()?;

@@ -18,6 +18,7 @@ mod links;
 mod networks;
 mod objects;
 mod remove;
+mod routes;
 mod running;
 mod self_test;
 
@@ -112,9 +113,9 @@ impl Containers {
         container.networks_in_use = networks::create_networks(&docker, job, &self.labels).await?;
         let mut body = create::body(job, &self.labels, self.has("selinux"));
         if job.run.read_only && !absolute.is_empty() {
-            body["Image"] = container.image_with_links(&job.run.image, self.labels.owner(job), absolute).await?.into();
+            body["Image"] = container.image_with_links(self.labels.owner(job), absolute).await?.into();
         }
-        let create = format!("/containers/create?name={name}");
+        let create = create::path(&name, &job.run);
         match docker.post(&create, &body).await {
             // The container exists from an earlier attempt whose answer was lost.
             Err(error) if error.is_conflict() => {
@@ -174,6 +175,14 @@ impl Executor for Containers {
         let docker = self.connect().await.map_err(ContainerError::Engine)?;
         let mut container = Container::new(docker, self.engine.clone(), job);
         let mut result = self.set_up(&mut container, job, absolute).await;
+        if result.as_ref().is_err_and(SetUpError::lacks_platform) {
+            // The node has an image of that name, but for another platform.
+            container.remove_with_retries().await;
+            images::pull(job, &container.docker, &self.engine, |progress| drop(job.progress.send_replace(progress)))
+                .await?;
+            container = Container::new(container.docker.clone(), self.engine.clone(), job);
+            result = self.set_up(&mut container, job, absolute).await;
+        }
         if result.as_ref().is_err_and(SetUpError::lacks_network) {
             // Another worker on this machine has just removed a network that this container needs. Try once more.
             container.remove_with_retries().await;

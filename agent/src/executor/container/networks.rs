@@ -11,6 +11,8 @@ use wardroom_engine::settings::{self, NETWORK, SUBNET, without_empty};
 use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
 
 use super::create::Labels;
+use super::error::SetUpError;
+use super::routes;
 use crate::executor::Job;
 
 /// The label of networks that workers have created.
@@ -21,9 +23,17 @@ const NETWORK_LABEL: &str = "wardroom.network";
 static USED: Mutex<BTreeMap<String, usize>> = Mutex::const_new(BTreeMap::new());
 
 /// Creates missing networks. Release the returned names with [`release_networks`].
-pub(super) async fn create_networks(docker: &Docker, job: &Job, labels: &Labels) -> Result<Vec<String>, EngineError> {
+pub(super) async fn create_networks(docker: &Docker, job: &Job, labels: &Labels) -> Result<Vec<String>, SetUpError> {
     let own = own(job);
     let mut used = USED.lock().await;
+    for (name, network) in &own {
+        // A network that exists has a route of its own.
+        if let Err(overlap) = routes::check(network)
+            && ids(docker, name).await?.is_empty()
+        {
+            return Err(SetUpError::Subnet(overlap));
+        }
+    }
     for (name, network) in &own {
         ensure(docker, name, &request(name, network, labels.owner(job))).await?;
     }

@@ -93,11 +93,10 @@ impl Container {
     /// Creates an image that contains the links, because links cannot be added to a read-only container.
     pub(super) async fn image_with_links(
         &mut self,
-        image: &str,
         owner: [(&str, String); 3],
         absolute: &[String],
     ) -> Result<String, SetUpError> {
-        let created = links::image(&self.docker, &self.name, image, owner, absolute).await?;
+        let created = links::image(&self.docker, &self.name, &self.run, owner, absolute).await?;
         self.links.extend(absolute.iter().cloned());
         Ok(self.own_image.insert(created).clone())
     }
@@ -106,7 +105,7 @@ impl Container {
     pub(super) async fn add_links(&mut self, absolute: &[String]) -> Result<(), SetUpError> {
         let new: Vec<String> = absolute.iter().filter(|path| !self.links.contains(*path)).cloned().collect();
         if !new.is_empty() {
-            links::put(&self.docker, &self.name, &new).await?;
+            links::put(&self.docker, &self.name, &self.run.mounts, &new).await?;
             self.links.extend(new);
         }
         Ok(())

@@ -42,7 +42,7 @@ pub use write_yaml::{emit, emit_as_it_is};
 pub use yaml_tree::Node;
 
 /// Docker's label with the stack of a service or secret.
-pub const NAMESPACE: &str = "com.docker.stack.namespace";
+pub const NAMESPACE: &str = wardroom_api::teams::STACK_LABEL;
 
 #[cfg(test)]
 #[path = "fuzz_tests.rs"]

@@ -29,6 +29,10 @@ pub(super) fn keep(spec: &mut ServiceSpec, sent: &Value) {
 /// The spec as the client has sent it. `defaults` adds the policies that the client left out.
 pub(super) fn spec(spec: &ServiceSpec, defaults: bool) -> Value {
     let mut written = restored(spec);
+    // Docker's client fails for a whole list if it cannot read one address, as an earlier release may have stored it.
+    if let Some(Value::Array(servers)) = written.pointer_mut("/TaskTemplate/ContainerSpec/DNSConfig/Nameservers") {
+        servers.retain(|server| server.as_str().is_some_and(wardroom_api::spec::mistakes::is_address));
+    }
     // Docker returns this share also if it is zero.
     for policy in ["UpdateConfig", "RollbackConfig"] {
         if let Some(Value::Object(fields)) = written.get_mut(policy) {

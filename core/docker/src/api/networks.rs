@@ -7,8 +7,8 @@ use std::sync::{Mutex, PoisonError};
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use wardroom_api::Client;
 use wardroom_api::v1::{self, ClusterNetwork, NetworkUse, RunSpec, Service, Subnet};
+use wardroom_api::{Client, spec};
 use wardroom_engine::json;
 use wardroom_engine::settings::{self, NETWORK, NETWORK_USE, SUBNET};
 
@@ -179,7 +179,9 @@ fn read(body: &Value) -> ClusterNetwork {
 fn written(name: &str, known: Option<&ClusterNetwork>) -> Value {
     let ClusterNetwork { network, attachable, created_at_ms, .. } = known.cloned().unwrap_or_default();
     let network = network.unwrap_or_default();
-    let subnets = network.subnets.iter().map(|subnet| settings::object(SUBNET, subnet));
+    // Docker's client fails for the whole list if it cannot read one subnet.
+    let subnets = network.subnets.iter().filter(|subnet| spec::mistakes::of_subnet(subnet).is_empty());
+    let subnets = subnets.map(|subnet| settings::object(SUBNET, subnet));
     let mut written = json!({
         "Name": name, "Id": id_of(name),
         "Scope": scope(known), "Driver": driver(name, known), "EnableIPv6": network.ipv6,

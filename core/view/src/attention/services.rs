@@ -1,7 +1,7 @@
 //! Reports services that do not run as they should.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Service, Task, TaskState};
+use wardroom_api::{ClusterView, spec};
 
 use super::{About, Check, Findings, Severity, earlier_values};
 use crate::service_status::{self, ServiceStatus};
@@ -17,6 +17,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
         if tasks.iter().any(|task| view.nodes.get(&task.node_id).is_some_and(members::is_lost_runner)) {
             continue;
         }
+        has_mistake(view, service, findings);
         let status = service.update_status.as_ref();
         let verdict = service_status::verdict(view, service, tasks, None, now_ms);
         let mut note = |check: Check, severity, verdict: &ServiceStatus| {
@@ -52,6 +53,26 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
             earlier_values::add_findings(view, service, tasks, now_ms, findings);
         }
     }
+}
+
+/// Reports a setting that an earlier release has accepted, and that would be refused now.
+fn has_mistake(view: &ClusterView, service: &Service, findings: &mut Findings) {
+    let Some(spec) = service.spec.as_ref().filter(|_| !keys::is_docker_swarm(view)) else { return };
+    let targets: Vec<&str> = spec.grants.iter().map(|grant| grant.target.as_str()).collect();
+    let Some(mistake) = spec.run.iter().flat_map(|run| spec::mistakes::of_service(run, &targets)).next() else {
+        return;
+    };
+    let name = &spec.name;
+    let what = format!("service {name} has a wrong setting");
+    findings
+        .add(
+            Severity::Warning,
+            Check::Service.about(format!("{name}/(settings)")),
+            what,
+            About::Service(service.id.clone()),
+        )
+        .why(mistake.to_string())
+        .command(format!("wardroom service inspect {name}"));
 }
 
 /// Reports the grants whose files a running task lacks although nothing is under way: their version was revoked.

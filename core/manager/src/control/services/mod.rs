@@ -7,7 +7,7 @@ pub(crate) mod logs;
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1;
+use wardroom_api::{spec, v1};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::{Command, ServiceUpdate};
@@ -34,14 +34,27 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
         wire::service_spec(state, given, &[])
     })?;
     let spec = operator_limits::check(&call, spec, None)?;
-    check_signals(&spec, None)?;
+    check_new_settings(&spec, None)?;
     let id = ServiceId::new(call.new_id());
     let committed = call.propose(Command::CreateService { id: id.clone(), spec }).await?;
     Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })
 }
 
-/// Refuses a signal for a service without a process. The state accepts it, because earlier releases have stored such
-/// grants, and a service that has one already can still be changed.
+/// Refuses settings that cannot work. The state accepts them, because earlier releases have stored such specs, and a
+/// service that has one already can still be changed.
+fn check_new_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
+    let mistakes = |spec: &ServiceSpec| {
+        let targets: Vec<&str> = spec.grants.iter().map(|grant| grant.target.as_str()).collect();
+        spec::mistakes::of_service(&wire::run(&spec.run), &targets)
+    };
+    let known = before.map(mistakes).unwrap_or_default();
+    match mistakes(spec).iter().find(|mistake| !known.contains(mistake)) {
+        Some(mistake) => Err(Failure::invalid(mistake.to_string())),
+        None => check_signals(spec, before),
+    }
+}
+
+/// Refuses a new signal for a service without a process.
 fn check_signals(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
     let is_lost = |spec: &ServiceSpec, grant: &Grant| {
         let is_signal = matches!(grant.on_change, OnChange::Signal(_));
@@ -125,7 +138,7 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateServiceRequest) ->
         })
     })?;
     let spec = operator_limits::check(&call, spec, Some(&before))?;
-    check_signals(&spec, Some(&before))?;
+    check_new_settings(&spec, Some(&before))?;
     let plan = call.plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
     })?;
@@ -212,7 +225,7 @@ pub(crate) async fn update_grants(
     for update in &mut updates {
         let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
         update.spec = operator_limits::check(&call, update.spec.clone(), before.as_ref())?;
-        check_signals(&update.spec, before.as_ref())?;
+        check_new_settings(&update.spec, before.as_ref())?;
     }
     let plan = call.plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::UpdateServices { updates }]).await?;

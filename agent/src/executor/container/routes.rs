@@ -1,0 +1,78 @@
+//! Keeps the subnet of a new network from taking over a route of this machine, which could cut it off.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use ipnet::IpNet;
+use wardroom_api::v1::Network;
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the subnet {subnet} overlaps this node's route to {route} on {interface}; choose another subnet, or leave it out"
+)]
+pub struct Overlap {
+    subnet: IpNet,
+    route: IpNet,
+    interface: String,
+}
+
+pub(super) fn check(network: &Network) -> Result<(), Overlap> {
+    // Other drivers, such as macvlan, join the machine's own network and add no route.
+    if !["", "bridge"].contains(&network.driver.as_str()) || network.subnets.is_empty() {
+        return Ok(());
+    }
+    let table = |name: &str| std::fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default();
+    check_with(network, &table("route"), &table("ipv6_route"))
+}
+
+fn check_with(network: &Network, ipv4_table: &str, ipv6_table: &str) -> Result<(), Overlap> {
+    let routes = ipv4_table.lines().filter_map(ipv4_route).chain(ipv6_table.lines().filter_map(ipv6_route));
+    // The default route, or a VPN's halves of it, would rule out every subnet. The engine checks its own bridges.
+    for (route, interface) in routes.filter(|(route, name)| route.prefix_len() > 1 && !name.starts_with("br-")) {
+        let mut subnets = network.subnets.iter().filter_map(|it| it.subnet.parse::<IpNet>().ok());
+        if let Some(subnet) = subnets.find(|subnet| subnet.contains(&route) || route.contains(subnet)) {
+            return Err(Overlap { subnet, route, interface: interface.to_owned() });
+        }
+    }
+    Ok(())
+}
+
+/// The kernel prints the bytes of an address as one number of this machine.
+fn ipv4_route(line: &str) -> Option<(IpNet, &str)> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let address = |at: usize| Some(Ipv4Addr::from(u32::from_str_radix(fields.get(at)?, 16).ok()?.to_ne_bytes()));
+    Some((IpNet::with_netmask(address(1)?.into(), address(7)?.into()).ok()?, fields[0]))
+}
+
+fn ipv6_route(line: &str) -> Option<(IpNet, &str)> {
+    let fields: Vec<&str> = line.split_whitespace().collect();
+    let address = Ipv6Addr::from(u128::from_str_radix(fields.first()?, 16).ok()?);
+    Some((IpNet::new(address.into(), u8::from_str_radix(fields.get(1)?, 16).ok()?).ok()?, fields.last()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::v1::Subnet;
+
+    use super::*;
+
+    #[test]
+    fn a_subnet_may_overlap_only_the_default_route() {
+        let hex = |address: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(address));
+        let line = |name, to, mask| format!("{name}\t{}\t00000000\t0001\t0\t0\t0\t{}\t0\t0\t0\n", hex(to), hex(mask));
+        let ipv4 = "Iface\tDestination\n".to_owned()
+            + &line("eth0", [0; 4], [0; 4])
+            + &line("eth0", [10, 77, 0, 0], [255, 255, 255, 0]);
+        let ipv6 = "fd000000000000070000000000000000 40 0 00 0 00000100 00000001 00000000 00000001     eth0\n";
+        for (subnet, is_refused) in [
+            ("10.77.0.0/25", true),
+            ("10.0.0.0/8", true),
+            ("10.77.1.0/24", false),
+            ("fd00:0:0:7::/80", true),
+            ("fd00:0:0:8::/64", false),
+        ] {
+            let subnets = vec![Subnet { subnet: subnet.into(), ..Subnet::default() }];
+            let network = Network { subnets, ..Network::default() };
+            assert_eq!(check_with(&network, &ipv4, ipv6).is_err(), is_refused, "{subnet}");
+        }
+    }
+}

@@ -1,0 +1,4 @@
+//! Completes and checks the spec of a service.
+
+mod defaults;
+pub mod mistakes;
