@@ -61,7 +61,7 @@ pub enum Reach {
     Task,
     /// None, because the files are mounted into a container. Only containers can have files at absolute paths.
     Container,
-    /// All users who know the path. The modes of the files decide.
+    /// The users for whom the files have an owner or a group.
     Host,
 }
 

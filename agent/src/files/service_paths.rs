@@ -6,8 +6,8 @@
 //!                         task -> <root>/<task>/secrets
 //! ```
 //!
-//! Only links are kept here, so a value still exists once, and is erased with its task. The path of a task cannot be
-//! guessed, but that of a service can. Without the closed directory, every user could read a file of the default mode.
+//! Only links are kept here, so a value still exists once, and is erased with its task. Without the closed
+//! directory, every user could read a file of the default mode.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

@@ -16,10 +16,12 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use rustix::process::geteuid;
+use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, name_in_var_run};
 use wardroom_keys::SecretBytes;
 
 use super::{
-    FileState, Files, FilesError, NewFile, Reach, Root, SetName, Target, Written, erase, open_beneath, open_files,
+    ABSOLUTE, FileState, Files, FilesError, NewFile, Reach, Root, SetName, Target, Written, erase, open_beneath,
+    open_files,
 };
 use crate::ids::TaskId;
 
@@ -52,14 +54,53 @@ impl TmpfsFiles {
             .map_err(FilesError::io(format!("open the directory of task {task}")))
     }
 
-    fn make_secrets(&self, task: &TaskId, reach: Reach) -> Result<OwnedFd, FilesError> {
-        let mode = match reach {
-            Reach::Task | Reach::Container => 0o700,
-            Reach::Host => 0o711,
+    /// Returns the task's own directory, and that of its files. The first is closed before new files need that, and
+    /// opened only after they have replaced the old ones.
+    fn make_secrets(&self, task: &TaskId, passage: Passage) -> Result<(OwnedFd, OwnedFd), FilesError> {
+        let name = name(task)?;
+        let made = || {
+            let own = match open_beneath::directory(self.root.handle(), name) {
+                Ok(own) if passage == Passage::Everybody => own,
+                Ok(own) => passage.set(&own).map(|()| own)?,
+                Err(_) => make_directory(self.root.handle(), name, 0o700)?,
+            };
+            make_directory(&own, SECRETS, 0o755).map(|secrets| (own, secrets))
         };
-        make_directory(self.root.handle(), name(task)?, mode)
-            .and_then(|task| make_directory(&task, SECRETS, 0o755))
-            .map_err(FilesError::io(format!("create the directory of task {task}")))
+        made().map_err(FilesError::io(format!("create the directory of task {task}")))
+    }
+}
+
+/// Who besides the worker's user may enter the directory of a task. Every viewer knows its path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Passage {
+    Nobody,
+    /// The group of all files.
+    Group(u32),
+    /// The modes of the files keep other users out.
+    Everybody,
+}
+
+impl Passage {
+    fn of(reach: Reach, files: &[NewFile<'_>]) -> Self {
+        let gid = files.first().map_or(0, |file| file.gid);
+        if reach != Reach::Host {
+            Self::Nobody
+        } else if files.iter().all(|file| file.mode & 0o006 == 0) {
+            Self::Everybody
+        } else if geteuid().is_root() && ![0, u32::MAX].contains(&gid) && files.iter().all(|file| file.gid == gid) {
+            Self::Group(gid)
+        } else {
+            Self::Nobody
+        }
+    }
+
+    fn set(self, directory: &OwnedFd) -> rustix::io::Result<()> {
+        let mode = match self {
+            Self::Nobody => 0o700,
+            Self::Group(gid) => fchown(directory, None, Some(Gid::from_raw(gid))).map(|()| 0o710)?,
+            Self::Everybody => 0o711,
+        };
+        fchmod(directory, Mode::from_raw_mode(mode))
     }
 }
 
@@ -79,7 +120,8 @@ impl Files for TmpfsFiles {
         files: &[NewFile<'_>],
         each: &mut dyn FnMut(Written<'_>),
     ) -> Result<SetName, FilesError> {
-        let secrets = self.make_secrets(task, reach)?;
+        let passage = Passage::of(reach, files);
+        let (own, secrets) = self.make_secrets(task, passage)?;
         let set = SetName(format!("{SET}{}", self.sequence.fetch_add(1, Ordering::Relaxed)));
         let directory = make_directory(&secrets, &set.0, 0o755).map_err(FilesError::io("create a set"))?;
         let written = write_all(&directory, files, each).and_then(|()| switch(&secrets, &set, files));
@@ -90,6 +132,9 @@ impl Files for TmpfsFiles {
         }
         // The new set is visible already. A link that points nowhere is harmless.
         let _ = drop_stale_links(&secrets);
+        if let Err(error) = passage.set(&own) {
+            tracing::warn!(%task, %error, "cannot open the directory of a task for the owners of its files");
+        }
         Ok(set)
     }
 
@@ -232,7 +277,15 @@ fn read_whole(file: &File) -> rustix::io::Result<SecretBytes> {
 /// Makes `set` the visible one. New names are linked first, but point nowhere until the rename, which switches all
 /// targets at once.
 fn switch(secrets: &OwnedFd, set: &SetName, files: &[NewFile<'_>]) -> Result<(), FilesError> {
-    let visible: BTreeSet<&str> = files.iter().map(|file| file.target.first()).collect();
+    let mut visible: BTreeSet<&str> = files.iter().map(|file| file.target.first()).collect();
+    // In most images, a target below `/var/run/secrets` is a name in this directory.
+    for name in files.iter().filter_map(|file| name_in_var_run(file.target.absolute()?)) {
+        if visible.insert(name) {
+            open_beneath::directory(secrets, &set.0)
+                .and_then(|set| symlinkat(format!("{ABSOLUTE}{VAR_RUN_SECRETS}/{name}"), set, name))
+                .map_err(FilesError::io(format!("link {name}")))?;
+        }
+    }
     for first in visible {
         match symlinkat(format!("{CURRENT}/{first}"), secrets, first) {
             Ok(()) | Err(Errno::EXIST) => {}

@@ -302,3 +302,16 @@ fn an_unreadable_file_is_erased_too() {
     fixture.files.erase_set(&task(), &set).unwrap();
     assert!(!fixture.files.directory(&task()).join(&set.0).exists());
 }
+
+#[test]
+fn other_users_cannot_enter_a_task_whose_files_they_could_read() {
+    let fixture = fixture();
+    let task = TaskId::new(TASK);
+    let (target, value) = (Target::parse("db").unwrap(), SecretBytes::new(b"value".to_vec()));
+    for (mode, of_directory) in [(0o444, 0o700), (0o440, 0o711), (0o404, 0o700)] {
+        let file = NewFile { target: &target, uid: 0, gid: 0, mode, value: &value, kept_in: None };
+        fixture.files.publish(&task, Reach::Host, &[file]).unwrap();
+        let own = fs::metadata(fixture.files.directory(&task).parent().unwrap()).unwrap();
+        assert_eq!(own.mode() & 0o777, of_directory, "{mode:o}");
+    }
+}

@@ -1,5 +1,6 @@
 //! The promises. Each file has one; a new file goes into [`all`].
 
+mod closed_files;
 mod converged;
 mod erased;
 mod exact_files;
@@ -81,6 +82,7 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
         ("converged", Box::new(converged::Converged)),
         ("new values", Box::<new_values::NewValues>::default()),
         ("exact files", Box::new(exact_files::ExactFiles)),
+        ("closed files", Box::new(closed_files::ClosedFiles)),
         ("leases", Box::new(leases::Leases)),
         ("erased", Box::<erased::Erased>::default()),
         ("kept files", Box::<kept_files::KeptFiles>::default()),
