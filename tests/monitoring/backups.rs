@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use harness::until::until;
 
-use super::{begins, cluster, ends, line};
+use super::{cluster, line};
 use crate::cli::backup::{IDENTITY, RECIPIENT};
 use crate::cli::daemons::scratch;
 
@@ -29,17 +29,22 @@ fn only_a_whole_backup_replaces_an_older_one() {
         PathBuf::from(manager.ask(&words.split_whitespace().collect::<Vec<_>>()).unwrap()["file"].as_str().unwrap())
     };
     let first = written(&format!("-r {RECIPIENT} --keep 2 --folder {}", folder.display()));
-    let mut kept = vec![foreign, written("--keep 2"), written("--keep 2")];
+    assert_eq!(written("--keep 2"), first, "an unchanged schedule writes nothing");
+    let mut kept = vec![foreign, written("--every 2h"), written("--every 3h")];
     kept.sort();
     until("the oldest backup is removed", || (!first.exists()).then_some(()));
     assert_eq!(files(&folder), kept);
 
-    manager.run(&["backup", "schedule", "--keep", "1", "--folder", "/nonexistent"]).refused(1, &["does not exist"]);
-    assert_eq!(begins(manager, "backup")["severity"], "warning");
-    assert_eq!(files(&folder), kept);
+    let mistyped = manager.run(&["backup", "schedule", "--keep", "1", "--folder", "/nonexistent"]);
+    mistyped.refused(1, &["does not exist", "the schedule has not changed"]);
+    assert!(manager.run(&["backup", "ls"]).err.contains(folder.to_str().unwrap()));
 
-    let newest = written(&format!("--folder {}", folder.display()));
-    ends(manager, "backup");
+    let other = scratch.path().join("other");
+    fs::create_dir(&other).unwrap();
+    let replaced = written(&format!("--keep 1 --folder {}", other.display()));
+    let newest = written("--every 4h");
+    until("only one backup is kept", || (!replaced.exists()).then_some(()));
+    assert_eq!(files(&folder), kept, "a former folder keeps its backups");
     assert_eq!(fs::metadata(&newest).unwrap().permissions().mode() & 0o777, 0o600);
     let verify = ["backup", "verify", "--record", "-i", "-", newest.to_str().unwrap()];
     manager.feed(&verify, IDENTITY.as_bytes()).ok();

@@ -6,6 +6,9 @@ use crate::refusal::Refusal;
 
 pub const ALREADY: &str = "This node is already part of a swarm. Use \"wardroom swarm leave\" to leave this swarm and \
                            join another one.";
+/// Leaving would delete what may be the only copy of the cluster.
+pub const RESTORE_ELSEWHERE: &str = "This node is already part of a swarm. Restore on a machine that is in none; \
+                                     `wardroom help recovery` says how to replace this one's data.";
 pub const NOT_PART: &str = "This node is not part of a swarm";
 pub const NOT_INITIALISED: &str = "This node is not a swarm manager. Use \"wardroom swarm init\" or \"wardroom swarm \
                                    join\" to connect this node to swarm and try again.";

@@ -1,5 +1,7 @@
 //! Describes the backups that are on record, and their schedule, and finds those that contain a value.
 
+use std::path::Path;
+
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{AuditRecord, BackupRecord, BackupSchedule, Secret, Version};
 
@@ -18,6 +20,19 @@ pub fn place(backup: &BackupRecord) -> String {
 pub fn schedule(schedule: &BackupSchedule) -> String {
     let every = time::every(i64::try_from(schedule.every_ms).unwrap_or(i64::MAX));
     format!("{every} into {}, {} kept", schedule.folder, schedule.keep)
+}
+
+/// The scheduled backups in the folder beyond the newest `keep`, which the leader removes. Those from before a restore
+/// at `held_since_ms` still belong to the old cluster.
+pub fn surplus<'a>(
+    backups: &'a [BackupRecord],
+    folder: &'a str,
+    keep: u32,
+    held_since_ms: i64,
+) -> impl Iterator<Item = &'a BackupRecord> {
+    let is_there = move |backup: &&BackupRecord| Path::new(&backup.file).parent() == Some(Path::new(folder));
+    let own = backups.iter().rev().filter(move |backup| backup.scheduled && backup.at_ms > held_since_ms);
+    own.filter(is_there).skip(keep as usize)
 }
 
 /// A backup that contains a value. Whoever has its key can read the value there, whatever the cluster has erased since.

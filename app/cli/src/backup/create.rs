@@ -15,6 +15,9 @@ use crate::input::password_prompt;
 use crate::session::Session;
 
 pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Report> {
+    if session.target.is_swarm() {
+        return Err(Session::not_on_docker_swarm("backup"));
+    }
     let path = create.file.as_path();
     let is_stdout = path.as_os_str() == "-";
     if is_stdout && io::stdout().is_terminal() {

@@ -61,6 +61,11 @@ pub fn open(opening: &Opening, backup: &Path, take: Option<TakeValue<'_>>) -> Re
 
 /// Reads the credential that the options name, or prompts for it. Refuses the wrong kind before decryption.
 pub fn read(opening: &Opening, backup: &Path) -> Result<BackupCredential, Report> {
+    if backup == Path::new("-") {
+        return Err(
+            Report::usage("a backup cannot be read from standard input").hint("save it to a file, and name that")
+        );
+    }
     let by_passphrase = wants_passphrase(backup)?;
     match (&opening.identity_file, &opening.passphrase_file) {
         (Some(_), _) if by_passphrase => Err(Report::usage("this backup is encrypted with a passphrase")

@@ -118,6 +118,10 @@ fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(
     for warning in restore_warnings(answer, time::now_ms()) {
         session.output.note(&format!("warning: {warning}"));
     }
+    session.output.note(
+        "note: services that fit this machine start here, with their real secrets. Alerts, hooks and new database \
+         logins wait until the old cluster is gone: `wardroom swarm update --old-cluster-gone`",
+    );
     if session.output.is_json() {
         return session.output.json(&object!(answer =>
             node_id, address, secrets, index, operators, autolock,

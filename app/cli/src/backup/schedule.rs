@@ -1,5 +1,6 @@
 //! `wardroom backup schedule` and `ls`: let the leader write backups, and list those that are on record.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -8,7 +9,7 @@ use wardroom_api::{ClusterView, WatchFeed};
 use wardroom_commands::arguments::{BACKUP_FOLDER, BackupSchedule};
 use wardroom_commands::output::Table;
 use wardroom_commands::{object, time};
-use wardroom_report::{Exit, Report};
+use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::duration;
 use wardroom_view::{backups, format};
 
@@ -20,7 +21,8 @@ const KEEP: u32 = 7;
 const FIRST_BACKUP_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<(), Report> {
-    let before = session.monitoring("scheduled backups").await?.backup_schedule;
+    let monitoring = session.monitoring("scheduled backups").await?;
+    let before = monitoring.backup_schedule.clone();
     if arguments.off {
         session.call(v1::ScheduleBackupsRequest { schedule: None }).await?;
         session.output.note("no more backups are written; the existing files stay");
@@ -30,22 +32,58 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     if before.is_some() && recipients.is_empty() && every.is_none() && folder.is_none() && keep.is_none() {
         return list(session).await;
     }
-    let schedule = changed(arguments, before)?;
-    let index = session.call(v1::ScheduleBackupsRequest { schedule: Some(schedule.clone()) }).await?.index;
+    let schedule = changed(arguments, before.clone())?;
+    if before.is_some_and(|before| v1::BackupSchedule { since_ms: 0, ..before } == schedule)
+        && let Some(last) = monitoring.backups.iter().rfind(|backup| backup.scheduled)
+    {
+        session
+            .output
+            .note(&format!("note: nothing has changed; backups are written {}", backups::schedule(&schedule)));
+        return print(last, session);
+    }
+    let held_since_ms = session.cluster().await?.outside_held_since_ms;
+    let set = session.call(v1::ScheduleBackupsRequest { schedule: Some(schedule.clone()) }).await.map_err(Report::from);
+    // A folder that cannot be written has the same exit code, whenever that is found.
+    let index =
+        set.map_err(|it| if it.exit == Exit::Conflict { Report { exit: Exit::Failure, ..it } } else { it })?.index;
     let late = |_elapsed| {
         Report::new(Exit::Timeout, "the schedule is set, but its first backup is not finished")
             .hint("`wardroom backup ls` shows it later")
     };
     let first = tokio::time::timeout(FIRST_BACKUP_TIMEOUT, first_backup(index, session)).await.map_err(late)??;
-    session
-        .output
-        .line_or_json(&format!("{}: {}", backups::place(&first), format::size(first.bytes)), &document(&first))?;
+    print(&first, session)?;
+    for note in consequences(&monitoring, &schedule, held_since_ms) {
+        session.output.note(&sanitize(&note));
+    }
     session.output.note(&format!(
         "note: backups are written {}. Whichever manager leads writes them, so each needs that folder; copy them to \
          another machine, and keep the identity elsewhere",
         backups::schedule(&schedule)
     ));
     Ok(())
+}
+
+fn print(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), Report> {
+    session
+        .output
+        .line_or_json(&format!("{}: {}", backups::place(backup), format::size(backup.bytes)), &document(backup))
+}
+
+/// What a new schedule means for those who could open backups, and for the files, once its first backup is written.
+fn consequences(before: &v1::Monitoring, new: &v1::BackupSchedule, held_since_ms: i64) -> Vec<String> {
+    let mut notes = vec![format!("recipients: {}", new.recipients.join(", "))];
+    if let Some(old) = &before.backup_schedule {
+        let former = old.recipients.iter().filter(|recipient| !new.recipients.contains(recipient));
+        notes
+            .extend(former.map(|it| format!("warning: {it} opens no new backup; --recipient replaces the whole list")));
+        if Path::new(&old.folder) != Path::new(&new.folder) {
+            notes.push(format!("note: the backups in {} stay until you delete them", old.folder));
+        }
+    }
+    let surplus = backups::surplus(&before.backups, &new.folder, new.keep.saturating_sub(1), held_since_ms);
+    notes
+        .extend(surplus.map(|backup| format!("beyond --keep, and removed by its manager: {}", backups::place(backup))));
+    notes
 }
 
 /// Omitted options stay as they are.
@@ -111,6 +149,7 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
         return Ok(());
     };
     session.output.note(&format!("schedule: {}", backups::schedule(schedule)));
+    session.output.note(&format!("recipients: {}", schedule.recipients.join(", ")));
     if !schedule.error.is_empty() {
         let ago = time::ago(schedule.failed_at_ms, now_ms).to_lowercase();
         session.output.note(&format!("warning: the last backup has failed ({ago}): {}", schedule.error));

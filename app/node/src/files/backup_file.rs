@@ -12,7 +12,8 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
         let advice = match error.kind() {
             ErrorKind::NotFound => "the folder does not exist; create it on every manager",
             ErrorKind::ReadOnlyFilesystem => {
-                "the folder is read-only; under systemd, use /var/backups/wardroom, or add ReadWritePaths= to the unit"
+                "the folder is read-only; under systemd, use /var/backups/wardroom or add ReadWritePaths= to the unit, \
+                 and restart the daemon if the folder was created after its start"
             }
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
                 "the folder is full; free space, or keep fewer backups"

@@ -53,7 +53,17 @@ fn recipient(text: &str) -> Result<x25519::Recipient, BackupError> {
     if text.to_uppercase().contains("AGE-SECRET-KEY") {
         return Err(BackupError::RecipientIsPrivate);
     }
-    text.trim().parse().map_err(|_: &str| BackupError::Recipient { text: text.escape_default().take(80).collect() })
+    let text = text.trim();
+    let cause = if text.starts_with("ssh-") {
+        ", but an SSH key"
+    } else if text.contains([',', ' ', '\n']) {
+        ", but several words; repeat --recipient for each key"
+    } else if text.strip_prefix("age1").is_some_and(|rest| rest.contains('1')) {
+        " of the kind that backups take (X25519), but a post-quantum key or one for a plugin"
+    } else {
+        ""
+    };
+    text.parse().map_err(|_: &str| BackupError::Recipient { text: text.escape_default().take(80).collect(), cause })
 }
 
 pub enum BackupKey {

@@ -65,8 +65,8 @@ impl Opened {
 pub enum BackupError {
     #[error("give either recipients for the backup (`age1...`) or a passphrase")]
     NoKey,
-    #[error("'{text}' is not an age recipient; give the public key that `age-keygen` shows, `age1...`")]
-    Recipient { text: String },
+    #[error("'{text}' is not an age recipient{cause}; give the `age1...` that `age-keygen` shows without options")]
+    Recipient { text: String, cause: &'static str },
     #[error("a recipient is a private key; give its public key, `age1...`, which `age-keygen -y FILE` prints")]
     RecipientIsPrivate,
     #[error("a backup's passphrase must have at least {} characters", wardroom_api::PASSPHRASE_MIN)]

@@ -13,15 +13,19 @@ use tokio::time::{sleep, timeout};
 use wardroom_state::State;
 use wardroom_state::command::MonitoringChange;
 use wardroom_state::model::monitoring::{Backup, BackupFile, BackupSchedule, Monitoring};
+use wardroom_view::backups::surplus;
 
 use super::propose;
 use crate::backup::{self, BackupEncryption, Content};
 use crate::context::Context;
+use crate::wire;
 
 /// The longest time between a failure and the next attempt.
 const RETRY_MS: u64 = 300_000;
 /// The longest sleep, after which a corrected clock or a deleted file counts.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+const TEST_BYTES: usize = 64 * 1024;
+const TEST_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub(super) async fn write_when_due(context: &Context, mut changes: watch::Receiver<()>) {
     loop {
@@ -38,8 +42,7 @@ pub(super) async fn write_when_due(context: &Context, mut changes: watch::Receiv
         }
         let is_recorded = match write(context, &schedule).await {
             Ok(backup) => {
-                propose(context, MonitoringChange::RecordBackup(backup)).await
-                    && remove_old(context, schedule.keep).await
+                propose(context, MonitoringChange::RecordBackup(backup)).await && remove_old(context, &schedule).await
             }
             Err(error) => {
                 let reason = format!("{} on {}: {error}", schedule.folder, context.config.hostname);
@@ -74,7 +77,9 @@ async fn write(context: &Context, schedule: &BackupSchedule) -> io::Result<Backu
     let created_at_ms = context.clock.now_ms();
     let cluster_id = context.config.cluster_id.clone();
     let time = Timestamp::from_millisecond(created_at_ms).unwrap_or_default().strftime("%Y%m%dT%H%M%SZ");
-    let path = Path::new(&schedule.folder).join(format!("wardroom-{time}-{cluster_id:.6}-{index}.age"));
+    // The original may write into the same folder.
+    let copy = if state.outside_held_since_ms().is_some() { "-restored" } else { "" };
+    let path = Path::new(&schedule.folder).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{copy}.age"));
     let file = BackupFile { hostname: context.config.hostname.clone(), path: path.display().to_string() };
     let sealing_root = context.keyring.sealing_root().danger_expose();
     let hooks = Arc::clone(&context.hooks);
@@ -88,6 +93,16 @@ async fn write(context: &Context, schedule: &BackupSchedule) -> io::Result<Backu
     });
     let bytes = bytes.await??;
     Ok(Backup { index, file, bytes, is_scheduled: true, at_ms: 0, by: String::new(), verified_at_ms: None })
+}
+
+/// Writes and removes a file in the folder of a new schedule.
+pub(crate) async fn try_folder(context: &Context, folder: &str) -> io::Result<()> {
+    let path = Path::new(folder).join(format!(".wardroom-test-{}", context.new_id()));
+    let hooks = Arc::clone(&context.hooks);
+    let tried = spawn_blocking(move || {
+        hooks.write_backup(&path, &vec![0; TEST_BYTES]).and_then(|()| hooks.remove_backup(&path))
+    });
+    timeout(TEST_TIMEOUT, tried).await.map_err(|_elapsed| io::Error::other("the folder does not answer"))??
 }
 
 /// Takes this machine's scheduled backups off the list if their files are gone. The next backup may then be due.
@@ -107,10 +122,12 @@ async fn forget_deleted(context: &Context) {
 
 /// Removes the scheduled backups beyond the newest ones, as far as their files are on this machine or in a folder that
 /// it shares. Returns whether that is recorded.
-async fn remove_old(context: &Context, keep: u32) -> bool {
+async fn remove_old(context: &Context, schedule: &BackupSchedule) -> bool {
     let old: Vec<BackupFile> = context.replica.read(|state| {
-        let scheduled = state.monitoring().backups.iter().rev().filter(|backup| backup.is_scheduled);
-        scheduled.skip(keep as usize).map(|backup| backup.file.clone()).collect()
+        let backups = wire::monitoring(state).unwrap_or_default().backups;
+        let held_since_ms = state.outside_held_since_ms().unwrap_or(0);
+        let old = surplus(&backups, &schedule.folder, schedule.keep, held_since_ms);
+        old.map(|backup| BackupFile { hostname: backup.hostname.clone(), path: backup.file.clone() }).collect()
     });
     let hooks = Arc::clone(&context.hooks);
     let hostname = context.config.hostname.clone();

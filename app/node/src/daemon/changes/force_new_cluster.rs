@@ -166,7 +166,7 @@ impl Supervisor {
             return Err(Refusal::state(format!("{}, or leave its cluster with `--force`.", messages::UNLOCK_FIRST)));
         }
         if !matches!(self.node, Node::None) {
-            return Err(Refusal::state(messages::ALREADY));
+            return Err(Refusal::state(messages::RESTORE_ELSEWHERE));
         }
         self.home.check_empty()?;
         let addresses = Addresses::resolve(&restore.head.listen, &restore.head.advertise)?;

@@ -9,6 +9,7 @@ use wardroom_state::model::monitoring::{Backup, BackupFile, BackupSchedule};
 use super::{change, check_text};
 use crate::backup::BackupEncryption;
 use crate::control::call::{Call, CallResult};
+use crate::monitoring::backups::try_folder;
 use crate::wire::error::Failure;
 
 const INTERVALS_MS: RangeInclusive<u64> = 60_000..=366 * 86_400_000;
@@ -19,6 +20,17 @@ pub(crate) async fn schedule(
     request: v1::ScheduleBackupsRequest,
 ) -> CallResult<v1::ScheduleBackupsResponse> {
     let schedule = request.schedule.map(checked).transpose()?;
+    if let Some(new) = &schedule {
+        let before = call.replica.read(|state| state.monitoring().backup_schedule.clone());
+        // Each change writes a backup, so a script that repeats it would push out all older ones.
+        if let Some(same) = before.filter(|old| BackupSchedule { since_ms: 0, index: 0, ..old.clone() } == *new) {
+            return Ok(v1::ScheduleBackupsResponse { index: same.index });
+        }
+        try_folder(&call, &new.folder).await.map_err(|error| {
+            let place = format!("{} on {}", new.folder, call.config.hostname);
+            Failure::precondition(format!("cannot write to {place}: {error}; the schedule has not changed"))
+        })?;
+    }
     Ok(v1::ScheduleBackupsResponse { index: change(&call, MonitoringChange::ScheduleBackups(schedule)).await? })
 }
 
