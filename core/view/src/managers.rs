@@ -17,6 +17,8 @@ pub struct Manager<'a> {
     pub lost: Option<&'a str>,
     /// Log entries behind the leader.
     pub lag: u64,
+    /// Whether it answers but accepts no log entries, as when its disk hangs.
+    pub is_stalled: bool,
     /// Whether the manager has no vote yet, because it still copies the log or is about to.
     pub learns: bool,
     has_quorum: bool,
@@ -61,6 +63,9 @@ pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
                 status,
                 lost: silent,
                 lag: last.saturating_sub(has),
+                is_stalled: silent.is_none()
+                    && !learns(view, node)
+                    && leader.is_some_and(|it| it.stalled.contains(&node.id)),
                 learns: learns(view, node),
                 has_quorum,
             }
@@ -104,6 +109,8 @@ pub fn elections(view: &ClusterView) -> Vec<Election> {
 pub struct Quorum {
     pub members: usize,
     pub answering: usize,
+    /// Those that answer, but accept no log entries.
+    pub stalled: usize,
     /// Managers without a known state, because the client has just connected.
     pub unheard: usize,
     pub has_leader: bool,
@@ -114,8 +121,15 @@ impl Quorum {
         let mut managers = managers(view);
         managers.retain(|manager| !manager.learns);
         let answering = managers.iter().filter(|manager| manager.answers()).count();
+        let stalled = managers.iter().filter(|manager| manager.answers() && manager.is_stalled).count();
         let unheard = managers.iter().filter(|manager| manager.lost.is_none() && manager.status.is_none());
-        Self { members: managers.len(), answering, unheard: unheard.count(), has_leader: view.leader().is_some() }
+        Self {
+            members: managers.len(),
+            answering,
+            stalled,
+            unheard: unheard.count(),
+            has_leader: view.leader().is_some(),
+        }
     }
 
     pub fn holds(self) -> bool {
@@ -124,7 +138,7 @@ impl Quorum {
 
     /// How many more managers may fail.
     pub fn tolerates(self) -> usize {
-        self.answering.saturating_sub(self.members / 2 + 1)
+        self.answering.saturating_sub(self.stalled + self.members / 2 + 1)
     }
 }
 

@@ -86,6 +86,7 @@ pub fn check(view: &ClusterView, findings: &[Attention], least: Severity) -> Res
     if names.is_empty() {
         return Ok(());
     }
+    let or_mute = if view.monitoring.is_some() { ", or mute it with `wardroom alert mute`" } else { "" };
     Err(Report::failure(format!("the cluster needs attention: {}", wardroom_view::copies::list(&names)))
-        .hint("follow the command beside each finding, or mute it with `wardroom alert mute`"))
+        .hint(format!("follow the command beside each finding{or_mute}")))
 }

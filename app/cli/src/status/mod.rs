@@ -18,8 +18,8 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::enum_names;
 use wardroom_view::attention::{self, Attention};
 use wardroom_view::managers::Quorum;
-use wardroom_view::members;
 use wardroom_view::states::States;
+use wardroom_view::{copies, members, rotations};
 
 use crate::session::Session;
 use crate::swarm;
@@ -130,6 +130,11 @@ fn page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, Stri
         silent => format!(", {silent} of them on nodes that do not answer"),
     };
     line("Files:", &format!("{} in workers' memory{silent}", enum_names::count(files, "file")));
+    let running = view.rotations.values().filter(|rotation| rotations::is_running(rotation));
+    let rotating: Vec<String> = running.map(|rotation| rotation.secret_name.clone()).collect();
+    if !rotating.is_empty() {
+        line("Rotating:", &copies::list(&rotating));
+    }
     let quorum = Quorum::of(view);
     if quorum.members > 0 && !quorum.holds() {
         line("As of:", &format!("index {}; without a quorum, newer facts are not known", status.index));

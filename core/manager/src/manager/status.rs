@@ -3,7 +3,7 @@
 //! Raft's metrics change with every heartbeat. A new leader is published at once. A status is published only when more
 //! than timestamps changed, and at most four times a second. Nothing here polls, except a full disk.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -27,6 +27,9 @@ const DATA_INTERVAL: Duration = Duration::from_millis(20);
 const ALWAYS: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Pause between two checks of a full disk, because freed space may not show otherwise.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a follower may accept no entries before it is reported.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct Reporter {
     pub(crate) context: Context,
@@ -59,13 +62,22 @@ struct ReporterState {
     confirmed_until: Option<Instant>,
     /// When a full disk is checked again.
     next_disk_check: Option<Instant>,
+    /// Since when the leader has had each of its followers, by node id.
+    follows_since: BTreeMap<String, Instant>,
+    stalled: BTreeSet<String>,
 }
 
 impl Reporter {
     /// Starts publishing, until the manager stops.
     pub(crate) fn start(self, tasks: &BackgroundTasks) -> Reports {
-        let mut memory =
-            ReporterState { elections: Elections::default(), seen: None, confirmed_until: None, next_disk_check: None };
+        let mut memory = ReporterState {
+            elections: Elections::default(),
+            seen: None,
+            confirmed_until: None,
+            next_disk_check: None,
+            follows_since: BTreeMap::new(),
+            stalled: BTreeSet::new(),
+        };
         let view = self.context.consensus.view();
         let senders = Senders {
             status: watch::Sender::new(self.status(&view, &mut memory)),
@@ -144,8 +156,25 @@ impl Reporter {
         let view = self.context.consensus.view();
         memory.confirmed_until = self.confirmed_until(&view);
         let published_us = senders.status.borrow().answer_us;
+        let has_stalled = self.update_stalled(&view, memory);
         self.publish_leadership(senders, memory, view)
+            || has_stalled
             || self.context.consensus.timing.has_answer_time_changed(published_us)
+    }
+
+    /// Finds the followers that accept no entries, although they may answer other calls. Returns whether that is news.
+    fn update_stalled(&self, view: &RaftStatus, memory: &mut ReporterState) -> bool {
+        let since = |id: &String| memory.follows_since.get(id).copied().unwrap_or_else(Instant::now);
+        let followers = view.followers().into_iter().map(|follower| (since(&follower.node_id), follower.node_id));
+        memory.follows_since = followers.map(|(since, id)| (id, since)).collect();
+        let is_stalled = |(id, since): &(&String, &Instant)| {
+            since.elapsed() >= STALLED_AFTER && !self.context.managers.has_progressed(id, STALLED_AFTER)
+        };
+        let stalled: BTreeSet<String> =
+            memory.follows_since.iter().filter(is_stalled).map(|(id, _)| id.clone()).collect();
+        let is_news = stalled != memory.stalled;
+        memory.stalled = stalled;
+        is_news
     }
 
     fn publish_leadership(&self, senders: &Senders, memory: &mut ReporterState, view: RaftStatus) -> bool {
@@ -213,6 +242,7 @@ impl Reporter {
             applied,
             snapshot_index: view.snapshot,
             followers: view.followers(),
+            stalled: memory.stalled.iter().cloned().collect(),
             elections: memory.elections.recent(),
             digest: hex(&digest[..8]),
             log: Some(log),

@@ -64,7 +64,7 @@ pub use self::recovery::lost_entries::LostEntries;
 pub(crate) use self::recovery::new_cluster_marker::NewClusterMarker;
 pub use self::stop_reason::StopReason;
 pub(crate) use self::storage::compaction::{CompactionError, run as run_snapshots};
-pub(crate) use self::storage::log_store::Room;
+pub(crate) use self::storage::disk_reserve::Room;
 pub(crate) use self::types::{MemberChange, Outcome};
 
 /// Pause before a quorum is asked again to confirm this leader.

@@ -47,6 +47,16 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
                 .add(Severity::Failure, Check::ManagerDown.about(hostname), what, About::Managers)
                 .why(reason)
                 .command(command);
+        } else if manager.is_stalled && !manager.status.is_some_and(|status| status.is_disk_full) {
+            findings
+                .add(
+                    Severity::Failure,
+                    Check::ManagerLag.about(hostname),
+                    format!("{name} accepts no log entries"),
+                    About::Managers,
+                )
+                .why("it does not count for the quorum; check whether its disk hangs")
+                .command(COMMAND);
         } else if manager.lag >= LAG_NOTED {
             let what = format!("{name} is {} entries behind", manager.lag);
             findings.add(Severity::Warning, Check::ManagerLag.about(hostname), what, About::Managers).command(COMMAND);

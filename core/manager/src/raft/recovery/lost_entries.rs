@@ -25,6 +25,11 @@ pub enum LostEntries {
     NoLog,
     #[error("this manager has lost entries that it had confirmed, as after a restore of its disk, so {ADVICE}")]
     EarlierCopy,
+    #[error(
+        "the leader lacks changes that this manager has confirmed, as after a restore of another manager's disk; keep \
+         this directory, which may be their only copy, and follow `wardroom help recovery`"
+    )]
+    ByLeader,
 }
 
 fn has(disk: &dyn Disk, marker: &str) -> io::Result<bool> {

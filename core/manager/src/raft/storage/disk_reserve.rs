@@ -11,6 +11,24 @@ use wardroom_log::{Disk, LogOptions, Spawn, create_zeros, is_no_space};
 /// Bytes besides those of a segment that a file system may need for a new file.
 const METADATA: u64 = 64 << 10;
 
+/// How much may still be written to the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Room {
+    Enough,
+    /// The disk is full. Only writes that must not be refused may take these bytes of the reserve. An append that does
+    /// not fit would stop this manager.
+    Last(u64),
+}
+
+impl Room {
+    pub(crate) fn fits(self, bytes: usize) -> bool {
+        match self {
+            Self::Enough => true,
+            Self::Last(left) => bytes as u64 <= left,
+        }
+    }
+}
+
 /// The disk's reserve for one purpose, as large as a segment of the log.
 pub(crate) struct DiskReserve {
     disk: Arc<dyn Disk>,

@@ -28,7 +28,7 @@ use wardroom_keys::failpoint::is_planted;
 use wardroom_log::{Log, LogError, LogReader, Purged, Record, Spawn, Writer};
 
 use crate::raft::election::timing::AdaptiveTiming;
-use crate::raft::storage::disk_reserve::DiskReserve;
+use crate::raft::storage::disk_reserve::{DiskReserve, Room};
 use crate::raft::storage::encode;
 use crate::raft::storage::snapshot_store::{Coverage, SnapshotStore};
 use crate::raft::types::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote};
@@ -62,24 +62,6 @@ struct Inner {
     last_check: tokio::sync::Mutex<Option<Instant>>,
     /// When the last warning about a full disk was logged.
     warned: Mutex<Option<Instant>>,
-}
-
-/// How much may still be written to the disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Room {
-    Enough,
-    /// The disk is full. Only writes that must not be refused may take these bytes of the reserve. An append that does
-    /// not fit would stop this manager.
-    Last(u64),
-}
-
-impl Room {
-    pub(crate) fn fits(self, bytes: usize) -> bool {
-        match self {
-            Self::Enough => true,
-            Self::Last(left) => bytes as u64 <= left,
-        }
-    }
 }
 
 /// The log's marks after the last write handed to the writer.
@@ -467,7 +449,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate(&mut self, since: LogId) -> Result<(), StorageError> {
-        let purged = self.head().purged;
+        let Head { purged, last, .. } = self.head();
+        // The commit mark on the disk lags, so the last of them may have been confirmed.
+        tracing::warn!(
+            from = since.index,
+            to = last.map(|id| id.index),
+            "dropping entries that the leader lacks: they were never confirmed, unless a manager's disk was put back"
+        );
         let last = match since.index.checked_sub(1) {
             Some(before) => self.id_at(before)?.or(purged),
             None => None,

@@ -22,10 +22,10 @@ use crate::entry_limits::needed_space;
 use crate::raft::Consensus;
 use crate::raft::election::timer;
 use crate::raft::recovery::lost_entries::{self, LostEntries};
+use crate::raft::storage::disk_reserve::Room;
 use crate::raft::storage::encode::DecodeError;
-use crate::raft::storage::log_store::Room;
 use crate::raft::transport::wire;
-use crate::raft::types::{Membership, SnapshotData, Vote};
+use crate::raft::types::{LogId, Membership, SnapshotData, Vote};
 
 /// Longest wait for the next chunk of a snapshot.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(10);
@@ -68,6 +68,12 @@ impl RaftHandler {
         let has_room = self.has_room(vote, &append.entries).await;
         let is_acknowledged = append.previous_is_acknowledged;
         let mut append = wire::append_from(append).map_err(malformed)?;
+        let sent = append.prev_log_id.into_iter().chain(append.entries.iter().map(|entry| entry.log_id));
+        if replaces_committed(self.consensus.log.head().committed, sent) {
+            // Raft would take the entries for the ones that it has, and this state would differ from the others'.
+            self.consensus.failure.report(LostEntries::ByLeader.to_string());
+            return Err(Status::unavailable(LostEntries::ByLeader.to_string()));
+        }
         if !has_room {
             // Raft still gets the request. A leader with entries to send sends no heartbeats, so this manager would
             // start election after election. The leader retries the entries.
@@ -153,6 +159,12 @@ impl RaftHandler {
         }
         Ok(())
     }
+}
+
+/// Whether a leader has an entry of a later term where this log has a committed one. That takes a majority in which
+/// some manager has lost entries.
+fn replaces_committed(committed: Option<LogId>, mut sent: impl Iterator<Item = LogId>) -> bool {
+    committed.is_some_and(|committed| sent.any(|id| id.index <= committed.index && id > committed))
 }
 
 /// The node id of the calling manager.
