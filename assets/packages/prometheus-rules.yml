@@ -1,10 +1,11 @@
 # Alerting rules for the metrics of `wardroom metrics`, scraped as the job `wardroom`. Name this file under `rule_files`.
 # If the cluster sends its alerts to the same Alertmanager, leave out WardroomFinding, or each finding arrives twice.
+# With several clusters, give the targets of each a label such as `cluster`, or one hides the failure of another.
 groups:
   - name: wardroom
     rules:
       - alert: WardroomDown
-        expr: max by (job) (wardroom_up{job="wardroom"}) == 0 or max by (job) (up{job="wardroom"}) == 0
+        expr: max without (instance) (wardroom_up{job="wardroom"}) == 0 or max without (instance) (up{job="wardroom"}) == 0
         for: 1m
         labels:
           severity: failure
@@ -12,7 +13,7 @@ groups:
           summary: No manager of the cluster answers, or its metrics are not served.
           command: wardroom doctor
       - alert: WardroomNoLeader
-        expr: max by (job) (wardroom_has_leader) == 0
+        expr: max without (instance) (wardroom_has_leader) == 0
         for: 1m
         labels:
           severity: failure
@@ -26,7 +27,7 @@ groups:
           summary: "The check {{ $labels.name }} has {{ $value }} finding(s)."
           command: wardroom status
       - alert: WardroomElections
-        expr: max by (job) (delta(wardroom_raft_term[15m])) >= 4
+        expr: max without (instance) (delta(wardroom_raft_term[15m])) >= 4
         labels:
           severity: warning
         annotations:

@@ -1,14 +1,14 @@
 //! Checks the daemon on its machine: joining and leaving, one process per directory and socket, messages to systemd,
 //! and restarts after an orderly end and after a kill.
 
-use std::io::Write;
 use std::os::unix::net::UnixDatagram;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use harness::daemon::Daemon;
 use harness::process::CommandOutput;
 use harness::skip::root_or_skip;
+use harness::small_disk::SmallDisk;
 use harness::until::{DEADLINE, until};
 
 use crate::binary;
@@ -79,32 +79,6 @@ fn a_node_keeps_its_identity_after_a_stop_and_after_a_kill() {
     });
     let secrets = manager.run(&["secret", "ls", "-q"]).ok();
     assert_eq!(secrets.lines().count(), 1, "{secrets}");
-}
-
-/// A small file system, which is unmounted when it is dropped.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(at: PathBuf) -> Self {
-        std::fs::create_dir(&at).unwrap();
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=24m,mode=700", "tmpfs"]).arg(&at).status();
-        assert!(mounted.unwrap().success());
-        Self(at)
-    }
-
-    /// Fills the file system with one file, which is returned.
-    fn fill(&self) -> PathBuf {
-        let path = self.0.join("fill");
-        let mut file = std::fs::File::create(&path).unwrap();
-        while file.write_all(&[0; 4096]).is_ok() {}
-        path
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
 }
 
 #[test]

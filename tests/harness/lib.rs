@@ -17,6 +17,7 @@ pub mod receiver;
 pub mod servers;
 #[path = "../../agent/tests/simulated/mod.rs"]
 pub mod simulated;
+pub mod small_disk;
 pub mod svg;
 pub mod terminal;
 pub mod until;

@@ -5,11 +5,14 @@ use std::os::unix::fs::PermissionsExt;
 use harness::canary::Canary;
 use harness::daemon::Daemon;
 use harness::receiver::Receiver;
+use harness::skip::root_or_skip;
+use harness::small_disk::SmallDisk;
 use harness::until::until;
 use serde_json::Value;
 
 use super::{begins, certificate, cluster, ends, line};
-use crate::cli::daemons::scratch;
+use crate::cli::backup::{IDENTITY, RECIPIENT};
+use crate::cli::daemons::{daemon, join, scratch};
 
 fn arrives(receiver: &Receiver, kind: &str, name: &str) -> Value {
     let bodies = || receiver.accepted().into_iter().map(|request| request.body);
@@ -52,6 +55,9 @@ fn an_address_is_a_secret_and_is_tested_before_it_is_stored() {
         manager.feed(&words, address.as_bytes())
     };
     add(&format!("hooks.example/{TOKEN}")).refused(2, &["this is not an address"]);
+    manager
+        .feed(&["alert", "add", "a", "webhook", "--url", &receiver.url("/"), "--key-file", "-"], b"\n")
+        .refused(2, &["empty"]);
     let address = format!("\"http://ada:p%40ss@{}/{TOKEN}\"\n", receiver.address);
     receiver.answer_with(404);
     add(&address).refused(7, &["status 404", "nothing was stored"]);
@@ -107,7 +113,7 @@ fn grave_actions_are_told_at_once() {
     line(manager, &format!("operator add cleo --role viewer --out {path}/cleo"));
     line(manager, &format!("operator add ada --role admin --out {path}/ada"));
     line(manager, "operator add ci --role runner --secret a");
-    line(manager, &format!("backup create -r {} {path}/b.age", crate::cli::backup::RECIPIENT));
+    line(manager, &format!("backup create -r {RECIPIENT} {path}/b.age"));
     line(manager, "swarm update --autolock=true -y");
     let expected = ["new-admin", "new-runner", "backup-read", "unlock-key-read"];
     let events = until("the hook has got all events", || {
@@ -136,4 +142,83 @@ fn a_healthy_cluster_with_rotations_sends_only_heartbeats() {
     let others: Vec<Value> =
         receiver.accepted().into_iter().skip(1).map(|it| it.body).filter(|body| !is_expected(body)).collect();
     assert_eq!(others, Vec::<Value>::new());
+}
+
+#[test]
+fn findings_are_sent_while_the_disk_has_no_room_to_record_them() {
+    if !root_or_skip("findings_are_sent_while_the_disk_has_no_room_to_record_them") {
+        return;
+    }
+    let folder = scratch();
+    let disk = SmallDisk::mount(folder.path().join("m1"));
+    let mut manager = cluster(folder.path(), 1).remove(0);
+    let mut worker = daemon(folder.path(), "w1");
+    join(&worker, &manager, "worker").ok();
+    let receiver = Receiver::start();
+    line(&manager, &format!("alert add pager webhook --url {}", receiver.url("/")));
+    let fill = disk.fill();
+    let create = |number: u32| manager.feed(&["secret", "create", &format!("s{number}"), "-"], &vec![b'a'; 400_000]);
+    assert!((0..60).any(|number| create(number).code != 0), "the disk gets full");
+    arrives(&receiver, "began", "manager-trouble/m1");
+    worker.kill();
+    arrives(&receiver, "began", "node-down/w1");
+    line(&manager, "alert test pager");
+
+    std::fs::remove_file(fill).unwrap();
+    arrives(&receiver, "ended", "manager-trouble/m1");
+    let is_beginning = |body: &Value| body["type"] == "began" && body["name"] == "node-down/w1";
+    assert_eq!(receiver.accepted().iter().filter(|request| is_beginning(&request.body)).count(), 1);
+    manager.kill();
+}
+
+#[test]
+fn a_message_that_is_refused_for_good_holds_up_no_other() {
+    let folder = scratch();
+    let manager = &cluster(folder.path(), 1)[0];
+    let receiver = Receiver::start();
+    line(manager, &format!("alert add pager webhook --url {}", receiver.url("/")));
+    receiver.answer_with(400);
+    manager.feed(&["secret", "create", "refused", "-"], &certificate(3)).ok();
+    until("the message is dropped", || manager.run(&["alert", "ls"]).err.contains("were dropped").then_some(()));
+    receiver.answer_with(200);
+    manager.feed(&["secret", "create", "later", "-"], &certificate(3)).ok();
+    arrives(&receiver, "began", "secret-ends/later");
+    ends(manager, "alert-delivery/pager");
+}
+
+#[test]
+fn a_receiver_is_told_that_it_gets_no_more_alerts() {
+    let folder = scratch();
+    let manager = &cluster(folder.path(), 1)[0];
+    let [first, second] = [Receiver::start(), Receiver::start()];
+    let was_told = |receiver: &Receiver, words: &str| {
+        receiver.accepted().iter().any(|request| request.body["text"].as_str().is_some_and(|it| it.contains(words)))
+    };
+    line(manager, &format!("alert add pager webhook --url {}", first.url("/")));
+    line(manager, &format!("alert add pager webhook --replace --url {}", second.url("/")));
+    assert!(was_told(&first, "has got a new address"));
+    line(manager, "alert rm pager");
+    assert!(was_told(&second, "was removed"));
+}
+
+#[test]
+fn a_restored_copy_sends_nothing_until_the_old_cluster_is_gone() {
+    let folder = scratch();
+    let mut original = cluster(folder.path(), 1).remove(0);
+    let receiver = Receiver::start();
+    line(&original, &format!("alert add pager webhook --heartbeat 1s --url {}", receiver.url("/")));
+    let backup = folder.path().join("b.age").display().to_string();
+    line(&original, &format!("backup create -r {RECIPIENT} {backup}"));
+    original.kill();
+    let copy = daemon(folder.path(), "spare");
+    let restore = ["backup", "restore", "-i", "-", "--listen-addr", &copy.address, &backup];
+    let before = receiver.accepted().len();
+    copy.feed(&restore, IDENTITY.as_bytes()).ok();
+    copy.feed(&["secret", "create", "tls", "-"], &certificate(3)).ok();
+    begins(&copy, "secret-ends/tls");
+    assert_eq!(begins(&copy, "old-cluster")["what"], "no alerts are sent yet");
+    copy.run(&["alert", "test", "pager"]).refused(7, &["--old-cluster-gone"]);
+    assert_eq!(receiver.accepted().len(), before);
+    line(&copy, "swarm update --old-cluster-gone");
+    arrives(&receiver, "began", "secret-ends/tls");
 }

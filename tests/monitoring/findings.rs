@@ -1,7 +1,7 @@
 //! Checks that `wardroom status` has each kind of finding while its cause lasts.
 
 use harness::process::Demo;
-use harness::until::until;
+use harness::until::{exit_of, until};
 use serde_json::Value;
 
 use super::{begins, certificate, cluster, ends, finding, line, operator};
@@ -131,9 +131,24 @@ fn a_forwarder_that_has_stopped_is_noticed() {
         Some(manager.ask(&["alert", "ls"])?["forwarders"][0]["name"].as_str()?.to_owned())
     });
     forwarder.kill().unwrap();
-    forwarder.wait().unwrap();
+    exit_of(&mut forwarder);
     line(manager, "secret create --generate 32 db");
     begins(manager, &format!("audit-forwarding/{name}"));
     line(manager, &format!("alert update --forwarder-gone {name}"));
     ends(manager, &format!("audit-forwarding/{name}"));
+}
+
+#[test]
+fn a_team_cannot_test_guesses_at_the_values_of_another() {
+    const VALUE: &[u8] = b"Bk7Zp3Vx91LmQw8r";
+    let folder = scratch();
+    let manager = &cluster(folder.path(), 1)[0];
+    for team in ["shop", "bank"] {
+        line(manager, &format!("team create {team} {team}_* {team}.*"));
+        manager.feed(&["secret", "create", "--label", &format!("env={team}"), &format!("{team}.A"), "-"], VALUE).ok();
+    }
+    manager.feed(&["config", "create", "shop_guesses", "-"], VALUE).ok();
+    let found = begins(manager, "exposed-value/config/shop_guesses");
+    assert_eq!(found["what"], "config shop_guesses contains the value of shop.A");
+    assert!(!line(manager, "status --all").contains("same-value/"));
 }

@@ -1,5 +1,6 @@
 //! Checks the metrics and the rules with `promtool`, and the alerts with the real Alertmanager.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
@@ -119,4 +120,28 @@ fn each_finding_reaches_alertmanager_once_and_is_resolved() {
     until("all findings are resolved", || NAMES.iter().all(|name| states(name).len() > 1).then_some(()));
     assert_eq!(NAMES.map(states), [["firing", "resolved"]; 3]);
     assert!(receiver.accepted().iter().any(|request| request.body["commonLabels"]["alertname"] == "heartbeat"));
+}
+
+#[test]
+fn two_clusters_with_one_name_share_no_alert() {
+    if !installed_or_skip("two_clusters_with_one_name_share_no_alert") {
+        return;
+    }
+    let folders = [scratch(), scratch()];
+    let receiver = Receiver::start();
+    let server = alertmanager(folders[0].path(), &receiver);
+    let managers = folders.each_ref().map(|folder| cluster(folder.path(), 1).remove(0));
+    let clusters = |check: &str, status: &str| -> BTreeSet<String> {
+        let alerts = receiver.accepted().into_iter().map(|request| request.body["alerts"][0].clone());
+        let alerts = alerts.filter(|alert| alert["labels"]["alertname"] == check && alert["status"] == status);
+        alerts.map(|alert| alert["labels"]["cluster_id"].to_string()).collect()
+    };
+    for manager in &managers {
+        line(manager, &format!("alert add am alertmanager --heartbeat 1s --url http://{}/#/alerts", server.address()));
+        manager.feed(&["secret", "create", "tls", "-"], &certificate(3)).ok();
+    }
+    let are_both_firing = |check| clusters(check, "firing").len() == 2;
+    until("each has its own alerts", || (are_both_firing("secret-ends") && are_both_firing("heartbeat")).then_some(()));
+    managers[0].feed(&["secret", "rotate", "-y", "tls", "-"], &certificate(90)).ok();
+    until("one is resolved", || (clusters("secret-ends", "resolved").len() == 1).then_some(()));
 }

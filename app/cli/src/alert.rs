@@ -176,11 +176,12 @@ fn remarks(view: &ClusterView, monitoring: &v1::Monitoring) -> Vec<String> {
     let failing = monitoring.receivers.iter().filter(|it| !it.error.is_empty());
     let mut lines: Vec<String> = failing.map(|it| format!("warning: {}: {}", it.name, it.error)).collect();
     let dropping = monitoring.receivers.iter().filter(|it| it.dropped > 0);
-    lines.extend(
-        dropping.map(|it| {
-            format!("warning: {} messages for {} were dropped, because too many waited", it.dropped, it.name)
-        }),
-    );
+    lines.extend(dropping.map(|it| {
+        format!(
+            "warning: {} messages for {} were dropped, because it refused them or too many waited",
+            it.dropped, it.name
+        )
+    }));
     lines.push(format!(
         "delay: {}; hours: {}; networks: {}",
         duration::text(monitoring.delay_ms),

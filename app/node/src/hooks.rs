@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use wardroom_agent::executor::{ProcessGroup, host_command};
 use wardroom_agent::output::{excerpt, read_end};
 use wardroom_keys::SecretBytes;
-use wardroom_manager::{AlertRequest, Hooks, JobIssuer, SourceOperation, SourceReply};
+use wardroom_manager::{AlertError, AlertRequest, Hooks, JobIssuer, SourceOperation, SourceReply};
 use wardroom_sources::job_identity::{Issuer, Issuers};
 use wardroom_sources::{Definition, Key, Kind, NewValueRequest, SourceError, Sources, TRIMMED, Webhook, trimmed};
 use zeroize::Zeroizing;
@@ -171,7 +171,7 @@ impl Hooks for FolderHooks {
         async move { Ok(self.issuers.claims(of_sources(issuer), audience, token, now_ms).await?) }.boxed()
     }
 
-    fn post<'a>(&'a self, alert: AlertRequest<'a>) -> BoxFuture<'a, io::Result<()>> {
+    fn post<'a>(&'a self, alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
         post(alert).boxed()
     }
 
@@ -188,7 +188,7 @@ impl Hooks for FolderHooks {
     }
 
     fn is_backup_gone(&self, path: &Path) -> bool {
-        path.try_exists().is_ok_and(|exists| !exists)
+        path.try_exists().is_ok_and(|exists| !exists) && path.parent().is_some_and(Path::is_dir)
     }
 
     fn ask<'a>(
@@ -206,11 +206,13 @@ fn not_started(error: &io::Error) -> io::Error {
     io::Error::other(format!("it could not be started: {error}"))
 }
 
-async fn post(alert: AlertRequest<'_>) -> io::Result<()> {
+async fn post(alert: AlertRequest<'_>) -> Result<(), AlertError> {
     let text = |bytes| std::str::from_utf8(bytes).map_err(|_| io::Error::other("its address or key is not text"));
     let key = alert.key.map(|key| text(key.expose())).transpose()?;
     let roots = Some(alert.ca_pem).filter(|pem| !pem.is_empty());
-    Ok(Webhook::new(text(alert.address.expose())?, key, roots)?.send(alert.id, alert.body).await?)
+    let webhook = Webhook::new(text(alert.address.expose())?, key, roots).map_err(io::Error::from)?;
+    let sent = webhook.send(alert.id, alert.body).await;
+    sent.map_err(|error| AlertError { cause: error.cause.into(), retry_after: error.retry_after })
 }
 
 fn missing(path: &Path, error: &io::Error) -> io::Error {

@@ -2,6 +2,13 @@
 
 use tonic::codegen::http::uri::Authority;
 
+pub const EMPTY_KEY: &str = "the key is empty; make one with `echo whsec_$(openssl rand -base64 32) > FILE`";
+
+/// Whether everybody could sign with this key of a webhook.
+pub fn is_empty_key(key: &[u8]) -> bool {
+    matches!(key.trim_ascii(), b"" | b"whsec_")
+}
+
 /// No text repeats a part of the address.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {

@@ -47,8 +47,8 @@ pub trait Hooks: Send + Sync {
     }
 
     /// Sends an alert as JSON. An error never contains more of the address than its host.
-    fn post<'a>(&'a self, _alert: AlertRequest<'a>) -> BoxFuture<'a, io::Result<()>> {
-        ready(Err(io::Error::other("this manager cannot reach any receiver"))).boxed()
+    fn post<'a>(&'a self, _alert: AlertRequest<'a>) -> BoxFuture<'a, Result<(), AlertError>> {
+        ready(Err(io::Error::other("this manager cannot reach any receiver").into())).boxed()
     }
 
     /// Runs the named hook with an alert as JSON on its standard input.
@@ -65,7 +65,7 @@ pub trait Hooks: Send + Sync {
         Err(io::Error::other("this manager cannot remove backups"))
     }
 
-    /// Whether the file is known not to exist.
+    /// Whether the file is known to be deleted. A missing directory may be a disk that is not mounted.
     fn is_backup_gone(&self, _path: &Path) -> bool {
         false
     }
@@ -81,6 +81,22 @@ pub struct AlertRequest<'a> {
     /// The same when a message is sent again.
     pub id: &'a str,
     pub body: &'a str,
+}
+
+/// Why a receiver did not accept an alert.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+pub struct AlertError {
+    /// Its kind is `InvalidData` if the receiver will never accept this request.
+    pub cause: io::Error,
+    /// How long the receiver wants no request.
+    pub retry_after: Option<Duration>,
+}
+
+impl From<io::Error> for AlertError {
+    fn from(cause: io::Error) -> Self {
+        Self { cause, retry_after: None }
+    }
 }
 
 /// A CI system that signs the identity tokens of its jobs.

@@ -30,6 +30,7 @@ const LONGEST_ANSWER: usize = 4 * 1024 * 1024;
 
 pub(crate) struct HttpResponse {
     pub(crate) status: u16,
+    pub(crate) headers: http::HeaderMap,
     pub(crate) body: SecretBytes,
 }
 
@@ -92,8 +93,8 @@ impl Web {
         let request = request.map_err(|error| error.to_string())?;
         let host = host_of(request.uri())?.to_owned();
         let secrets = [masking::tokens(request.headers()), self.secrets.clone()].concat();
-        let HttpResponse { status, body } = in_time(&host, self.ask_without_limit(request)).await?;
-        Ok(HttpResponse { status, body: if status < 300 { body } else { masking::masked(body, &secrets) } })
+        let HttpResponse { status, headers, body } = in_time(&host, self.ask_without_limit(request)).await?;
+        Ok(HttpResponse { status, headers, body: if status < 300 { body } else { masking::masked(body, &secrets) } })
     }
 
     async fn ask_without_limit(&self, request: Request<Bytes>) -> Result<HttpResponse, SourceError> {
@@ -216,9 +217,10 @@ async fn exchange(
         let answer = sender.send_request(request.map(Full::new)).await;
         let answer = answer.map_err(|error| failed(&error))?;
         let status = answer.status().as_u16();
+        let headers = answer.headers().clone();
         let body = Limited::new(answer.into_body(), LONGEST_ANSWER).collect().await;
         let body = body.map_err(|_| format!("the response of {host} is too long or incomplete"))?;
-        Ok(HttpResponse { status, body: SecretBytes::new(body.to_bytes().into()) })
+        Ok(HttpResponse { status, headers, body: SecretBytes::new(body.to_bytes().into()) })
     };
     tokio::pin!(answer);
     tokio::select! {

@@ -34,7 +34,7 @@ pub use error::SourceError;
 use http_client::Web;
 pub use service_ca::authority;
 use token_cache::TokenCache;
-pub use webhook::Webhook;
+pub use webhook::{Webhook, WebhookError};
 
 /// The most paths that one list returns.
 pub const LISTED_MAX: usize = 1_000;

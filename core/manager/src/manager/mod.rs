@@ -22,6 +22,7 @@ use wardroom_ca::{NodeTls, Root};
 use wardroom_keys::{SharedKeyring, UnlockKey};
 use wardroom_state::command::{Actor, Command};
 use wardroom_state::model::cluster::Cluster;
+use wardroom_state::model::ids::NodeId;
 
 use self::background_tasks::BackgroundTasks;
 use crate::cluster_time::ClusterTime;
@@ -37,7 +38,7 @@ use crate::peer::lock_audit::{self, LockEvent};
 use crate::propose::forwarding::Proposer;
 use crate::propose::local::{Committed, LocalProposer};
 use crate::raft::{self, InitializeError, Leadership, NewClusterMarker, OpenError, Opening, ProposeError, StopReason};
-use crate::replica::Replica;
+use crate::replica::{Replica, next_change};
 use crate::root_ca::{self, RootError};
 use crate::status_table::ManagerStatuses;
 use crate::{disk_keys, dispatcher, membership, monitoring, peer, reconcile, sources};
@@ -319,12 +320,26 @@ impl Manager {
         tasks.run(denied_calls::run(context.tables.refusals.clone(), context.proposer.clone()));
         tasks.while_leading(context, reconcile::lead);
         tasks.while_leading(context, dispatcher::wakeups::run);
-        tasks.while_leading(context, sources::scheduled_rotations::lead);
+        tasks.while_leading(context, |context| once_a_node(context, sources::scheduled_rotations::lead));
         tasks.while_leading(context, membership::lead);
         tasks.while_leading(context, disk_keys::record);
         tasks.while_leading(context, upgrade::lead);
-        tasks.while_leading(context, monitoring::lead);
+        tasks.while_leading(context, |context| once_a_node(context, monitoring::lead));
     }
+}
+
+/// Starts a loop that acts outside the cluster. A restored manager leads a moment before the state says that it is a
+/// copy. The change that says so also makes it a node.
+async fn once_a_node<F: Future<Output = ()>>(context: Context, lead: impl FnOnce(Context) -> F) {
+    let own = NodeId::new(&*context.config.node_id);
+    let mut applied = context.replica.subscribe();
+    while !context.replica.read(|state| state.nodes().contains_key(&own)) {
+        if !next_change(&mut applied, |_| true).await {
+            return;
+        }
+    }
+    drop(applied);
+    lead(context).await;
 }
 
 #[cfg(test)]

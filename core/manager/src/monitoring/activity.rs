@@ -18,7 +18,7 @@ const WINDOW_DELAYS: u64 = 10;
 /// So many refusals of one caller within the window are a finding. Fewer are usually slips.
 const REFUSALS: u64 = 10;
 /// The kinds of actors that are people. CI jobs run at any time and place.
-const PEOPLE: [&str; 4] = ["admin", "remote-admin", "operator", "viewer"];
+const PEOPLE: [&str; 5] = ["admin", "remote-admin", "operator", "viewer", "user"];
 
 pub(super) fn finding(severity: Severity, name: FindingName, what: String, why: String, command: String) -> Finding {
     Finding { name: name.text, severity, since_ms: 0, what, why, command, secrets: Vec::new(), told_as: None }

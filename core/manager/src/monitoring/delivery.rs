@@ -2,7 +2,7 @@
 //! other.
 
 use std::collections::BTreeSet;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -10,29 +10,50 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use wardroom_api::Backoff;
+use wardroom_state::State;
 use wardroom_state::command::MonitoringChange;
-use wardroom_state::model::monitoring::{Delivery, Destination, Message, MessageKind, ReceiverKind};
+use wardroom_state::model::monitoring::{
+    Delivery, Destination, Message, MessageKind, Receiver, ReceiverKind, Severity,
+};
 use wardroom_view::attention::mute_of;
 
-use super::bodies::{Content, Sender, batch_size};
+use super::bodies::{Content, Sender, batch};
+use super::outbox::Outbox;
 use super::propose;
+use super::unrecorded::Unrecorded;
 use crate::context::Context;
-use crate::hooks::AlertRequest;
+use crate::hooks::{AlertError, AlertRequest};
 use crate::wire;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-/// How long a receiver may take for a test. The caller waits for it.
+/// How long a receiver may take for a test, and for its last message. The caller waits for both.
 const TEST_TIMEOUT: Duration = Duration::from_secs(6);
+const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a loop without work and without heartbeats sleeps.
 const FOREVER: Duration = Duration::from_secs(86_400);
+/// How often a loop looks whether the cluster is no longer a copy, or has room for its record again.
+const RECHECK: Duration = Duration::from_secs(5);
 
-pub(super) async fn deliver(context: &Context, mut changes: watch::Receiver<()>) {
+pub(super) async fn deliver(
+    context: &Context,
+    mut changes: watch::Receiver<()>,
+    unrecorded: &watch::Sender<Unrecorded>,
+) {
     let mut served = BTreeSet::new();
     let mut loops = FuturesUnordered::new();
     loop {
         let names: Vec<String> = context.replica.read(|state| state.monitoring().receivers.keys().cloned().collect());
         for name in names.into_iter().filter(|name| served.insert(name.clone())) {
-            loops.push(serve(context, name, changes.clone()));
+            let courier = Courier {
+                context,
+                name,
+                changes: changes.clone(),
+                unrecorded: unrecorded.subscribe(),
+                outbox: Outbox::default(),
+                backoff: BACKOFF,
+                last_beat_ms: context.now_ms(),
+            };
+            loops.push(courier.run());
         }
         tokio::select! {
             biased;
@@ -42,70 +63,178 @@ pub(super) async fn deliver(context: &Context, mut changes: watch::Receiver<()>)
     }
 }
 
-/// Returns the name once the receiver is removed.
-async fn serve(context: &Context, name: String, mut changes: watch::Receiver<()>) -> String {
-    let mut backoff = BACKOFF;
-    let mut last_beat_ms = context.now_ms();
-    while let Some(receiver) = context.replica.read(|state| state.monitoring().receivers.get(&name).cloned()) {
+/// The loop of one receiver.
+struct Courier<'a> {
+    context: &'a Context,
+    name: String,
+    changes: watch::Receiver<()>,
+    unrecorded: watch::Receiver<Unrecorded>,
+    outbox: Outbox,
+    backoff: Backoff,
+    last_beat_ms: i64,
+}
+
+impl Courier<'_> {
+    /// Returns the name once the receiver is removed.
+    async fn run(mut self) -> String {
+        while let Some(receiver) = self.receiver() {
+            if self.context.replica.read(|state| state.holds_alerts_of(&receiver)) {
+                self.wait(RECHECK).await;
+            } else {
+                self.step(&receiver).await;
+            }
+        }
+        self.name
+    }
+
+    fn receiver(&self) -> Option<Receiver> {
+        self.context.replica.read(|state| state.monitoring().receivers.get(&self.name).cloned())
+    }
+
+    async fn step(&mut self, receiver: &Receiver) {
         let destination = &receiver.destination;
-        let now_ms = context.now_ms();
-        // Heartbeats are due at multiples of their interval, so that a new leader neither adds nor delays one.
-        let every_ms = i64::try_from(destination.heartbeat_ms).ok().filter(|every_ms| *every_ms > 0);
-        let beat_ms = every_ms.map(|every_ms| (last_beat_ms.min(now_ms) / every_ms + 1).saturating_mul(every_ms));
-        let messages: Vec<Message> = receiver.waiting.iter().take(batch_size(destination.kind)).cloned().collect();
-        let sent = if let Some(last) = messages.last() {
-            send(context, destination, &Content::Messages(&messages)).await.map(|()| Delivery::Messages(last.number))
-        } else if receiver.failure.is_some() || beat_ms.is_some_and(|beat_ms| beat_ms <= now_ms) {
-            last_beat_ms = now_ms;
-            let heartbeat = Content::Heartbeat { every_ms: destination.heartbeat_ms, open: &open_findings(context) };
-            send(context, destination, &heartbeat).await.map(|()| Delivery::Heartbeat)
+        let unrecorded = self.unrecorded.borrow_and_update().clone();
+        let unsent = self.outbox.unsent(&receiver.waiting, &unrecorded.changes.messages);
+        let record = self.outbox.record(&receiver.waiting);
+        let is_behind = record.is_some();
+        if let Some(delivery) = record
+            && self.note(delivery).await
+        {
+            return;
+        }
+        let now_ms = self.context.now_ms();
+        let beat_ms = self.next_beat_ms(destination, now_ms);
+        let is_beat_due =
+            beat_ms.is_some_and(|beat_ms| beat_ms <= now_ms) || (receiver.failure.is_some() && !is_behind);
+        let sent = if !unsent.is_empty() {
+            self.send_messages(destination, &unsent).await
+        } else if is_beat_due && !unrecorded.is_failing {
+            self.send_heartbeat(receiver, &unrecorded).await
         } else {
-            let wait = beat_ms.map_or(FOREVER, |beat_ms| Duration::from_millis(beat_ms.abs_diff(now_ms)));
-            let _ = timeout(wait, changes.changed()).await;
-            continue;
+            let until_beat =
+                beat_ms.filter(|_| !unrecorded.is_failing).map(|at_ms| Duration::from_millis(at_ms.abs_diff(now_ms)));
+            return self.wait(until_beat.unwrap_or(FOREVER).min(if is_behind { RECHECK } else { FOREVER })).await;
         };
-        let has_failed = sent.is_err();
-        let delivery = sent.unwrap_or_else(|error| Delivery::Failed(error.to_string()));
-        let is_known = match (&delivery, &receiver.failure) {
-            (Delivery::Failed(error), Some((_, known))) => error.starts_with(known.trim_end_matches('…')),
-            (delivery, failure) => *delivery == Delivery::Heartbeat && failure.is_none(),
-        };
-        let is_stored =
-            is_known || propose(context, MonitoringChange::NoteDelivery { receiver: name.clone(), delivery }).await;
-        if has_failed || !is_stored {
-            // A corrected address or a successful test is tried at once.
-            changes.mark_unchanged();
-            let _ = timeout(backoff.fail(), changes.changed()).await;
-        } else {
-            backoff.reset();
+        match sent {
+            Ok(()) => self.backoff.reset(),
+            Err(error) => self.pause_after(&error, receiver).await,
         }
     }
-    name
+
+    /// Heartbeats are due at multiples of their interval, so that a new leader neither adds nor delays one.
+    fn next_beat_ms(&self, destination: &Destination, now_ms: i64) -> Option<i64> {
+        let every_ms = i64::try_from(destination.heartbeat_ms).ok().filter(|every_ms| *every_ms > 0)?;
+        Some((self.last_beat_ms.min(now_ms) / every_ms + 1).saturating_mul(every_ms))
+    }
+
+    /// Sends the first messages. If the receiver refuses them for good, finds the one at fault and drops it.
+    async fn send_messages(&mut self, destination: &Destination, unsent: &[Message]) -> Result<(), AlertError> {
+        let is_final = |error: &AlertError| error.cause.kind() == ErrorKind::InvalidData;
+        let mut messages = batch(destination.kind, unsent);
+        let mut sent = send(self.context, destination, &Content::Messages(messages)).await;
+        if messages.len() > 1 && sent.as_ref().is_err_and(is_final) {
+            messages = &messages[..1];
+            sent = send(self.context, destination, &Content::Messages(messages)).await;
+        }
+        match sent {
+            Ok(()) => self.outbox.accepted(messages, self.context.now_ms()),
+            // Earlier formats cannot count it.
+            Err(error) if is_final(&error) && self.context.replica.read(State::format) >= 7 => {
+                self.outbox.refused(&messages[0], error.to_string());
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    async fn send_heartbeat(&mut self, receiver: &Receiver, unrecorded: &Unrecorded) -> Result<(), AlertError> {
+        self.last_beat_ms = self.context.now_ms();
+        let open = open_findings(self.context, unrecorded);
+        let ended = self.outbox.recently_ended(self.last_beat_ms);
+        let heartbeat = Content::Heartbeat { every_ms: receiver.destination.heartbeat_ms, open: &open, ended };
+        send(self.context, &receiver.destination, &heartbeat).await?;
+        if receiver.failure.is_some() {
+            self.outbox.works_again();
+        }
+        Ok(())
+    }
+
+    /// Records the error, and waits. Only a corrected receiver or a successful test ends that early.
+    async fn pause_after(&mut self, error: &AlertError, receiver: &Receiver) {
+        let text = error.to_string();
+        let is_known =
+            receiver.failure.as_ref().is_some_and(|(_, known)| text.starts_with(known.trim_end_matches('…')));
+        let is_recorded = is_known || self.note(Delivery::Failed(text)).await;
+        let pause = self.backoff.fail().max(error.retry_after.unwrap_or_default());
+        let is_same =
+            |now: Receiver| now.destination == receiver.destination && (now.failure.is_some() || !is_recorded);
+        let corrected = async { while self.receiver().is_some_and(is_same) && self.changes.changed().await.is_ok() {} };
+        let _ = timeout(pause, corrected).await;
+    }
+
+    async fn note(&mut self, delivery: Delivery) -> bool {
+        let is_stored =
+            propose(self.context, MonitoringChange::NoteDelivery { receiver: self.name.clone(), delivery }).await;
+        if is_stored {
+            self.outbox.recorded();
+        }
+        is_stored
+    }
+
+    async fn wait(&mut self, longest: Duration) {
+        tokio::select! {
+            biased;
+            Ok(()) = self.changes.changed() => {}
+            Ok(()) = self.unrecorded.changed() => {}
+            () = tokio::time::sleep(longest) => {}
+        }
+    }
 }
 
 /// The findings of which the receivers were told, and which are not muted since.
-fn open_findings(context: &Context) -> Vec<Message> {
+fn open_findings(context: &Context, unrecorded: &Unrecorded) -> Vec<Message> {
     let now_ms = context.now_ms();
     context.replica.read(|state| {
         let shown = wire::monitoring(state).unwrap_or_default();
-        let told = state.monitoring().findings.values().filter(|finding| finding.told_as.is_some());
+        let told = unrecorded.findings(&state.monitoring().findings).into_values().filter(|it| it.told_as.is_some());
         let open = told.filter(|finding| mute_of(&shown, &finding.name, now_ms).is_none());
         open.map(|finding| finding.message(MessageKind::Began, now_ms)).collect()
     })
 }
 
 pub(crate) async fn test(context: &Context, destination: &Destination) -> io::Result<()> {
-    let late = || io::Error::other(format!("it did not answer within {} seconds", TEST_TIMEOUT.as_secs()));
-    timeout(TEST_TIMEOUT, send(context, destination, &Content::Test)).await.map_err(|_elapsed| late())?
+    send_within(TEST_TIMEOUT, context, destination, &Content::Test).await
 }
 
-async fn send(context: &Context, destination: &Destination, news: &Content<'_>) -> io::Result<()> {
+/// Tells a destination that it gets no more alerts. The cluster has no record of it any more, so this is tried once.
+pub(crate) async fn farewell(context: &Context, destination: &Destination, text: String) -> io::Result<()> {
+    let now_ms = context.now_ms();
+    let message = Message {
+        number: context.replica.read(|state| state.monitoring().last_message),
+        kind: MessageKind::Event,
+        at_ms: now_ms,
+        since_ms: now_ms,
+        name: "alerts-changed".to_owned(),
+        severity: Severity::Warning,
+        text,
+        command: "wardroom audit ls".to_owned(),
+    };
+    send_within(FAREWELL_TIMEOUT, context, destination, &Content::Messages(&[message])).await
+}
+
+async fn send_within(limit: Duration, context: &Context, to: &Destination, news: &Content<'_>) -> io::Result<()> {
+    let late = |_elapsed| io::Error::other(format!("it did not answer within {} seconds", limit.as_secs()));
+    timeout(limit, send(context, to, news)).await.map_err(late)?.map_err(|error| error.cause)
+}
+
+async fn send(context: &Context, destination: &Destination, news: &Content<'_>) -> Result<(), AlertError> {
     let cluster = context.replica.read(|state| state.cluster().map(|cluster| cluster.name.clone())).unwrap_or_default();
     let cluster_id = &context.config.cluster_id;
-    let sender = Sender { cluster: &cluster, cluster_id, now_ms: context.now_ms() };
+    let restored_ms = context.replica.read(State::outside_held_since_ms);
+    let sender = Sender { cluster: &cluster, cluster_id, restored_ms, now_ms: context.now_ms() };
     let body = sender.body(destination.kind, news);
     if destination.kind == ReceiverKind::Hook {
-        return context.hooks.tell(&destination.target, &body).await;
+        return Ok(context.hooks.tell(&destination.target, &body).await?);
     }
     let open =
         |sealed: &[u8]| context.keyring.sealing_root().open_forwarded(cluster_id, sealed).map_err(io::Error::other);

@@ -7,14 +7,16 @@ use tokio::time::{Instant, sleep, timeout};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, v1::ManagerStatus};
 use wardroom_state::State;
-use wardroom_state::command::{FindingChanges, MonitoringChange};
+use wardroom_state::command::{Command, FindingChanges, MonitoringChange};
 use wardroom_state::model::monitoring::{Finding, Severity};
 use wardroom_view::attention::{self, Attention, Check};
 use wardroom_view::states::States;
 
 use super::tracker::{Round, Tracker};
-use super::{activity, propose, values};
+use super::unrecorded::Unrecorded;
+use super::{activity, values};
 use crate::context::Context;
+use crate::raft::ProposeError;
 use crate::status_table::{StatusEntry, StatusTable};
 use crate::wire;
 
@@ -30,6 +32,7 @@ pub(super) async fn record(
     context: &Context,
     mut changes: watch::Receiver<()>,
     mut in_values: watch::Receiver<Option<Vec<Finding>>>,
+    unrecorded: &watch::Sender<Unrecorded>,
 ) {
     let mut applied = context.replica.indices();
     let mut statuses = context.managers.subscribe();
@@ -43,7 +46,11 @@ pub(super) async fn record(
         applied.mark_unchanged();
         let now_ms = context.now_ms();
         let (mut view, recorded, mut found) = context.replica.read(|state| {
-            (summary(state, now_ms), state.monitoring().findings.clone(), activity::findings(state, now_ms))
+            (
+                summary(state, now_ms),
+                unrecorded.borrow().findings(&state.monitoring().findings),
+                activity::findings(state, now_ms),
+            )
         });
         add_statuses(&mut view, &statuses.borrow_and_update());
         objects = u32::try_from(view.nodes.len() + view.secrets.len() + view.tasks.len() + view.holdings.len())
@@ -55,12 +62,13 @@ pub(super) async fn record(
         let derived = attention::findings(&view, &States::of(&view, now_ms), now_ms);
         found.extend(derived.into_iter().filter(|entry| !entry.check.is_made_by_leader()).map(finding));
         let monitoring = view.monitoring.unwrap_or_default();
-        let is_muted = |name: &str| attention::mute_of(&monitoring, name, now_ms).is_some();
+        let has_mute = |name: &str| attention::mute_of(&monitoring, name, now_ms).is_some();
+        let dead_managers = nodes_of_dead_managers(found.iter().filter(|finding| !has_mute(&finding.name)));
+        let is_muted = |name: &str| has_mute(name) || dead_managers.iter().any(|node| node == name);
         let delay = Duration::from_millis(monitoring.delay_ms);
         let now = Instant::now();
         let new = tracker.decide(&Round { recorded: &recorded, is_muted: &is_muted, delay, now, now_ms }, found);
-        let is_stored =
-            new == FindingChanges::default() || propose(context, MonitoringChange::RecordFindings(new)).await;
+        let is_stored = store(context, new, unrecorded).await;
         if is_stored && !is_recent && !tracker.is_waiting() {
             tokio::select! {
                 biased;
@@ -71,6 +79,36 @@ pub(super) async fn record(
             }
         }
     }
+}
+
+/// Returns whether all changes so far are recorded.
+async fn store(context: &Context, new: FindingChanges, unrecorded: &watch::Sender<Unrecorded>) -> bool {
+    let before = unrecorded.borrow().clone();
+    let changes = before.with(new);
+    let mut after = Unrecorded::default();
+    if changes != FindingChanges::default() {
+        let command = Command::Monitoring(MonitoringChange::RecordFindings(changes.clone()));
+        match context.proposer.propose_as_system(command).await {
+            Ok(_committed) => {}
+            Err(ProposeError::DiskFull { .. }) => after.changes = changes,
+            // They may have been recorded, so the next round decides anew.
+            Err(error) => {
+                tracing::debug!(%error, "the findings were not recorded");
+                after = Unrecorded { is_failing: true, ..before.clone() };
+            }
+        }
+    }
+    let is_stored = after == Unrecorded::default();
+    if after != before {
+        unrecorded.send_replace(after);
+    }
+    is_stored
+}
+
+/// One dead machine is one alert. These findings would be a second one.
+fn nodes_of_dead_managers<'a>(found: impl Iterator<Item = &'a Finding>) -> Vec<String> {
+    let hostnames = found.filter_map(|finding| finding.name.strip_prefix(Check::ManagerDown.name())?.strip_prefix('/'));
+    hostnames.map(|hostname| Check::NodeDown.about(hostname).text).collect()
 }
 
 /// What `wardroom status` reads.

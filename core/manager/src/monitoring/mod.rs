@@ -7,15 +7,18 @@
 //! ```
 //!
 //! A finding and the messages about it are stored in one change, and a message stays until its receiver has accepted
-//! it. So the next leader sends what this one could not. Nothing here delays a call or a change.
+//! it. So the next leader sends what this one could not. While the disks are full, the leader keeps both in
+//! memory and sends the messages from there. Nothing here delays a call or a change.
 
 mod activity;
-mod backups;
+pub(crate) mod backups;
 mod bodies;
 pub(crate) mod delivery;
 mod findings;
 pub(crate) mod hours;
+mod outbox;
 mod tracker;
+mod unrecorded;
 mod values;
 
 use tokio::sync::watch;
@@ -37,6 +40,7 @@ pub(crate) async fn lead(context: Context) {
     }
     let (signal, changes) = watch::channel(());
     let (found, in_values) = watch::channel(None);
+    let unrecorded = watch::Sender::default();
     // The other loops need not wake for every entry.
     let pass_on = async {
         while next_change(&mut applied, concerns_monitoring).await {
@@ -46,9 +50,9 @@ pub(crate) async fn lead(context: Context) {
     tokio::select! {
         biased;
         () = pass_on => {}
-        () = findings::record(&context, changes.clone(), in_values) => {}
+        () = findings::record(&context, changes.clone(), in_values, &unrecorded) => {}
         () = values::check(&context, found) => {}
-        () = delivery::deliver(&context, changes.clone()) => {}
+        () = delivery::deliver(&context, changes.clone(), &unrecorded) => {}
         () = backups::write_when_due(&context, changes) => {}
     }
 }

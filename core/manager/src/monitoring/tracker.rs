@@ -11,9 +11,13 @@ use wardroom_state::command::FindingChanges;
 use wardroom_state::model::monitoring::{Finding, MessageKind, Severity};
 use wardroom_view::attention::Check;
 
-/// The most findings that are recorded, the worst first, and the most characters in each of their texts. With them, a
-/// change stays below the limit of a log entry.
+/// So many findings are recorded, the worst first. Beyond that, each check has room for some of each severity, and one
+/// more finding counts the rest.
 const RECORDED_MAX: usize = 200;
+const OF_ONE_KIND: usize = 10;
+/// The most findings that change in one round, and the most characters in each of their texts. With them, a change
+/// stays below the limit of a log entry.
+const CHANGES_MAX: usize = 200;
 const TEXT_MAX: usize = 300;
 /// A finding that comes back within this time flaps. It is also the longest time that one has to be gone.
 const FLAP_WINDOW: Duration = Duration::from_secs(3_600);
@@ -42,20 +46,23 @@ impl Tracker {
         !self.first_seen.is_empty() || !self.gone_since.is_empty()
     }
 
-    pub(super) fn decide(&mut self, round: &Round<'_>, mut found: Vec<Finding>) -> FindingChanges {
-        // Among equals, those that are recorded keep their place.
-        found.sort_by_key(|finding| (finding.severity, !round.recorded.contains_key(&finding.name)));
-        found.truncate(RECORDED_MAX);
+    pub(super) fn decide(&mut self, round: &Round<'_>, found: Vec<Finding>) -> FindingChanges {
+        let found = limited(round, found);
         let present: BTreeSet<String> = found.iter().map(|finding| finding.name.clone()).collect();
         self.gone_since.retain(|name, _| !present.contains(name));
         self.first_seen.retain(|name, _| !round.recorded.contains_key(name));
         let mut changes = FindingChanges::default();
+        let has_room = |changes: &FindingChanges| changes.open.len() + changes.ended.len() < CHANGES_MAX;
         for finding in found {
-            self.keep_open(round, shortened(finding), &mut changes);
+            if has_room(&changes) {
+                self.keep_open(round, shortened(finding), &mut changes);
+            }
         }
         let known = round.recorded.keys().chain(self.first_seen.keys());
         for name in known.filter(|name| !present.contains(*name)).cloned().collect::<Vec<_>>() {
-            self.end_if_gone(round, name, &mut changes);
+            if has_room(&changes) {
+                self.end_if_gone(round, name, &mut changes);
+            }
         }
         self.ended.retain(|name, (at, _)| round.recorded.contains_key(name) || round.now - *at < FLAP_WINDOW);
         changes
@@ -106,6 +113,36 @@ impl Tracker {
         }
         changes.ended.push(name);
     }
+}
+
+/// The findings that have room, the worst first. One that is recorded never loses its place, because it would end.
+fn limited(round: &Round<'_>, found: Vec<Finding>) -> Vec<Finding> {
+    let kind = |finding: &Finding| (Check::of(&finding.name), finding.severity);
+    let (mut kept, mut new): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| round.recorded.contains_key(&it.name));
+    new.sort_by_key(|finding| finding.severity);
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+    for finding in kept.iter().filter(|finding| !(round.is_muted)(&finding.name)) {
+        *counts.entry(kind(finding)).or_default() += 1;
+    }
+    let mut left_out: BTreeMap<Check, (Finding, usize)> = BTreeMap::new();
+    for finding in new {
+        let is_muted = (round.is_muted)(&finding.name);
+        let count = counts.entry(kind(&finding)).or_default();
+        if kept.len() < RECORDED_MAX || (*count < OF_ONE_KIND && !is_muted) {
+            *count += usize::from(!is_muted);
+            kept.push(finding);
+        } else if let Some(check) = Check::of(&finding.name).filter(|_| !is_muted) {
+            left_out.entry(check).or_insert((finding, 0)).1 += 1;
+        }
+    }
+    kept.extend(left_out.into_iter().map(|(check, (worst, count))| Finding {
+        name: check.about("(more)").text,
+        what: format!("{count} more of this kind, such as: {}", worst.what),
+        command: "wardroom status".to_owned(),
+        ..worst
+    }));
+    kept.sort_by_key(|finding| finding.severity);
+    kept
 }
 
 fn shortened(mut finding: Finding) -> Finding {
@@ -221,5 +258,42 @@ mod tests {
         assert_eq!([leader.after(60, FAILS), leader.after(60, None), leader.after(60, FAILS)].concat(), []);
         leader.is_muted = false;
         assert_eq!(leader.after(5, FAILS), [MessageKind::Began]);
+    }
+
+    #[test]
+    fn many_findings_neither_end_others_nor_keep_a_failure_back() {
+        let finding = |name: String, severity| Finding {
+            name,
+            severity,
+            since_ms: 0,
+            what: String::new(),
+            why: String::new(),
+            command: String::new(),
+            secrets: Vec::new(),
+            told_as: None,
+        };
+        for severity in [Severity::Warning, Severity::Failure] {
+            let mut tracker = Tracker::default();
+            let mut recorded = BTreeMap::new();
+            let mut told = |found: &[Finding]| -> Vec<(MessageKind, String)> {
+                let round = Round {
+                    recorded: &recorded,
+                    is_muted: &|_| false,
+                    delay: Duration::ZERO,
+                    now: Instant::now(),
+                    now_ms: 0,
+                };
+                let changes = tracker.decide(&round, found.to_vec());
+                recorded.retain(|name, _| !changes.ended.contains(name));
+                recorded.extend(changes.open.into_iter().map(|finding| (finding.name.clone(), finding)));
+                changes.messages.into_iter().map(|message| (message.kind, message.name)).collect()
+            };
+            let mut found: Vec<Finding> = (0..200).map(|n| finding(format!("secret-ends/s{n}"), severity)).collect();
+            assert_eq!(told(&found).len(), 200);
+            found.insert(0, finding(NAME.to_owned(), Severity::Failure));
+            assert_eq!(told(&found), [(MessageKind::Began, NAME.to_owned())]);
+            found.insert(0, finding("secret-ends/late".to_owned(), severity));
+            assert_eq!(told(&found), [(MessageKind::Began, "secret-ends/(more)".to_owned())]);
+        }
     }
 }

@@ -3,6 +3,9 @@
 //!
 //! One value at a time is decrypted, and wiped at once. Only short marks and keyed fingerprints of all are kept, and
 //! only during a check.
+//!
+//! Everybody sees the findings, so only what has the same owner is compared. A member could otherwise test guesses at
+//! the values, variables and configs of others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,6 +20,7 @@ use wardroom_state::model::ids::{SecretId, ServiceId};
 use wardroom_state::model::monitoring::{Finding, Severity};
 use wardroom_state::model::secret::{Secret, Template};
 use wardroom_state::model::service::Service;
+use wardroom_state::model::team::Teams;
 use wardroom_state::validate::{CONFIG, SOURCE};
 use wardroom_state::{Objects, State};
 use wardroom_view::attention::Check;
@@ -40,8 +44,9 @@ const SECRETS_MAX: usize = 20;
 /// Checks again after secrets, services or operators have changed.
 pub(super) async fn check(context: &Context, found: watch::Sender<Option<Vec<Finding>>>) {
     let mut applied = context.replica.subscribe();
-    let matters =
-        |key: &ObjectKey| matches!(key, ObjectKey::Secret(_) | ObjectKey::Service(_) | ObjectKey::Operator(_));
+    let matters = |key: &ObjectKey| {
+        matches!(key, ObjectKey::Secret(_) | ObjectKey::Service(_) | ObjectKey::Operator(_) | ObjectKey::Teams)
+    };
     loop {
         let delay = Duration::from_millis(context.replica.read(|state| state.monitoring().delay_ms()));
         tokio::time::sleep(delay / 2).await;
@@ -62,19 +67,23 @@ struct Inventory {
     secrets: Objects<SecretId, Secret>,
     services: Objects<ServiceId, Service>,
     configs: Vec<Secret>,
+    teams: Teams,
     /// The names of the former operators, without those who are operators now.
     removed: BTreeSet<String>,
     former: Vec<v1::FormerOperator>,
     history: Option<v1::AccessHistory>,
 }
 
+/// The team that owns a text, and the mark of a piece of it.
+type Mark<'a> = (Option<&'a str>, u32);
+
 /// What is kept of all values during a check.
 #[derive(Default)]
 struct Digests<'a> {
     /// The marks of the passwords and keys in the values, sorted.
-    marks: Vec<(u32, &'a SecretId)>,
-    /// The variables of environments, by a fingerprint of their value.
-    variables: BTreeMap<[u8; 32], Vec<&'a Secret>>,
+    marks: Vec<(Mark<'a>, &'a SecretId)>,
+    /// The variables of environments, by their team and a fingerprint of their value.
+    variables: BTreeMap<(Option<&'a str>, [u8; 32]), Vec<&'a Secret>>,
     /// For each former operator, the number of current values that it could read.
     known: Vec<usize>,
 }
@@ -86,7 +95,15 @@ impl Inventory {
         let removed = former.iter().map(|former| former.name.clone()).filter(|name| !is_back(name)).collect();
         let history = wire::access_history(state);
         let configs = state.secrets_by_name(CONFIG, "").cloned().collect();
-        Self { secrets: state.secrets().clone(), services: state.services().clone(), configs, removed, former, history }
+        Self {
+            secrets: state.secrets().clone(),
+            services: state.services().clone(),
+            configs,
+            teams: state.teams().clone(),
+            removed,
+            former,
+            history,
+        }
     }
 
     fn size(&self) -> usize {
@@ -102,14 +119,14 @@ impl Inventory {
         let mut found = Vec::new();
         for service in self.services.values() {
             for (variable, text) in service.spec.run.env.iter().filter_map(|entry| entry.split_once('=')) {
-                let secrets = self.secrets_in(context, text.as_bytes(), &digests, key).await;
+                let secrets = self.secrets_in(context, &service.spec.name, text.as_bytes(), &digests, key).await;
                 let place = format!("variable {variable} of service {}", service.spec.name);
                 found.extend(exposed(&format!("{}/{variable}", service.spec.name), &place, &secrets));
             }
         }
         for config in &self.configs {
             let Some(text) = current_value(context, config) else { continue };
-            let secrets = self.secrets_in(context, text.expose(), &digests, key).await;
+            let secrets = self.secrets_in(context, &config.name, text.expose(), &digests, key).await;
             found.extend(exposed(&config.name, &config.name.replacen('/', " ", 1), &secrets));
         }
         found.extend(digests.variables.into_values().filter_map(in_several_environments));
@@ -143,26 +160,35 @@ impl Inventory {
                 continue;
             };
             let pieces = secret_pieces(secret, &value);
-            digests.marks.extend(pieces.iter().map(|piece| (mark(piece.window, key, u32::BITS), &secret.id)));
+            let team = self.teams.owner(&secret.name);
+            digests.marks.extend(pieces.iter().map(|piece| ((team, mark(piece.window, key, u32::BITS)), &secret.id)));
             // A value without a password in it, such as a port, may well be the same everywhere.
             if is_variable && !pieces.is_empty() {
                 let root = context.keyring.sealing_root();
                 let fingerprint = root.fingerprint(&context.config.cluster_id, "environments", &value);
-                digests.variables.entry(fingerprint).or_default().push(secret);
+                digests.variables.entry((team, fingerprint)).or_default().push(secret);
             }
         }
         digests.marks.sort_unstable_by_key(|(mark, _)| *mark);
         digests
     }
 
-    /// The secrets whose value, or a password from it, is in the text.
-    async fn secrets_in(&self, context: &Context, text: &[u8], digests: &Digests<'_>, key: u64) -> Vec<&Secret> {
+    /// The secrets whose value, or a password from it, is in a text of the service or config with that name.
+    async fn secrets_in(
+        &self,
+        context: &Context,
+        name: &str,
+        text: &[u8],
+        digests: &Digests<'_>,
+        key: u64,
+    ) -> Vec<&Secret> {
+        let team = self.teams.owner(name);
         let mut candidates: BTreeSet<&SecretId> = BTreeSet::new();
         for (at, window) in text.windows(WINDOW).enumerate() {
             if at % BYTES_PER_TURN == 0 {
                 yield_now().await;
             }
-            let mark = mark(window.try_into().unwrap_or_default(), key, u32::BITS);
+            let mark = (team, mark(window.try_into().unwrap_or_default(), key, u32::BITS));
             let first = digests.marks.partition_point(|(other, _)| *other < mark);
             let same = digests.marks[first..].iter().take_while(|(other, _)| *other == mark);
             candidates.extend(same.take(SECRETS_MAX).map(|(_, id)| *id));

@@ -1,8 +1,10 @@
 //! Encodes proposals, each in the oldest format that has its command. See [`crate::encoding`] for the formats.
 
+use crate::command::MonitoringChange;
 use crate::command::{Command, NewVersion, Proposal, TaskChange};
 use crate::encoding::{Damage, DecodeError, OLDEST_FORMAT, USUAL, check_end, check_format, damaged, encode};
 use crate::model::constraint::Constraint;
+use crate::model::monitoring::Delivery;
 use crate::model::rotation::RotationCause;
 use crate::model::secret::Schedule;
 use crate::model::service::{Executor, OnChange, ServiceSpec};
@@ -36,7 +38,8 @@ impl Command {
         // Managers of an earlier format would refuse such a large config.
         let is_large = |version: &NewVersion| version.size as usize >= SECRET_SIZE_LIMIT;
         let needs_4 = match self {
-            Self::WriteOffMachines { .. } => return 7,
+            Self::WriteOffMachines { .. }
+            | Self::Monitoring(MonitoringChange::NoteDelivery { delivery: Delivery::Refused { .. }, .. }) => return 7,
             Self::CloseCopies { .. }
             | Self::SetIssuerCa { .. }
             | Self::SetValueEnd { .. }

@@ -4,6 +4,7 @@
 //! accounts, and lock out each other's programs. So the restored one changes nothing outside until an administrator has
 //! confirmed that the old one is gone.
 
+use crate::model::monitoring::Receiver;
 use crate::model::secret::Schedule;
 use crate::store::State;
 use crate::validate::SOURCE;
@@ -28,6 +29,13 @@ impl State {
                 _ => true,
             };
         self.outside_held_since_ms().filter(|_| changes_outside)
+    }
+
+    /// Whether a receiver is still that of the old cluster, whose alerts and heartbeat this one must not imitate. One
+    /// that has accepted something since the restore was added here.
+    pub fn holds_alerts_of(&self, receiver: &Receiver) -> bool {
+        let is_older = |since_ms| receiver.delivered.as_ref().is_none_or(|(at_ms, _)| *at_ms <= since_ms);
+        self.outside_held_since_ms().is_some_and(is_older)
     }
 
     fn is_authority(&self, source: &str) -> bool {

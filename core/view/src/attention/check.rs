@@ -66,7 +66,7 @@ checks! {
     RotationPaused "rotation-paused" Every "no rotation is paused";
     RotationFailed "rotation-failed" Every "the last rotation of each secret has succeeded";
     Schedule "schedule" Own "scheduled rotations begin";
-    OldCluster "old-cluster" Own "no secret waits after a restore";
+    OldCluster "old-cluster" Own "nothing waits after a restore";
     Source "source" Own "the logins of sources can be renewed";
     OldValue "old-value" Every "values that a rotation should erase are gone";
     Erasure "erasure" Every "the workers have confirmed every erasure";
@@ -76,7 +76,7 @@ checks! {
     SecretEnds "secret-ends" Monitored "no value with a date ends within 14 days";
     SecretUnused "secret-unused" Every "every secret is used by a service";
     LoginEnds "login-ends" Own "no login of a source is known to end within 14 days";
-    Certificate "certificate" Every "no certificate of the cluster is about to end";
+    Certificate "certificate" Own "no certificate of the cluster is about to end";
     FutureCertificate "future-certificate" Own "the certificates of the cluster are valid already";
     RunnerToken "runner-token" Own "no runner's token is about to end";
     OldRoot "old-root" Every "everybody has a certificate from the current root";

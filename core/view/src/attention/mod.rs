@@ -145,7 +145,7 @@ mod tests {
             found.map(|entry| entry.name).collect::<Vec<_>>()
         };
         assert_eq!(failures(true), [""; 0]);
-        assert_eq!(failures(false), ["node-down/", "service/run-r", "erasure/db"]);
+        assert_eq!(failures(false), ["node-down/", "service/run-r"]);
     }
 
     #[test]

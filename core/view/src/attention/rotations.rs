@@ -5,16 +5,23 @@ use wardroom_api::ClusterView;
 use super::{About, Check, Findings, Severity};
 use crate::{format, keys, rotations};
 
-/// Reports secrets that wait after a restore, because the old cluster may still use the same logins.
+/// Reports secrets and alerts that wait after a restore, because the old cluster may still run.
 pub(super) fn about_old_cluster(view: &ClusterView, findings: &mut Findings) {
     let held = view.cluster.as_ref().map_or(&[][..], |cluster| &cluster.held_secrets);
+    let holds_alerts = view.monitoring.iter().flat_map(|it| &it.receivers).any(|receiver| receiver.is_held);
     let secrets = match held {
-        [] => return,
-        [only] => only.clone(),
-        several => format!("{} secrets", several.len()),
+        [] => None,
+        [only] => Some(format!("{only} cannot get a new value yet")),
+        several => Some(format!("{} secrets cannot get a new value yet", several.len())),
     };
-    let what = format!("{secrets} cannot get a new value yet");
-    let why = "old managers of this cluster may still run and change the same logins; confirm that they are gone";
+    let what = match secrets {
+        Some(secrets) if holds_alerts => format!("{secrets}, and no alerts are sent"),
+        Some(secrets) => secrets,
+        None if holds_alerts => "no alerts are sent yet".to_owned(),
+        None => return,
+    };
+    let same = if held.is_empty() { "send the same alerts" } else { "change the same logins" };
+    let why = format!("old managers of this cluster may still run and {same}; confirm that they are gone");
     findings
         .add(Severity::Warning, Check::OldCluster, what, About::Managers)
         .why(why)

@@ -132,7 +132,11 @@ fn about_erasure(view: &ClusterView, states: &States, secret: &Secret, now_ms: i
     let owed = states.pending_erasures(view, &secret.id).filter_map(|it| view.nodes.get(&it.node_id));
     let owed: Vec<&Node> = owed.collect();
     let is_revoked = secret.versions.iter().any(|version| version.state() == VersionState::Revoked);
-    if !is_revoked && !owed.is_empty() && owed.iter().all(|node| members::is_lost_runner(node)) {
+    // The finding of a node that is down counts its erasures.
+    if !is_revoked
+        && !owed.is_empty()
+        && owed.iter().all(|node| members::is_lost_runner(node) || members::is_down(node))
+    {
         return;
     }
     // Each rotation leaves old files for a moment.

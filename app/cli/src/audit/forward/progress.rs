@@ -1,9 +1,11 @@
 //! Tells the cluster how far the audit records were sent. That never delays a record.
 
+use std::io::Write;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use wardroom_api::{CallKind, Client, v1};
+use wardroom_report::sanitize;
 
 use crate::session::Session;
 
@@ -29,12 +31,21 @@ impl Progress {
 }
 
 async fn report(client: Client, name: String, mut sent: watch::Receiver<u64>) {
+    let mut was_refused = false;
     loop {
         let sequence = *sent.borrow_and_update();
         let reported = client.call(v1::ReportForwardingRequest { name: name.clone(), sequence }).await;
         // Earlier managers refuse the call and record that, and each such record would cause the next call.
         if reported.as_ref().is_err_and(|error| error.kind() == CallKind::PermissionDenied) {
             return;
+        }
+        if let Err(error) = &reported
+            && error.kind() == CallKind::Precondition
+            && !std::mem::replace(&mut was_refused, true)
+        {
+            let error = error.to_string();
+            let _ =
+                writeln!(std::io::stderr(), "warning: nobody is told if this forwarder stops: {}", sanitize(&error));
         }
         tokio::time::sleep(PAUSE).await;
         if reported.is_ok() && sent.changed().await.is_err() {

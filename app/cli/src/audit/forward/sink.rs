@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use wardroom_api::receiver::{EMPTY_KEY, is_empty_key};
 use wardroom_api::v1::AuditRecord;
 use wardroom_commands::arguments::AuditForward;
 use wardroom_commands::time;
@@ -45,6 +46,9 @@ impl Sink {
                 text.map_err(|error| Report::failure(format!("cannot read {}: {error}", path.display())))
             };
             let key = forward.key_file.as_ref().map(text).transpose()?;
+            if key.as_deref().is_some_and(|key| is_empty_key(key.as_bytes())) {
+                return Err(Report::usage(EMPTY_KEY));
+            }
             let roots = forward.ca_file.as_ref().map(text).transpose()?;
             let webhook = Webhook::new(to, key.as_deref().map(str::trim), roots.as_deref());
             return webhook.map(Self::Webhook).map_err(|error| Report::usage(error.text));
@@ -65,7 +69,7 @@ impl Sink {
     }
 
     /// Sends a record. The kinds `InvalidData` and `PermissionDenied` of an error have the meaning that
-    /// [`Webhook::send`] describes.
+    /// [`wardroom_sources::WebhookError`] describes.
     pub async fn send(&mut self, record: &AuditRecord) -> io::Result<()> {
         let line = wardroom_report::sanitize::escape_json(&record_json(record).to_string()).into_owned();
         match self {
@@ -110,7 +114,7 @@ impl Sink {
                 *open = Some(stream);
                 Ok(())
             }
-            Self::Webhook(webhook) => Ok(webhook.send(&record.hash, &line).await?),
+            Self::Webhook(webhook) => webhook.send(&record.hash, &line).await.map_err(|error| error.cause.into()),
         }
     }
 }

@@ -15,6 +15,7 @@ use wardroom_state::command::{Command, MonitoringChange};
 use wardroom_state::model::monitoring::MonitoringSettings;
 use wardroom_view::attention::Check;
 
+use crate::auth::authorize;
 use crate::control::call::{Call, CallResult};
 use crate::monitoring::hours::Hours;
 use crate::wire::error::Failure;
@@ -22,6 +23,9 @@ use crate::wire::error::Failure;
 const DELAYS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
 const MUTE_MAX_MS: i64 = 366 * 86_400_000;
 const NETWORKS_MAX: usize = 100;
+/// The places for forwarders that one person who is no admin may take, and all of them together.
+const FORWARDERS_OF_ONE: usize = 8;
+const FORWARDERS_OF_ALL: usize = 24;
 /// The most bytes of a name or a setting.
 const TEXT_MAX: usize = 300;
 
@@ -110,12 +114,25 @@ pub(super) async fn report_forwarding(
 ) -> CallResult<v1::ReportForwardingResponse> {
     check_text("the name of a forwarder", &request.name)?;
     let actor = call.caller.identity.actor_name();
-    let name = format!("{}@{}", actor.split([':', ' ']).nth(1).unwrap_or_default(), request.name);
+    let person = format!("{}@", actor.split([':', ' ']).nth(1).unwrap_or_default());
+    let name = format!("{person}{}", request.name);
     let (sequence, known) = call.replica.read(|state| {
         (request.sequence.min(state.audit_length()), state.monitoring().forwarders.get(&name).map(|it| it.sequence))
     });
     if known.is_some_and(|known| known >= sequence) {
         return Ok(v1::ReportForwardingResponse { index: call.replica.index() });
+    }
+    if known.is_none() && authorize::check_admin(&call.caller, "").is_err() {
+        let (own, all) = call.replica.read(|state| {
+            let forwarders = &state.monitoring().forwarders;
+            (forwarders.keys().filter(|name| name.starts_with(&person)).count(), forwarders.len())
+        });
+        if own >= FORWARDERS_OF_ONE || all >= FORWARDERS_OF_ALL {
+            return Err(Failure::precondition(format!(
+                "the cluster watches at most {FORWARDERS_OF_ONE} forwarders of one person, and the last places are for \
+                 admins; an admin frees one with `wardroom alert update --forwarder-gone NAME`"
+            )));
+        }
     }
     Ok(v1::ReportForwardingResponse {
         index: change(&call, MonitoringChange::NoteForwarding { name, sequence }).await?,

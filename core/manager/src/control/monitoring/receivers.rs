@@ -33,14 +33,34 @@ pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> Call
     if before.is_some() && !request.replace {
         return Err(Refusal::NameTaken { noun: Noun::Receiver, name: request.name }.into());
     }
+    let former = own_destination(&call, &request.name).filter(|_| request.address.is_some());
     let destination = destination(&call, &mut request, before)?;
     let v1::AddReceiverRequest { name, replace, .. } = request;
     let tested = delivery::test(&call, &destination).await;
     tested
         .map_err(|error| Failure::precondition(format!("{}; nothing was stored", unreached(&call, &name, &error))))?;
-    Ok(v1::AddReceiverResponse {
-        index: change(&call, MonitoringChange::AddReceiver { name, destination, replace }).await?,
+    let index = change(&call, MonitoringChange::AddReceiver { name: name.clone(), destination, replace }).await?;
+    say_farewell(&call, former, &format!("the receiver {name} has got a new address")).await;
+    Ok(v1::AddReceiverResponse { index })
+}
+
+/// `None` for a receiver that waits after a restore.
+fn own_destination(call: &Call, name: &str) -> Option<Destination> {
+    call.replica.read(|state| {
+        let receiver = state.monitoring().receivers.get(name).filter(|receiver| !state.holds_alerts_of(receiver))?;
+        Some(receiver.destination.clone())
     })
+}
+
+/// Whoever removes a receiver may want to hide what comes next. A receiver that is down must be removable too.
+async fn say_farewell(call: &Call, former: Option<Destination>, what: &str) {
+    let Some(former) = former else { return };
+    let actor = call.caller.actor();
+    if let Err(error) =
+        delivery::farewell(call, &former, format!("{what} (by {} from {})", actor.name, actor.from)).await
+    {
+        tracing::warn!(to = former.target, %error, "a former receiver of alerts was not told of its end");
+    }
 }
 
 fn unreached(call: &Call, name: &str, error: &std::io::Error) -> String {
@@ -59,6 +79,9 @@ fn destination(
     let key = request.key.take().map(|mut key| SecretBytes::new(key.take()));
     if address.iter().chain(&key).any(|text| text.len() > ADDRESS_MAX) {
         return Err(Failure::invalid(format!("an address and a key have at most {ADDRESS_MAX} bytes each")));
+    }
+    if key.as_ref().is_some_and(|key| receiver::is_empty_key(key.expose())) {
+        return Err(Failure::invalid(receiver::EMPTY_KEY));
     }
     if request.ca_pem.len() > CA_MAX || request.ca_pem.contains("PRIVATE KEY") {
         return Err(Failure::invalid("the CA file must have no private key, and at most 16 KiB"));
@@ -93,12 +116,18 @@ fn web_address(kind: ReceiverKind, address: SecretBytes) -> Result<(String, Secr
     let invalid = |cause: &dyn Display| Failure::invalid(format!("this is not an address: {cause}"));
     let text = std::str::from_utf8(address.expose()).map_err(|_| invalid(&"it is not UTF-8 text"))?;
     let host = receiver::host(text).map_err(|cause| invalid(&cause))?;
-    let uri = Uri::try_from(text).map_err(|cause| invalid(&cause))?;
-    if kind != ReceiverKind::Alertmanager || uri.path().ends_with(ALERTS_PATH) {
+    Uri::try_from(text).map_err(|cause| invalid(&cause))?;
+    if kind != ReceiverKind::Alertmanager {
         return Ok((host, address));
     }
-    let base = address.expose().strip_suffix(b"/").unwrap_or(address.expose());
-    Ok((host, SecretBytes::new([base, ALERTS_PATH.as_bytes()].concat())))
+    Ok((host, SecretBytes::new(alerts_address(text).into_bytes())))
+}
+
+/// Alertmanager's API below an address, also if that is copied from a browser.
+fn alerts_address(address: &str) -> String {
+    let address = address.split('#').next().unwrap_or_default();
+    let (base, query) = address.split_at(address.find('?').unwrap_or(address.len()));
+    [base.trim_end_matches('/').trim_end_matches(ALERTS_PATH), ALERTS_PATH, query].concat()
 }
 
 fn heartbeat_ms(kind: ReceiverKind, given: Option<u64>) -> Result<u64, Failure> {
@@ -118,17 +147,45 @@ fn heartbeat_ms(kind: ReceiverKind, given: Option<u64>) -> Result<u64, Failure> 
 
 pub(crate) async fn test(call: Call, request: v1::TestReceiverRequest) -> CallResult<v1::TestReceiverResponse> {
     let name = request.name;
-    let known = call.replica.read(|state| state.monitoring().receivers.get(&name).map(|it| it.destination.clone()));
-    let destination = known.ok_or_else(|| Refusal::NotFound { noun: Noun::Receiver, reference: name.clone() })?;
+    if !call.replica.read(|state| state.monitoring().receivers.contains_key(&name)) {
+        return Err(Refusal::NotFound { noun: Noun::Receiver, reference: name }.into());
+    }
+    let destination = own_destination(&call, &name).ok_or_else(|| {
+        Failure::precondition(format!(
+            "{name} gets nothing while the cluster that this one was restored from may still run; once that is gone, \
+             run `wardroom swarm update --old-cluster-gone`"
+        ))
+    })?;
     let tested = delivery::test(&call, &destination).await;
     let delivery = tested.as_ref().map_or_else(|error| Delivery::Failed(error.to_string()), |()| Delivery::Test);
-    let index = change(&call, MonitoringChange::NoteDelivery { receiver: name.clone(), delivery }).await?;
+    // With full disks the result cannot be recorded, and is needed most.
+    let noted = change(&call, MonitoringChange::NoteDelivery { receiver: name.clone(), delivery }).await;
+    let index = noted.unwrap_or_else(|_| call.replica.index());
     tested.map_err(|error| Failure::precondition(unreached(&call, &name, &error)))?;
     Ok(v1::TestReceiverResponse { index })
 }
 
 pub(crate) async fn remove(call: Call, request: v1::RemoveReceiverRequest) -> CallResult<v1::RemoveReceiverResponse> {
-    Ok(v1::RemoveReceiverResponse {
-        index: change(&call, MonitoringChange::RemoveReceiver { name: request.name }).await?,
-    })
+    let name = request.name;
+    let former = own_destination(&call, &name);
+    let index = change(&call, MonitoringChange::RemoveReceiver { name: name.clone() }).await?;
+    say_farewell(&call, former, &format!("the receiver {name} was removed")).await;
+    Ok(v1::RemoveReceiverResponse { index })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_path_of_alertmanagers_api_is_added_once() {
+        for (given, whole) in [
+            ("http://am:9093", "http://am:9093/api/v2/alerts"),
+            ("http://am/#/alerts?silenced=false", "http://am/api/v2/alerts"),
+            ("http://am/api/v2/alerts/", "http://am/api/v2/alerts"),
+            ("http://am/x/?tenant=1", "http://am/x/api/v2/alerts?tenant=1"),
+        ] {
+            assert_eq!(alerts_address(given), whole);
+        }
+    }
 }

@@ -175,7 +175,13 @@ pub(super) fn note_delivery(step: &mut Transaction<'_>, name: &str, delivery: &D
             }
             Delivery::Test => receiver.delivered = Some((now_ms, TEST.to_owned())),
             Delivery::Heartbeat => {}
-            Delivery::Failed(error) => {
+            Delivery::Failed(error) | Delivery::Refused { error, .. } => {
+                if let Delivery::Refused { number, .. } = delivery
+                    && receiver.waiting.front().is_some_and(|first| first.number == *number)
+                {
+                    receiver.waiting.pop_front();
+                    receiver.dropped += 1;
+                }
                 receiver.failure = Some((failure.map_or(now_ms, |(since_ms, _)| since_ms), shorten(error, 300)));
             }
         }

@@ -103,7 +103,7 @@ pub struct Receiver {
     pub destination: Destination,
     /// Oldest first. A message stays until the receiver has accepted it, so that the next leader sends it again.
     pub waiting: VecDeque<Message>,
-    /// The number of messages that were dropped, because too many waited.
+    /// The number of messages that were dropped, because too many waited or the receiver refused them.
     pub dropped: u64,
     /// When it last accepted a message, and the text.
     pub delivered: Option<(i64, String)>,
@@ -119,4 +119,9 @@ pub enum Delivery {
     Heartbeat,
     Test,
     Failed(String),
+    /// It will never accept the message with this number, which is dropped. Since format 7.
+    Refused {
+        number: u64,
+        error: String,
+    },
 }
