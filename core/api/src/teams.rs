@@ -5,6 +5,8 @@ use crate::{CONFIG, SOURCE};
 
 /// The label of a node that runs only the services of the team that it names.
 pub const NODE_LABEL: &str = "wardroom.team";
+/// Docker's label with the name of the stack that an object belongs to.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// Whether the patterns own the secret, config, service, network or volume with that name. No team owns a source.
 pub fn owns(patterns: &[String], name: &str) -> bool {

@@ -9,14 +9,20 @@ use std::time::Duration;
 
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt;
+use tonic::Status;
+use tonic::service::Routes;
+use tonic::transport::Server;
 use wardroom_ca::durable_file;
-use wardroom_manager::{LocalConnection, SocketGroup};
+use wardroom_manager::{LocalConnection, LocalUser, SocketGroup};
 use wardroom_report::Report;
 
 /// The default group whose members have access to a daemon. It need not exist.
 const GROUP: &str = "wardroom";
 /// The group whose members may use only the read-only socket. It need not exist.
 const READERS: &str = "wardroom-readonly";
+/// How long a user without access gets the reason.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a failed accept, so that a lack of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -103,6 +109,26 @@ impl Socket {
     }
 }
 
+/// Passes a connection on, or answers its calls with the reason why its user has no access.
+async fn admit(stream: UnixStream, guests: Option<SocketGroup>, sender: mpsc::Sender<LocalConnection>) {
+    let Ok(peer) = stream.peer_cred() else { return };
+    // The name service may be on another machine.
+    let Ok(user) = tokio::task::spawn_blocking(move || LocalUser::of(peer, guests.as_ref())).await else { return };
+    match user {
+        Ok(user) => drop(sender.send(LocalConnection { stream: Box::new(stream), user }).await),
+        Err(error) => {
+            tracing::warn!(%error, "a local connection was refused");
+            let status = Status::permission_denied(format!("Permission denied: {error}"));
+            let refuse = move || std::future::ready(status.clone().into_http::<axum::body::Body>());
+            let only = tokio_stream::once(Ok::<_, io::Error>(stream)).chain(tokio_stream::pending());
+            let routes = Routes::from(axum::Router::new().fallback(refuse));
+            let _ =
+                tokio::time::timeout(REFUSAL_TIMEOUT, Server::builder().add_routes(routes).serve_with_incoming(only))
+                    .await;
+        }
+    }
+}
+
 /// Accepts connections until the receiver is closed.
 async fn accept(listener: UnixListener, guests: Option<SocketGroup>, sender: mpsc::Sender<LocalConnection>) {
     loop {
@@ -111,15 +137,8 @@ async fn accept(listener: UnixListener, guests: Option<SocketGroup>, sender: mps
             () = sender.closed() => return,
             accepted = listener.accept() => accepted,
         };
-        match accepted.and_then(|(stream, _)| LocalConnection::unix(stream, guests.as_ref())) {
-            Ok(local) => {
-                if sender.send(local).await.is_err() {
-                    return;
-                }
-            }
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                tracing::warn!(%error, "a local connection was refused");
-            }
+        match accepted {
+            Ok((stream, _)) => drop(tokio::spawn(admit(stream, guests.clone(), sender.clone()))),
             Err(error) => {
                 tracing::warn!(%error, "a local connection failed");
                 tokio::time::sleep(ACCEPT_PAUSE).await;

@@ -23,7 +23,7 @@ use wardroom_api::v1::lock_server::{Lock, LockServer};
 use wardroom_ca::Clock;
 use wardroom_keys::{SecretBytes, UnlockKey};
 use wardroom_manager::state::command::Actor;
-use wardroom_manager::{LockEvent, Manager, actor_of};
+use wardroom_manager::{LockEvent, Manager, actor_of, actor_without_role};
 
 use attempt::RightKey;
 pub use attempt::{LockedKeyring, UnlockAttempts};
@@ -205,7 +205,7 @@ impl<O: Send + 'static> Lock for Service<O> {
 
     async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Result<Response<v1::LockFacts>, Status> {
         self.await_start().await;
-        let by = actor_of(&request).unwrap_or_else(system);
+        let by = actor_without_role(&request).unwrap_or_else(system);
         let key = SecretBytes::new(request.into_inner().key.unwrap_or_default().take());
         let tried = self.locks.unlock(&key, by.clone(), "").await;
         let facts = self.locks.facts(&self.router);

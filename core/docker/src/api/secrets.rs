@@ -7,8 +7,8 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use wardroom_api::v1;
-use wardroom_api::{Client, SOURCE};
+use wardroom_api::teams::owns;
+use wardroom_api::{CallError, Client, ClusterView, SOURCE, v1};
 use wardroom_engine::json;
 use wardroom_engine::objects::Labels;
 use wardroom_keys::SecretBytes;
@@ -56,7 +56,11 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, rest: &[&str],
                     && filters.any("names", |name| shown(&secret.name) == name)
                     && filters.labels("label", &secret.labels)
             });
-            let listed = all.iter().map(|secret| written(secret, is_config, client));
+            let patterns = if is_config { own_patterns(client).await? } else { None };
+            // A request for the data of another team's config would be refused, and recorded.
+            let has_data =
+                |secret: &v1::Secret| is_config && patterns.as_ref().is_none_or(|own| owns(own, &secret.name));
+            let listed = all.iter().map(|secret| written(secret, has_data(secret), client));
             ok(&futures_util::future::try_join_all(listed).await?.into())
         }
         ("GET", [reference]) => ok(&written(&one(reference)?, is_config, client).await?),
@@ -87,6 +91,18 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, rest: &[&str],
         }
         _ => Err(ErrorResponse(StatusCode::NOT_FOUND, "page not found".to_owned())),
     }
+}
+
+/// The patterns of the caller's team, if it has one.
+async fn own_patterns(client: &Client) -> Result<Option<Vec<String>>, ErrorResponse> {
+    let request =
+        v1::WatchRequest { kinds: vec![v1::Kind::Operator.into(), v1::Kind::Teams.into()], ..Default::default() };
+    let first = async { client.control().watch(request).await?.into_inner().message().await };
+    let mut view = ClusterView::default();
+    first.await.map_err(CallError::from)?.into_iter().for_each(|message| _ = view.take(message));
+    let operator = view.caller.and_then(|caller| view.operators.remove(&caller.operator_id)).unwrap_or_default();
+    let team = view.teams.into_iter().flat_map(|it| it.teams).find(|team| team.name == operator.team);
+    Ok(team.map(|team| team.patterns))
 }
 
 async fn update_labels(
@@ -160,8 +176,8 @@ async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiRe
 }
 
 /// The data of a config is returned, the value of a secret never.
-async fn written(secret: &v1::Secret, is_config: bool, client: &Client) -> Result<Value, ErrorResponse> {
-    if !is_config {
+async fn written(secret: &v1::Secret, has_data: bool, client: &Client) -> Result<Value, ErrorResponse> {
+    if !has_data {
         return Ok(response::secret(secret, None));
     }
     let message = v1::ReadConfigRequest { reference: secret.id.clone(), ..Default::default() };

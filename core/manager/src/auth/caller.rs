@@ -5,6 +5,7 @@
 //! ```text
 //! admin:root         an admin at a manager's local socket
 //! admin:root (ada)   the same, who has logged in as another user, as before `sudo`
+//! user:ada           a user of the socket's group at a locked manager, which knows no roles
 //! viewer:ada         an operator's certificate or Unix user, with the name from the state
 //! operator:ada
 //! remote-admin:ada   an admin's certificate; `admin:ada` is a local user
@@ -20,6 +21,7 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 use wardroom_state::State;
 use wardroom_state::command::Actor;
+use wardroom_state::model::ids::OperatorId;
 use wardroom_state::model::operator::OperatorRole;
 use wardroom_state::model::team::GROUP_ADMIN;
 
@@ -142,6 +144,13 @@ impl Caller {
         };
         let identity = Identity::of_unix_user(operator.role, operator.name.clone());
         Self { identity, subject: Some(operator.id.to_string()), ..self }
+    }
+
+    /// The caller of a stream, with the role that its operator has by now.
+    pub(crate) fn with_current_role(self, state: &State) -> Self {
+        let operator = self.subject.as_deref().and_then(|id| state.operators().get(&OperatorId::new(id)));
+        let Some(operator) = operator else { return self };
+        Self { identity: Identity::Operator(operator.role, operator.name.clone()), ..self }
     }
 
     /// The original caller: the one in the headers if a manager forwards the call, or else the connected caller.

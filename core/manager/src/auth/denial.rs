@@ -17,6 +17,11 @@ pub(crate) enum Denial {
          add NAME --role viewer --unix-user USER`"
     )]
     UnixUserWithoutRole { user: String },
+    #[error(
+        "Permission denied: this manager does not know the name of the Unix user with {user}, and so not its role; add \
+         the user to /etc/passwd, or use an operator's certificate"
+    )]
+    UnixUserWithoutName { user: String },
     #[error("Permission denied: manager {id} is not listed here and may not forward calls")]
     UnlistedForwarder { id: String },
     #[error("Permission denied: operator {name} was removed or renewed")]

@@ -1,6 +1,8 @@
 //! Finds the team of a caller, and decides what its members reach.
 
-use wardroom_api::teams::{owns, owns_path};
+use std::collections::BTreeMap;
+
+use wardroom_api::teams::{STACK_LABEL, owns, owns_path};
 use wardroom_state::State;
 use wardroom_state::model::ids::OperatorId;
 use wardroom_state::model::secret::Secret;
@@ -60,6 +62,16 @@ impl<'a> Member<'a> {
         let source = name.strip_prefix(SOURCE).map(|name| ("source", name));
         let (noun, shown) = config.or(source).unwrap_or(("secret", name));
         Err(self.not_owned(&format!("{verb} {noun}"), shown, |patterns| owns(patterns, name)))
+    }
+
+    /// Refuses to make an object a part of another team's stack, whose removal and pruning would then fail.
+    pub(crate) fn check_stack(&self, name: &str, labels: &BTreeMap<String, String>) -> Result<(), Denial> {
+        let Some(stack) = labels.get(STACK_LABEL) else { return Ok(()) };
+        let prefix = format!("{stack}_");
+        if name.strip_prefix(CONFIG).unwrap_or(name).starts_with(&prefix) || self.owns(&prefix) {
+            return Ok(());
+        }
+        Err(self.not_owned("add objects to stack", stack, |patterns| owns(patterns, &prefix)))
     }
 
     pub(crate) fn check_path(&self, from: &str) -> Result<(), Denial> {

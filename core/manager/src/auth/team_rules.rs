@@ -58,6 +58,7 @@ rules! {
 
     CreateSecretRequest => |it, member| {
         member.check_secret("create", &it.name)?;
+        member.check_stack(&it.name, &it.labels)?;
         paths(member, None, [path_of_value(it.value.as_ref()), path_of_schedule(it.schedule.as_ref())])
     };
     RotateSecretRequest => |it, member| {
@@ -66,6 +67,7 @@ rules! {
     };
     UpdateSecretRequest => |it, member| {
         let secret = secret(member, "change", &it.reference)?;
+        member.check_stack(&secret.name, &it.label_add)?;
         paths(member, Some(secret), [path_of_schedule(it.schedule.as_ref())])
     };
     RevokeSecretRequest => |it, member| secret(member, "revoke", &it.reference).map(drop);
@@ -93,7 +95,11 @@ rules! {
         }
         Ok(member.check_secret("read", &config.name)?)
     };
-    TestSourceRequest => |it, member| Ok(member.check_path(&it.from)?);
+    TestSourceRequest => |it, member| {
+        // A list has only what is below the path.
+        let is_own_directory = it.list && member.check_path(&format!("{}/", it.from)).is_ok();
+        if is_own_directory { Ok(()) } else { Ok(member.check_path(&it.from)?) }
+    };
 
     CreateServiceRequest => |it, member| {
         if it.spec.as_ref().is_some_and(|spec| spec.one_off && !member.owns(&spec.name)) {
@@ -121,7 +127,7 @@ rules! {
     };
     // The call refuses all changes of operators but these.
     UpdateClusterRequest => |it, member| {
-        it.network_add.iter().try_for_each(|network| member.check("create network", &network.name))?;
+        it.network_add.iter().try_for_each(|network| new_network(member, network))?;
         Ok(it.network_rm.iter().try_for_each(|name| member.check("remove network", name))?)
     };
 
@@ -143,6 +149,16 @@ fn secret<'a>(member: Member<'a>, verb: &str, reference: &str) -> Result<&'a Sec
 
 fn service(member: Member<'_>, action: &str, reference: &str) -> Result<(), Stop> {
     Ok(member.check(action, &member.state.find_service(reference)?.spec.name)?)
+}
+
+fn new_network(member: Member<'_>, new: &v1::ClusterNetwork) -> Result<(), Denial> {
+    member.check("create network", &new.name)?;
+    let Some(network) = &new.network else { return Ok(()) };
+    if !network.subnets.is_empty() {
+        let reason = "it would become a route of the nodes; leave it out, or let an admin create the network";
+        return Err(member.denial(format!("choose the subnet of network {}", new.name), reason));
+    }
+    member.check_stack(&new.name, &network.labels)
 }
 
 /// A task outlasts its service.

@@ -92,7 +92,6 @@ impl Control for ControlHandler {
         write_off_copies: WriteOffCopiesRequest => open_copies::write_off;
         confirm_erasure: ConfirmErasureRequest => open_copies::confirm_erasure;
         record_backup: RecordBackupRequest => monitoring::backups::record;
-        schedule_backups: ScheduleBackupsRequest => monitoring::backups::schedule;
         remove_receiver: RemoveReceiverRequest => receivers::remove;
         mute_finding: MuteFindingRequest => monitoring::mute;
         update_monitoring: UpdateMonitoringRequest => monitoring::update;
@@ -208,6 +207,14 @@ impl Control for ControlHandler {
 
     async fn add_receiver(&self, request: Request<v1::AddReceiverRequest>) -> RpcResult<v1::AddReceiverRequest> {
         forward::write_on_leader(&self.context, request, forward::LATE_ANSWER_TIMEOUT, receivers::add).await
+    }
+
+    async fn schedule_backups(
+        &self,
+        request: Request<v1::ScheduleBackupsRequest>,
+    ) -> RpcResult<v1::ScheduleBackupsRequest> {
+        forward::write_on_leader(&self.context, request, forward::LATE_ANSWER_TIMEOUT, monitoring::backups::schedule)
+            .await
     }
 
     async fn test_receiver(&self, request: Request<v1::TestReceiverRequest>) -> RpcResult<v1::TestReceiverRequest> {

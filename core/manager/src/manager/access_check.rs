@@ -4,6 +4,7 @@ use http::{HeaderMap, Request};
 use tonic::Status;
 use wardroom_ca::RefusedNodes;
 use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::team::NAMELESS;
 
 use crate::auth::authorize;
 use crate::auth::caller::{ACTOR, Caller, Identity};
@@ -78,7 +79,12 @@ impl AccessCheck {
     /// Refuses removed callers, because a certificate, and for a moment also a connection, outlasts the removal.
     fn check_belongs(&self, caller: &Caller) -> Result<(), Denial> {
         if let (Identity::Unlisted(_), Some(user)) = (&caller.identity, caller.group_user()) {
-            return Err(Denial::UnixUserWithoutRole { user: user.to_owned() });
+            let user = user.to_owned();
+            return Err(if user.starts_with(NAMELESS) {
+                Denial::UnixUserWithoutName { user }
+            } else {
+                Denial::UnixUserWithoutRole { user }
+            });
         }
         match caller.subject.as_deref().filter(|id| self.removed.contains(id)) {
             None => Ok(()),

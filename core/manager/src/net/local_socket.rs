@@ -1,11 +1,12 @@
 //! Decides who may use the manager's local socket: root, the user that runs the manager, and the members of one system
-//! group. The kernel names the user at the other end of the socket, and the system's account files list the members.
+//! group. The kernel names the user at the other end of the socket, and the machine's name service lists the members.
 
 use std::io;
 
 use tokio::net::UnixStream;
+use tokio::net::unix::UCred;
 use wardroom_api::BoxStream;
-use wardroom_state::model::team::GROUP_ADMIN;
+use wardroom_state::model::team::{GROUP_ADMIN, NAMELESS};
 
 use crate::auth::caller::{Caller, Identity};
 
@@ -13,13 +14,30 @@ use crate::auth::caller::{Caller, Identity};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalUser {
     pub name: String,
-    /// The user who has logged in, if that was another one, as before `sudo`.
+    /// For root, the user who has logged in, as before `sudo`. Other users' processes could name anybody.
     pub login: Option<String>,
     /// Whether only the socket's group admits the user. The cluster may then give the user another role than admin.
     pub is_by_group: bool,
 }
 
 impl LocalUser {
+    /// The user of a connection of the Unix socket, if that user may use this manager. The name service is asked each
+    /// time, so that a user who is removed from the group loses access at once. That can block.
+    pub fn of(peer: UCred, allowed_group: Option<&SocketGroup>) -> io::Result<Self> {
+        let is_own = peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw();
+        let name = name_of(peer.uid());
+        if is_own || allowed_group.is_some_and(|group| groups_of(peer).contains(&group.gid)) {
+            let login = peer.pid().filter(|_| peer.uid() == 0).and_then(login_uid).filter(|uid| *uid != 0);
+            return Ok(Self { name, login: login.map(name_of), is_by_group: !is_own });
+        }
+        let others = match allowed_group {
+            None => " or root".to_owned(),
+            Some(allowed_group) => format!(" root, or a member of group {}", allowed_group.name),
+        };
+        let text = format!("user {name} may not administer this manager; use the account it runs under,{others}");
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
+    }
+
     pub(crate) fn caller(self) -> Caller {
         let subject = self.is_by_group.then(|| format!("{GROUP_ADMIN}{}", self.name));
         let name = match self.login {
@@ -44,26 +62,8 @@ impl LocalConnection {
 
     /// Wraps a connection of the Unix socket, if its user may use this manager.
     pub fn unix(stream: UnixStream, allowed_group: Option<&SocketGroup>) -> io::Result<Self> {
-        let peer = stream.peer_cred()?;
-        let users = accounts("/etc/passwd");
-        let user = user_in(&users, peer.uid());
-        let is_own = peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw();
-        if is_own
-            || allowed_group
-                .is_some_and(|allowed_group| allowed_group.admits(user, peer.gid(), &accounts("/etc/group")))
-        {
-            let name_of = |uid| user_in(&users, uid).map_or_else(|| format!("uid {uid}"), |(name, _)| name.to_owned());
-            let login = peer.pid().and_then(login_uid).filter(|uid| *uid != peer.uid()).map(name_of);
-            let user = LocalUser { name: name_of(peer.uid()), login, is_by_group: !is_own };
-            return Ok(Self { stream: Box::new(stream), user });
-        }
-        let others = match allowed_group {
-            None => " or root".to_owned(),
-            Some(allowed_group) => format!(" root, or a member of group {}", allowed_group.name),
-        };
-        let text =
-            format!("user {} may not administer this manager; use the account it runs under,{others}", peer.uid());
-        Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
+        let user = LocalUser::of(stream.peer_cred()?, allowed_group)?;
+        Ok(Self { stream: Box::new(stream), user })
     }
 }
 
@@ -77,16 +77,34 @@ pub struct SocketGroup {
 impl SocketGroup {
     /// Finds the group by name, or returns `None` if this machine has no such group.
     pub fn of(name: &str) -> Option<Self> {
-        let gid = gid_in(&accounts("/etc/group"), name)?;
-        Some(Self { name: name.to_owned(), gid })
+        Some(Self { name: name.to_owned(), gid: uzers::get_group_by_name(name)?.gid() })
     }
+}
 
-    /// Whether a process belongs to the group: by its own group id, by its user's primary group, or because the group
-    /// lists the user.
-    fn admits(&self, user: Option<(&str, u32)>, gid: u32, groups: &str) -> bool {
-        let lists = |name: &str| members_in(groups, self.gid).any(|member| member == name);
-        gid == self.gid || user.is_some_and(|(name, primary)| primary == self.gid || lists(name))
-    }
+fn name_of(uid: u32) -> String {
+    uzers::get_user_by_uid(uid)
+        .map_or_else(|| format!("{NAMELESS}{uid}"), |user| user.name().to_string_lossy().into_owned())
+}
+
+/// The group of the process, and those of its user. For a user that the name service lacks, the process has to tell.
+fn groups_of(peer: UCred) -> Vec<u32> {
+    let mut groups = if let Some(user) = uzers::get_user_by_uid(peer.uid()) {
+        user.groups().unwrap_or_default().iter().map(uzers::Group::gid).collect()
+    } else {
+        let status = peer.pid().and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/status")).ok());
+        groups_in(&status.unwrap_or_default(), peer.uid())
+    };
+    groups.push(peer.gid());
+    groups
+}
+
+/// The groups in the status of a process, unless its id has passed to a process of another user.
+fn groups_in(status: &str, uid: u32) -> Vec<u32> {
+    let numbers = |name: &str| -> Vec<u32> {
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+        line.split_whitespace().filter_map(|number| number.parse().ok()).collect()
+    };
+    if numbers("Uid:").first() == Some(&uid) { numbers("Groups:") } else { Vec::new() }
 }
 
 /// The user with whose login a process began. The kernel keeps it across `sudo` and `su`.
@@ -96,73 +114,25 @@ fn login_uid(pid: i32) -> Option<u32> {
     text.trim().parse().ok().filter(|uid| *uid != u32::MAX)
 }
 
-/// Reads the file for every connection, so that a user who is removed from the group loses access at once.
-fn accounts(path: &str) -> String {
-    std::fs::read_to_string(path).unwrap_or_default()
-}
-
-/// The name and primary group of the user in the text of `/etc/passwd`.
-fn user_in(users: &str, uid: u32) -> Option<(&str, u32)> {
-    users.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        let name = fields.next()?;
-        let _password = fields.next()?;
-        let number = fields.next()?;
-        let group = fields.next()?;
-        (number.parse() == Ok(uid)).then_some((name, group.parse().ok()?))
-    })
-}
-
-fn gid_in(groups: &str, wanted: &str) -> Option<u32> {
-    groups.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        (fields.next()? == wanted).then(|| fields.nth(1)?.parse().ok())?
-    })
-}
-
-fn members_in(groups: &str, gid: u32) -> impl Iterator<Item = &str> {
-    groups.lines().flat_map(move |line| {
-        let mut fields = line.split(':').skip(2);
-        let is_it = fields.next().is_some_and(|number| number.parse() == Ok(gid));
-        let members = fields.next().filter(|_| is_it).unwrap_or_default();
-        members.split(',').map(str::trim).filter(|member| !member.is_empty())
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const USERS: &str = "root:x:0:0::/root:/bin/sh\n\
-        ada:x:1000:1000::/home/ada:/bin/sh\nbroken\nbo:x:1001:27::/:/bin/sh\n\
-                         eve:x:1002:1002::/:/bin/sh\n";
-    const GROUPS: &str = "root:x:0:\nwardroom:x:27:ada, kim\nbroken\nother:x:28:eve\n";
 
     fn allowed_group() -> SocketGroup {
         SocketGroup { name: "wardroom".into(), gid: 27 }
     }
 
     #[test]
-    fn a_group_is_found_by_name() {
-        assert_eq!(gid_in(GROUPS, "wardroom"), Some(27));
-        assert_eq!(gid_in(GROUPS, "ward"), None);
-        assert_eq!(gid_in("wardroom:x:many:", "wardroom"), None);
+    fn users_and_groups_have_the_names_of_the_machine() {
+        assert_eq!([name_of(0), name_of(4_711_001)], ["root", "uid 4711001"]);
+        assert_eq!(SocketGroup::of("root").map(|group| group.gid), Some(0));
+        assert_eq!(SocketGroup::of("no such group"), None);
     }
 
     #[test]
-    fn users_are_named_by_their_account() {
-        assert_eq!(user_in(USERS, 1000), Some(("ada", 1000)));
-        assert_eq!(user_in(USERS, 7), None);
-    }
-
-    #[test]
-    fn every_kind_of_group_membership_gives_access() {
-        let admits = |uid, gid| allowed_group().admits(user_in(USERS, uid), gid, GROUPS);
-        assert!(admits(1000, 1000), "listed as a member");
-        assert!(admits(1001, 1001), "the user's primary group");
-        assert!(admits(4711, 27), "the process runs in the group");
-        assert!(!admits(1002, 1002), "a member of another group");
-        assert!(!admits(4711, 4711), "a user without an account");
+    fn only_the_users_own_process_tells_its_groups() {
+        let status = "Name:\tsh\nUid:\t4711\t4711\t4711\t4711\nGroups:\t27 100 \n";
+        assert_eq!([groups_in(status, 4711), groups_in(status, 4712)], [vec![27, 100], vec![]]);
     }
 
     #[tokio::test]

@@ -103,6 +103,13 @@ pub fn actor_of<T>(request: &Request<T>) -> Option<Actor> {
     request.extensions().get::<Caller>().map(Caller::actor)
 }
 
+/// The same for a call that is answered without the roles, so that a user of the socket's group may be no admin.
+pub fn actor_without_role<T>(request: &Request<T>) -> Option<Actor> {
+    let caller = request.extensions().get::<Caller>()?;
+    let by_group = caller.group_user().map(|user| Actor { name: format!("user:{user}"), from: caller.from.clone() });
+    by_group.or_else(|| actor_of(request))
+}
+
 /// Whether only the socket's group admits the user who has sent a request through [`serve_local`].
 pub fn is_by_group<B>(request: &http::Request<B>) -> bool {
     request.extensions().get::<Caller>().is_some_and(|caller| caller.group_user().is_some())

@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use wardroom_api::v1;
+use wardroom_state::State;
 use wardroom_state::model::service::{
     Executor, FailureAction, HealthCheck, Mount, MountKind, Port, Protocol, Reload, RestartCondition, RestartPolicy,
     RollOrder, RollSettings, RunSpec, UpdateStatus,
@@ -117,39 +118,65 @@ pub(super) fn own_network(run: &RunSpec, name: &str) -> Option<v1::Network> {
     networks.into_iter().find(|used| used.name == name)?.own
 }
 
-/// Whether the tasks can control the machine on which they run. Processes can, because they run as the worker's user,
-/// and so can reload hooks, and containers with access to the machine's files, devices or processes.
+/// Whether the tasks can control the machine on which they run.
 pub(crate) fn controls_machine(run: &RunSpec) -> bool {
-    if !run.executor.is_container() {
-        return run.executor == Executor::Process || run.reload.is_some();
-    }
+    control_of_machine(run).is_some()
+}
+
+/// The setting that lets the tasks control their machine. Processes can, because they run as the worker's user, and so
+/// can reload hooks, and containers with access to the machine's files, devices or processes.
+fn control_of_machine(run: &RunSpec) -> Option<&'static str> {
     let rest = decode_other_options(run);
     let options = rest.options.unwrap_or_default();
     let modes = [&options.pid_mode, &options.ipc_mode, &options.userns_mode];
-    run.mounts.iter().any(|mount| mount.kind == MountKind::Bind)
-        // The options of a volume can name any folder.
-        || rest.mounts.iter().any(|mount| !mount.driver_options.is_empty())
-        || options.privileged
-        || !options.cap_add.is_empty()
-        || !options.devices.is_empty()
-        || modes.into_iter().any(|mode| mode == "host")
-        || options.security.iter().any(|option| !option.starts_with("no-new-privileges"))
+    first_given([
+        ("the process executor", run.executor == Executor::Process),
+        ("a reload hook", run.reload.is_some()),
+        ("a bind mount", run.mounts.iter().any(|mount| mount.kind == MountKind::Bind)),
+        // They can name any directory.
+        ("driver options of a volume", rest.mounts.iter().any(|mount| !mount.driver_options.is_empty())),
+        ("privileged", options.privileged),
+        ("cap_add", !options.cap_add.is_empty()),
+        ("devices", !options.devices.is_empty()),
+        ("the host's pid, ipc or user namespace", modes.into_iter().any(|mode| mode == "host")),
+        ("security_opt", options.security.iter().any(|option| !option.starts_with("no-new-privileges"))),
+    ])
 }
 
-/// Whether the tasks can reach their machine or other containers on it. That is more than controlling the machine.
-pub(crate) fn leaves_container(run: &RunSpec) -> bool {
+/// The setting that lets the tasks reach their machine or other containers on it. That is more than controlling the
+/// machine.
+pub(crate) fn way_out_of_container(state: &State, run: &RunSpec) -> Option<&'static str> {
     let rest = decode_other_options(run);
     let options = rest.options.unwrap_or_default();
     let is_shared = |mode: &String| mode == "host" || mode.starts_with("container:");
     let is_other = |driver: &str, plain: &[&str]| !driver.is_empty() && !plain.contains(&driver);
-    let mut own_networks = options.networks.iter().filter_map(|used| used.own.as_ref());
-    controls_machine(run)
-        || run.networks.iter().chain([&options.pid_mode, &options.ipc_mode]).any(is_shared)
-        || own_networks.any(|it| is_other(&it.driver, &["bridge", "overlay"]) || !it.driver_options.is_empty())
-        || rest.mounts.iter().any(|mount| is_other(&mount.driver, &["local"]))
-        || is_other(&options.log_driver, &["json-file", "local", "none"])
-        || !options.runtime.is_empty()
-        || !options.cgroup_parent.is_empty()
+    let networks = || options.networks.iter().filter_map(|used| Some((&used.name, used.own.as_ref()?)));
+    // A subnet becomes a route of the machine. No member can create a network of the cluster with one.
+    let has_own_subnet = |(name, own): (&String, &v1::Network)| {
+        let stored = state.networks().get(name).and_then(|stored| super::networks::network(stored).network);
+        !own.subnets.is_empty() && stored.is_none_or(|stored| stored.subnets != own.subnets)
+    };
+    control_of_machine(run).or(first_given([
+        ("the network of the host or of another container", run.networks.iter().any(is_shared)),
+        (
+            "the pid or ipc namespace of another container",
+            [&options.pid_mode, &options.ipc_mode].into_iter().any(is_shared),
+        ),
+        ("the driver of a network", networks().any(|(_, it)| is_other(&it.driver, &["bridge", "overlay"]))),
+        ("driver options of a network", networks().any(|(_, it)| !it.driver_options.is_empty())),
+        ("a subnet of its own", networks().any(has_own_subnet)),
+        ("the driver of a volume", rest.mounts.iter().any(|mount| is_other(&mount.driver, &["local"]))),
+        (
+            "a logging driver other than json-file, local or none",
+            is_other(&options.log_driver, &["json-file", "local", "none"]),
+        ),
+        ("a runtime", !options.runtime.is_empty()),
+        ("cgroup_parent", !options.cgroup_parent.is_empty()),
+    ]))
+}
+
+fn first_given<const N: usize>(settings: [(&'static str, bool); N]) -> Option<&'static str> {
+    settings.into_iter().find(|(_, is_given)| *is_given).map(|(name, _)| name)
 }
 
 /// The encrypted login to the registry of the service's image, or nothing.

@@ -267,6 +267,18 @@ impl Service {
 }
 
 impl State {
+    /// The names of the secrets that an admin has shared with a team's service in `spec`, and that `other` lacks.
+    pub fn shares_only_in<'a>(
+        &'a self,
+        spec: &'a ServiceSpec,
+        other: &'a ServiceSpec,
+    ) -> impl Iterator<Item = &'a str> {
+        let team = self.teams().owner(&spec.name);
+        let lacking = spec.grants.iter().filter(|grant| other.grants.iter().all(|kept| kept.secret != grant.secret));
+        let names = lacking.filter_map(|grant| self.secrets().get(&grant.secret)).map(|secret| &*secret.name);
+        names.filter(move |name| team.is_some() && self.teams().owner(name) != team)
+    }
+
     /// The spec that a rollback restores. Fails if there is none, or if the value of a pinned version is deleted.
     pub fn rollback_spec<'a>(&'a self, service: &'a Service) -> Result<&'a ServiceSpec, Refusal> {
         let name = || service.spec.name.clone();

@@ -10,7 +10,7 @@
 //!
 //! Format 6 added `Command::CloseCopies` and the commands after it, and [`crate::store::Format6`].
 //!
-//! Format 7 added `Command::WriteOffMachines`, the holdings of values that templates insert, and
+//! Format 7 added `Command::WriteOffMachines`, `Delivery::Refused`, the holdings of values that templates insert, and
 //! [`crate::store::Format7`].
 
 pub(crate) mod bytes;

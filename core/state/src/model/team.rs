@@ -20,6 +20,8 @@ pub struct Teams {
 
 /// The start of the subject of a Unix user who is an admin only by the socket's group. No id has a colon.
 pub const GROUP_ADMIN: &str = "unix:";
+/// What stands before the number of a Unix user whose name the machine does not know. No name has a blank.
+pub const NAMELESS: &str = "uid ";
 
 impl Teams {
     /// The name and the patterns of the operator's team.
@@ -29,7 +31,7 @@ impl Teams {
     }
 
     /// The team that owns the secret, config or service with that name, by the rule of `wardroom_api::teams::owns`.
-    pub(crate) fn owner(&self, name: &str) -> Option<&str> {
+    pub fn owner(&self, name: &str) -> Option<&str> {
         let name = name.to_lowercase();
         let name = name.strip_prefix("config/").unwrap_or(&name);
         let owns = |pattern: &String| !pattern.contains(':') && glob(&pattern.to_lowercase(), name);
@@ -42,7 +44,9 @@ impl Teams {
 
     /// Whether the socket's group makes that user an admin.
     pub fn is_group_admin(&self, user: &str) -> bool {
-        !self.refuses_group_admins && !self.unix_users.contains_key(user)
+        // No operator can name a user without a name, who may well be one with a role.
+        let is_nameless = user.starts_with(NAMELESS) && self.limits_group();
+        !self.refuses_group_admins && !self.unix_users.contains_key(user) && !is_nameless
     }
 
     /// Whether some users of the socket's group are no admins by it.

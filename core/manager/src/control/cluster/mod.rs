@@ -48,6 +48,9 @@ pub(super) async fn update(call: Call, request: v1::UpdateClusterRequest) -> Cal
     for network in &request.network_add {
         let others = call.replica.read(|state| state.networks().len());
         validate::new_network(&network.name, &wire::network_settings(network.clone()), others)?;
+        if let Some(mistake) = network.network.iter().flat_map(wardroom_api::spec::mistakes::of_network).next() {
+            return Err(Failure::invalid(mistake.to_string()));
+        }
     }
     let lock = key_rotation::AutolockSettings::of(&call)?;
     let plan = call.plan(&request.plan_basis, |state, health| plan::cluster_update(state, &request, health))?;

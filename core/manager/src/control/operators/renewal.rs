@@ -29,8 +29,12 @@ pub(super) fn prepare(
         return Err(Failure::invalid("a renewal cannot turn a person into a runner, or back; add a new operator"));
     }
     request.name.clone_from(name);
-    // An admin has no team.
-    let team = state.teams().members.get(&operator.id).filter(|_| role != OperatorRole::Admin);
+    let team = state.teams().members.get(&operator.id);
+    if let Some(team) = team.filter(|_| role == OperatorRole::Admin) {
+        return Err(Failure::precondition(format!(
+            "{name} is in team {team}, and an admin has no team; first run `wardroom operator update {name} --no-team`"
+        )));
+    }
     request.team = team.cloned().unwrap_or_default();
     request.secrets = runner.map(|runner| runner.secrets.clone()).unwrap_or_default();
     request.identity = runner.and_then(|runner| runner.identity.clone()).map(|identity| v1::JobIdentity {

@@ -8,7 +8,7 @@ use wardroom_api::{Insertion, USED_BEFORE};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
-use wardroom_state::model::service::{Grant, OnChange, Service};
+use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState};
 use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
 
@@ -52,6 +52,7 @@ pub(crate) fn rotation(
                 }
             }
         }
+        plan.0.checks.extend(unfinished_update(service, secret));
         let targets: Vec<&str> = auto_targets.iter().map(String::as_str).collect();
         plan.0.steps.extend(services::reader_steps(state, service, &service.spec, &targets));
     }
@@ -141,6 +142,16 @@ fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
 fn has_current_value(secret: &Secret, version: &Version) -> bool {
     let current = secret.current.and_then(|number| secret.versions.get(&number));
     current.is_some_and(|current| current.fingerprint == version.fingerprint)
+}
+
+/// The service may be another team's, and its update may never end.
+fn unfinished_update(service: &Service, secret: &Secret) -> Option<v1::PlanCheck> {
+    let state = service.update_status.as_ref()?.state;
+    let follows = service.spec.grants.iter().any(|grant| grant.secret == secret.id && grant.pinned.is_none());
+    if !follows || !matches!(state, UpdateState::Updating | UpdateState::RollbackStarted) {
+        return None;
+    }
+    Some(check(CheckLevel::Warn, format!("the rotation waits until the update of service {} ends", service.spec.name)))
 }
 
 fn running(state: &State, secret: &Secret) -> Option<v1::PlanCheck> {

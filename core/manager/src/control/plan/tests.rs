@@ -150,6 +150,16 @@ fn a_leader_with_a_quorum_needs_no_status_of_the_others() {
 }
 
 #[test]
+fn a_rotation_names_the_update_for_which_it_will_wait() {
+    let mut cluster = cluster();
+    cluster.update("web", |spec| spec.run.force += 1);
+    cluster.update("old", |spec| spec.run.force += 1);
+    cluster.round();
+    let warnings = texts(&rotate(&cluster, None), CheckLevel::Warn);
+    assert_eq!(warnings, "the rotation waits until the update of service web ends");
+}
+
+#[test]
 fn an_update_lists_added_and_removed_files() {
     let mut cluster = cluster();
     cluster.secret("key");

@@ -9,6 +9,7 @@ use wardroom_state::State;
 use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::validate::SOURCE;
 
+use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::hooks::SourceOperation;
 use crate::sources::SourcePath;
@@ -30,10 +31,16 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
     let operation = if request.list { SourceOperation::List } else { SourceOperation::Read };
     let answer = if tests_login { place.check(&call, operation).await } else { place.ask(&call, operation).await }?;
     let fields: Option<BTreeMap<String, &RawValue>> = serde_json::from_slice(answer.value.expose()).ok();
+    let mut places: Vec<String> = answer.paths.iter().map(|path| format!("{source}:{path}")).collect();
+    // Some stores list every name that begins like the directory.
+    call.replica.read(|state| {
+        let member = Member::of(state, &call.caller);
+        places.retain(|place| member.is_none_or(|member| member.check_path(place).is_ok()));
+    });
     Ok(v1::TestSourceResponse {
         size: u32::try_from(answer.value.len()).unwrap_or(u32::MAX),
         fields: fields.unwrap_or_default().into_keys().collect(),
-        places: answer.paths.iter().map(|path| format!("{source}:{path}")).collect(),
+        places,
         remark: answer.remark,
     })
 }

@@ -9,6 +9,7 @@ use wardroom_state::model::secret::SealedValue;
 use wardroom_state::{State, validate};
 
 use crate::control::call::{Call, CallResult};
+use crate::control::teams::service_limits;
 use crate::control::{operator_limits, secrets};
 use crate::secret_values;
 use crate::wire;
@@ -84,7 +85,8 @@ fn service_command(call: &Call, state: &State, mut spec: v1::ServiceSpec) -> Res
     }
     let spec = wire::service_spec(state, spec, before.map_or(&[], |before| &before.grants))?;
     let spec = operator_limits::limited(state, &call.caller, spec, before).map_err(|reason| call.denied(reason))?;
-    super::check_signals(&spec, before)?;
+    service_limits::check_shares_stay(state, &call.caller, &spec, before).map_err(|reason| call.denied(reason))?;
+    super::check_new_settings(&spec, before)?;
     Ok(match found {
         Some(found) => Command::UpdateService { id: found.id.clone(), spec, expected: None },
         None => Command::CreateService { id: ServiceId::new(call.new_id()), spec },

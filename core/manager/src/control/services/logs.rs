@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc};
 use tokio::time::Instant;
@@ -21,6 +22,7 @@ use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
 use wardroom_state::model::task::{Task, TaskState};
 
+use crate::auth::authorize;
 use crate::auth::caller::Caller;
 use crate::auth::team_rules::{self, Stop};
 use crate::context::Context;
@@ -32,6 +34,7 @@ use crate::wire::error::Failure;
 
 type Stream = BoxStream<'static, Result<v1::LogLine, Status>>;
 
+const METHOD: &str = "/wardroom.v1.Control/Logs";
 /// Number of lines that may wait for a slow reader.
 const WAITING: usize = 256;
 const REFERENCES: usize = 1_000;
@@ -45,20 +48,45 @@ pub(crate) async fn logs(context: &Context, request: Request<v1::LogsRequest>) -
     if let Some(lines) = forward::stream_of_leader(context, &caller, &request, CALL_DEADLINE, open).await? {
         return Ok(lines);
     }
-    let call = Call::of_method(context.clone(), caller, "/wardroom.v1.Control/Logs", &request)?;
-    Ok(read_here(context, request.clone())?.take_until(access_ends(call, request)).boxed())
+    let call = Call::of_method(context.clone(), caller, METHOD, &request)?;
+    Ok(until_denied(read_here(context, request.clone())?, access_ends(call, request).boxed()))
+}
+
+/// Ends with the error as soon as there is one, so that the reader does not take that for the end of the output.
+fn until_denied(lines: Stream, denied: BoxFuture<'static, Failure>) -> Stream {
+    let next = |open: Option<(Stream, BoxFuture<'static, Failure>)>| async move {
+        let (mut lines, mut denied) = open?;
+        tokio::select! {
+            biased;
+            failure = &mut denied => Some((Err(failure.into()), None)),
+            line = lines.next() => Some((line?, Some((lines, denied)))),
+        }
+    };
+    stream::unfold(Some((lines, denied)), next).boxed()
 }
 
 /// Waits until the caller may no longer read this output. A Unix user's connection outlasts the removal.
-async fn access_ends(call: Call, request: v1::LogsRequest) {
+async fn access_ends(call: Call, request: v1::LogsRequest) -> Failure {
     let mut applied = call.replica.subscribe();
-    let has_ended = |state: &State| {
-        let caller = &call.caller;
-        let is_removed = caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject));
-        is_removed || matches!(team_rules::check(state, caller, &request), Err(Stop::Denied(_)))
+    let reason = |state: &State| {
+        let caller = call.caller.clone().with_current_role(state);
+        if caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject)) {
+            return Some(format!("Permission denied: {} was removed", caller.identity.actor_name()));
+        }
+        match (authorize::check(METHOD, &caller), team_rules::check(state, &caller, &request)) {
+            (Err(denial), _) | (_, Err(Stop::Denied(denial))) => Some(denial.to_string()),
+            _ => None,
+        }
     };
     let concerns = |key: &ObjectKey| matches!(key, ObjectKey::Teams | ObjectKey::Operator(_));
-    while !call.replica.read(has_ended) && next_change(&mut applied, |applied| applied.touches(concerns)).await {}
+    loop {
+        if let Some(reason) = call.replica.read(reason) {
+            return Failure::Denied(reason);
+        }
+        if !next_change(&mut applied, |applied| applied.touches(concerns)).await {
+            return Failure::Unavailable("this manager has stopped; read the logs again".into());
+        }
+    }
 }
 
 fn read_here(context: &Context, request: v1::LogsRequest) -> Result<Stream, Failure> {

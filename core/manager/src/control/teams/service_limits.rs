@@ -3,12 +3,14 @@
 //! A member may keep what a service has already, because an admin has allowed that. Whoever changes a service can read
 //! its secrets, so only an admin shares a secret: by granting it to the service of another team.
 
-use wardroom_api::teams::NODE_LABEL;
+use wardroom_api::teams::{NODE_LABEL, STACK_LABEL};
+use wardroom_state::State;
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::service::{Grant, MountKind, RunSpec, ServiceSpec};
 use wardroom_state::validate::CONFIG;
 
+use crate::auth::caller::Caller;
 use crate::auth::denial::Denial;
 use crate::auth::member::Member;
 use crate::placement::satisfies;
@@ -30,18 +32,18 @@ pub(crate) fn limited(
         let run = RunSpec { force: spec.run.force, ..before.run.clone() };
         run == spec.run && before.grants == spec.grants && before.constraints == spec.constraints
     };
-    if is_harmless(member, &spec) || before.is_some_and(runs_the_same) {
+    let Some(setting) = way_to_others(member, &spec).filter(|_| !before.is_some_and(runs_the_same)) else {
         return Ok(spec);
-    }
+    };
     spec.constraints.push(on_own_nodes(member));
     if member.state.nodes().values().any(|node| satisfies(member.state, node, &spec)) {
         return Ok(spec);
     }
     Err(member.denial(
-        format!("let service {} run a process, or a container with access to its machine", spec.name),
+        format!("give service {} access to its machine by {setting}", spec.name),
         format!(
-            "no node of the team fits it; an admin gives the team a worker with `wardroom node update --label-add \
-             {NODE_LABEL}={} NODE`",
+            "no node of the team fits it; leave that out, or an admin gives the team a worker with `wardroom node \
+             update --label-add {NODE_LABEL}={} NODE`",
             member.team
         ),
     ))
@@ -51,9 +53,29 @@ fn on_own_nodes(member: Member<'_>) -> Constraint {
     Constraint { key: format!("node.labels.{NODE_LABEL}"), equal: true, value: member.team.to_owned() }
 }
 
-/// Whether the service reaches no worker but those of the team.
-fn is_harmless(member: Member<'_>, spec: &ServiceSpec) -> bool {
-    !wire::leaves_container(&spec.run) || spec.constraints.contains(&on_own_nodes(member))
+/// The setting by which the service reaches a worker that is not the team's.
+fn way_to_others(member: Member<'_>, spec: &ServiceSpec) -> Option<&'static str> {
+    wire::way_out_of_container(member.state, &spec.run).filter(|_| !spec.constraints.contains(&on_own_nodes(member)))
+}
+
+/// Refuses a member's deployment that lacks a shared secret, because the member could not grant it again.
+pub(crate) fn check_shares_stay(
+    state: &State,
+    caller: &Caller,
+    spec: &ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<(), Denial> {
+    let (Some(member), Some(before)) = (Member::of(state, caller), before) else { return Ok(()) };
+    let Some(secret) = state.shares_only_in(before, spec).next() else { return Ok(()) };
+    let (noun, name) = secret.strip_prefix(CONFIG).map_or(("secret", secret), |config| ("config", config));
+    Err(member.denial(
+        format!("deploy without {name}, which an admin has shared"),
+        format!(
+            "list it for the service in the stack file, with `external: true` under `{noun}s`, or give it up with \
+             `wardroom service update --{noun}-rm {name} {}`",
+            spec.name
+        ),
+    ))
 }
 
 fn check_references(member: Member<'_>, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
@@ -64,6 +86,13 @@ fn check_references(member: Member<'_>, spec: &ServiceSpec, before: Option<&Serv
     for grant in spec.grants.iter().filter(|grant| !had_grant(grant)) {
         let owned = member.check_secret(&format!("let {} read", spec.name), member.state.secret_name(&grant.secret));
         owned.map_err(|denial| denial.and("only an admin shares it, also if the service had it before"))?;
+    }
+    if before.is_none_or(|before| before.labels.get(STACK_LABEL) != spec.labels.get(STACK_LABEL)) {
+        member.check_stack(&spec.name, &spec.labels)?;
+    }
+    for used in wire::run(&spec.run).options.iter().flat_map(|options| &options.networks).filter(|used| !used.external)
+    {
+        used.own.iter().try_for_each(|network| member.check_stack(&used.name, &network.labels))?;
     }
     // On its own nodes, a team reaches everything anyway.
     let is_of_machine = |name: &str| name == "host" || name.starts_with("container:");
@@ -94,7 +123,7 @@ pub(crate) fn check_config(member: Member<'_>, secret: &SecretId) -> Result<(), 
     // A rollback brings the previous spec back.
     let specs = services.flat_map(|service| std::iter::once(&service.spec).chain(&service.previous));
     let mut readers = specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == *secret));
-    match readers.find(|spec| !member.owns(&spec.name) || !is_harmless(member, spec)) {
+    match readers.find(|spec| !member.owns(&spec.name) || way_to_others(member, spec).is_some()) {
         None => Ok(()),
         Some(spec) => Err(member
             .denial(format!("change config {config}"), format!("service {} could run it outside the team", spec.name))),

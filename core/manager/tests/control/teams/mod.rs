@@ -183,12 +183,23 @@ async fn a_member_reaches_no_worker_but_those_of_the_team() {
         let run = v1::RunSpec { command: vec!["id".into()], ..Default::default() };
         with(container("shop_api", &[]), |before| *before = run)
     };
+    let subnet = with(network("shop_net"), |run| {
+        let subnets = vec![v1::Subnet { subnet: "10.77.0.0/25".into(), ..Default::default() }];
+        let own = Some(v1::Network { subnets, ..Default::default() });
+        let networks = vec![v1::NetworkUse { name: "shop_net".into(), own, ..Default::default() }];
+        run.options = Some(Box::new(v1::ContainerOptions { networks, ..Default::default() }));
+    });
+    create_team(&mut admin, "billing", &["billing_*"]).await.unwrap();
+    let mut of_other_stack = container("shop_api", &[]);
+    of_other_stack.labels.insert(teams::STACK_LABEL.into(), "billing".into());
     for (spec, words) in [
         (mount(v1::MountKind::Volume, "billing_data"), "use volume billing_data"),
         (mount(v1::MountKind::Volume, "{{\"shop_\"}}"), "use volume"),
         (network("billing_default"), "use network billing_default"),
         (network("host"), "no node of the team"),
         (mount(v1::MountKind::Bind, "/run"), "no node of the team"),
+        (subnet, "access to its machine by a subnet of its own"),
+        (of_other_stack, "stack billing"),
         (process(), "no node of the team"),
     ] {
         assert_denied(create(&mut ben, spec).await, words);
