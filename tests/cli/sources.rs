@@ -113,6 +113,21 @@ fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     assert_ne!(root(), before, "the CA was replaced");
 }
 
+#[test]
+fn a_certificate_can_always_be_renewed_and_expires_with_its_ca() {
+    let demo = Demo::reused(&binary());
+    demo.line("source add services certificate").ok();
+    demo.line("secret create tls --max-age 30d --from services:web.test").ok();
+    demo.line("service create --name web --executor files --secret tls").ok();
+    for _ in 0..2 {
+        demo.line("secret rotate tls --yes").ok();
+    }
+    demo.line("secret create of_same_host --max-age 10y --from services:web.test").ok();
+    let listed = demo.line("secret ls --filter name=of_same_host --format json").json();
+    let expiry: jiff::Timestamp = listed[0]["ends"].as_str().unwrap().parse().unwrap();
+    assert!(expiry < jiff::Timestamp::now() + jiff::SignedDuration::from_hours(11 * 365 * 24), "{expiry}");
+}
+
 /// A script can tell from the exit code that it may succeed later.
 #[test]
 fn a_store_that_does_not_answer_has_its_own_exit_code() {

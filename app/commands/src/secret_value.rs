@@ -61,7 +61,38 @@ pub fn additions(value: &[u8]) -> Vec<Addition> {
         Encoding::MarkedUtf8 => Some(Addition::ByteOrderMark),
         Encoding::Utf16 => Some(Addition::Utf16),
     };
-    encoded.into_iter().chain(value.ends_with(b"\n").then_some(Addition::Newline)).collect()
+    // A line end belongs to PEM, and is a byte like any other in a binary value.
+    let is_added = value.ends_with(b"\n") && !value.trim_ascii_end().ends_with(b"-----") && !is_binary(value);
+    encoded.into_iter().chain(is_added.then_some(Addition::Newline)).collect()
+}
+
+/// Whether the bytes are no text, in UTF-8 or in an older encoding.
+fn is_binary(bytes: &[u8]) -> bool {
+    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    std::str::from_utf8(bytes).is_err() && bytes.iter().any(is_control)
+}
+
+/// Why programs will not accept the certificate in a value.
+pub fn certificate_warnings(value: &[u8], now_ms: i64) -> Vec<String> {
+    ForeignCertificate::problems(value, now_ms).iter().map(|problem| format!("the value {problem}")).collect()
+}
+
+/// What is not obvious about the date that the managers read from a value.
+pub fn date_note(value: &[u8]) -> Option<String> {
+    // Version 3 of PKCS #12 follows the length.
+    let is_pkcs12 = matches!(value, [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..]);
+    match ForeignCertificate::of(value) {
+        None if is_pkcs12 => {
+            Some("the certificates in this PKCS #12 file are encrypted; give its date with --expires".into())
+        }
+        Some(ForeignCertificate { is_bundle: true, .. }) => {
+            Some("this list of CAs counts as expired when its last one is; --expires sets another date".into())
+        }
+        Some(ForeignCertificate { expiring_issuer: Some(name), not_after_ms, .. }) => {
+            Some(format!("its issuer {name} expires before the certificate, on {} UTC", time::date(not_after_ms)))
+        }
+        _ => None,
+    }
 }
 
 /// Describes a value without showing it: `certificate for shop.example with its key, 28 lines, ends in 2 days`.
@@ -70,7 +101,7 @@ pub fn describe(value: &[u8], now_ms: i64) -> String {
     let lines = value.split_inclusive(|byte| *byte == b'\n').count();
     let size = format::size(value.len() as u64);
     let lines_text = format::count(lines, "line");
-    if let Some(ForeignCertificate { names, not_after_ms }) = ForeignCertificate::first_in(value) {
+    if let Some(ForeignCertificate { names, not_after_ms, .. }) = ForeignCertificate::of(value) {
         let name = names.first().map(|name| format!(" for {name}")).unwrap_or_default();
         let key = if has_key { " with its key" } else { "" };
         let ends = if not_after_ms > now_ms { "ends" } else { "ended" };

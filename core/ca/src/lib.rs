@@ -38,7 +38,7 @@ pub use csr::{KeyRequest, RequestError, key_fingerprint_of};
 pub use files::bundle::{Bundle, BundleError, BundleFault};
 pub use files::node_files::{FilesError, NodeFiles};
 pub use files::node_key::{KeySeal, KeyStorage};
-pub use foreign::ForeignCertificate;
+pub use foreign::{CertificateProblem, ForeignCertificate};
 pub use handshake_error::{HandshakeError, PeerRefusal};
 pub use identity::{Identity, IdentityError, Role};
 pub use issue::{BACKDATE, IssueRequest, Issued, NODE_LIFETIME, Signed};

@@ -1,11 +1,12 @@
 //! Checks, encrypts and decrypts the values of secrets, whether an operator, a hook or a source has given them.
 
+use wardroom_api::NEW_VALUE;
 use wardroom_ca::ForeignCertificate;
 use wardroom_keys::{SealContext, SecretBytes};
 use wardroom_state::State;
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
-use wardroom_state::model::secret::{SealedValue, Template, ValueEnd};
+use wardroom_state::model::secret::{SealedValue, Secret, Template, ValueEnd};
 
 use crate::context::Context;
 use crate::wire::error::Failure;
@@ -29,7 +30,7 @@ pub(crate) fn seal(context: &Context, secret: &SecretId, value: &SecretBytes, or
 const NAMES_MAX: usize = 8;
 const NAME_MAX: usize = 253;
 
-/// The command that records when a new value ends: at the given time, or else as its first certificate says. Before
+/// The command that records when a new value ends: at the given time, or else as its certificates say. Before
 /// format 6 no end can be recorded, and a given one is refused.
 pub(crate) fn end_of(
     context: &Context,
@@ -39,7 +40,7 @@ pub(crate) fn end_of(
     given_ms: Option<i64>,
 ) -> Result<Option<Command>, Failure> {
     given_ms.map_or(Ok(()), |at_ms| check_end(value, at_ms))?;
-    let certificate = ForeignCertificate::first_in(value.expose());
+    let certificate = ForeignCertificate::of(value.expose());
     let read_ms = certificate.as_ref().map(|certificate| certificate.not_after_ms);
     let Some(at_ms) = given_ms.or_else(|| read_ms.filter(|_| context.replica.read(State::format) >= 6)) else {
         return Ok(None);
@@ -52,13 +53,33 @@ pub(crate) fn end_of(
 
 /// Refuses a date that would hide the end of a certificate. 0 stands for never.
 pub(crate) fn check_end(value: &SecretBytes, at_ms: i64) -> Result<(), Failure> {
-    match ForeignCertificate::first_in(value.expose()).map(|certificate| certificate.not_after_ms) {
+    match ForeignCertificate::of(value.expose()).filter(|it| !it.is_bundle).map(|certificate| certificate.not_after_ms)
+    {
         Some(end_ms) if at_ms == 0 || at_ms > end_ms => Err(Failure::invalid(format!(
             "the value is a certificate that ends on {} UTC; give no later date, or mute its finding instead",
             wardroom_view::time::date(end_ms)
         ))),
         _ => Ok(()),
     }
+}
+
+/// What a rotation's plan says of its new value. `has_date`: the operator has given one.
+pub(crate) fn warnings(
+    state: &State,
+    secret: &Secret,
+    value: &SecretBytes,
+    has_date: bool,
+    now_ms: i64,
+) -> Vec<String> {
+    let problems = ForeignCertificate::problems(value.expose(), now_ms);
+    let mut texts: Vec<String> = problems.iter().map(|problem| format!("{NEW_VALUE}{problem}")).collect();
+    if let Some(current) = secret.current.filter(|number| state.value_end(&secret.id, *number).is_some())
+        && !has_date
+        && ForeignCertificate::of(value.expose()).is_none()
+    {
+        texts.push(format!("{NEW_VALUE}has no expiry date, as v{current} had; set one with --expires to be warned"));
+    }
+    texts
 }
 
 /// Decrypts a value, for a config's reader or for a request to a source.

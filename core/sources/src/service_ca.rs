@@ -10,6 +10,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use time::OffsetDateTime;
 use wardroom_keys::SecretBytes;
+use x509_parser::pem::parse_x509_pem;
 use zeroize::Zeroizing;
 
 use crate::{Definition, Key, Kind, SourceError, shown};
@@ -68,7 +69,7 @@ pub(crate) fn check(path: &str) -> Result<SecretBytes, SourceError> {
 }
 
 /// Issues a certificate. Returns one PEM file with its key, the certificate and the CA's certificate. It is valid for
-/// twice its maximum age.
+/// twice its maximum age, or until the CA expires.
 pub(crate) fn issue(definition: &Definition, path: &str, max_age: Duration) -> Result<SecretBytes, SourceError> {
     let names = names(path)?;
     let with_key = definition.need(Key::Certificate)?;
@@ -76,6 +77,9 @@ pub(crate) fn issue(definition: &Definition, path: &str, max_age: Duration) -> R
     let key = PrivateKeyDer::from_pem_slice(with_key.as_bytes()).map_err(|_| "its CA has no key")?;
     let issuer = Issuer::from_ca_cert_pem(with_key, KeyPair::try_from(&key).map_err(failed)?).map_err(failed)?;
     let mut params = params(&names[0], max_age.saturating_mul(2));
+    let (_, own) = parse_x509_pem(with_key.as_bytes()).map_err(|_| "its CA has no certificate")?;
+    let ca_end = own.parse_x509().map_err(|_| "its CA has no certificate")?.validity().not_after.to_datetime();
+    params.not_after = params.not_after.min(ca_end);
     let subjects = CertificateParams::new(names).map_err(failed)?.subject_alt_names;
     params.subject_alt_names = subjects;
     params.is_ca = IsCa::ExplicitNoCa;

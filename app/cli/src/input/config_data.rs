@@ -1,9 +1,11 @@
 //! Reads the data of a config from a file or standard input.
 
+use std::io::{self, Write};
 use std::path::Path;
 
 use wardroom_api::v1;
 use wardroom_commands::limited_read;
+use wardroom_commands::secret_value::{Addition, additions};
 use wardroom_report::Report;
 
 /// The smallest length of a config's data that is refused, 1,000 KiB as in Docker.
@@ -18,6 +20,10 @@ pub fn read(path: &Path) -> Result<v1::Value, Report> {
     if bytes.is_empty() || bytes.len() >= TOO_LONG {
         return Err(Report::usage(format!("config data must be larger than 0 and less than {TOO_LONG} bytes"))
             .hint("mount a larger file as a volume"));
+    }
+    for addition in additions(&bytes).into_iter().filter(|addition| *addition != Addition::Newline) {
+        // An error while writing a note must not stop the command.
+        let _ = writeln!(io::stderr(), "note: {addition}, which is kept; if its program needs plain UTF-8, save it so");
     }
     Ok(v1::Value::from_bytes(std::mem::take(&mut *bytes)))
 }

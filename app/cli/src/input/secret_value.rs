@@ -5,9 +5,11 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 
 use wardroom_api::v1;
+use wardroom_ca::ForeignCertificate;
 use wardroom_commands::arguments::Source;
-use wardroom_commands::limited_read;
-use wardroom_commands::secret_value::{Addition, TOO_LONG, additions, checked};
+use wardroom_commands::output::Output;
+use wardroom_commands::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, checked, date_note};
+use wardroom_commands::{limited_read, time};
 use wardroom_keys::saved_text;
 use wardroom_report::{Report, sanitize};
 use wardroom_sources::trimmed;
@@ -34,6 +36,19 @@ pub fn read(source: &Source) -> Result<v1::Value, Report> {
     note_additions(value.expose(), source.trim, &mut io::stderr());
     let value = if source.trim { trimmed(&value) } else { value };
     Ok(v1::Value::from_bytes(value.expose().to_vec()))
+}
+
+/// Warns of a certificate that programs will not accept, and says what becomes of its date.
+pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &mut Output) {
+    let Some(v1::value::Source::Bytes(bytes)) = &value.source else { return };
+    for warning in certificate_warnings(bytes, time::now_ms()) {
+        output.note(&format!("warning: {}", sanitize(&warning)));
+    }
+    if is_swarm && ForeignCertificate::of(bytes).is_some() {
+        output.note("note: a Docker Swarm keeps no expiry date, so nothing will warn of this certificate's");
+    } else if let Some(note) = date_note(bytes).filter(|_| !is_swarm) {
+        output.note(&format!("note: {}", sanitize(&note)));
+    }
 }
 
 /// Reads a file unchanged. Also returns what [`additions`] finds in it.

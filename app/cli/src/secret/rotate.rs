@@ -8,12 +8,13 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_commands::arguments::{SecretRollback, SecretRotate};
 use wardroom_commands::requests::secret::{followed, rollback_version, rotate_request};
 use wardroom_commands::{inspect, time};
-use wardroom_report::Report;
+use wardroom_report::{Report, sanitize};
 use wardroom_spec::config_name::CONFIG;
 use wardroom_view::copies::{self, Erasure};
 use wardroom_view::plan_text::{self, PlanText, Rotated};
 use wardroom_view::secrets;
 
+use super::note_past;
 use super::open_copies::{self, OldValue};
 use crate::follow::proof::Proof;
 use crate::follow::rotation::{ExpectedEnd, RotationState};
@@ -49,7 +50,13 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         (None, Some(file)) if secret.name.starts_with(CONFIG) => config_data::read(file)?,
         _ => secret_value::read(&arguments.source)?,
     };
+    if session.target.is_swarm() {
+        secret_value::note_certificate(&value, true, &mut session.output);
+    }
+    note_past(arguments.expires, &mut session.output);
     if !change.confirmation.yes {
+        // A source would make a login for the plan.
+        request.value = followed.is_none().then(|| value.clone());
         let (plan, text) = plan_rotation(&request, about, &secret, session).await?;
         plan::ask(&mut request, &plan, &text, name, "rotate", session)?;
     }
@@ -66,9 +73,6 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         }
         return session.output.line_or_json(&text, &json!({ "version": 0, "index": answer.index }));
     }
-    if let Some(warning) = answer.plan.as_ref().and_then(plan_text::returned_value) {
-        session.output.note(&format!("warning: {warning}"));
-    }
     report(name, &answer, change.detach, session).await
 }
 
@@ -77,7 +81,8 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
     let change = &arguments.change;
     let secret = session.secret(reference).await?;
     let name = secret::shown(reference, &secret);
-    let value = v1::Value::earlier(rollback_version(&secret, arguments.to)?);
+    let earlier = rollback_version(&secret, arguments.to)?;
+    let value = v1::Value::earlier(earlier);
     let mut request =
         v1::RotateSecretRequest { reference: reference.to_owned(), value: Some(value), ..Default::default() };
     let about = (Kind::Secret, reference);
@@ -91,6 +96,7 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
         plan::ask(&mut request, &plan, &text, name, "roll back", session)?;
     }
     let answer = session.call_about(request, about.0, about.1).await?;
+    session.output.note(&format!("v{} gets the value of v{earlier}", answer.version));
     report(name, &answer, change.detach, session).await
 }
 
@@ -100,6 +106,9 @@ async fn report(
     detach: bool,
     session: &mut Session,
 ) -> Result<(), Report> {
+    for warning in answer.plan.iter().flat_map(plan_text::value_warnings) {
+        session.output.note(&format!("warning: {}", sanitize(&warning)));
+    }
     if detach {
         return session.output.line_or_json(
             &answer.version_name,
@@ -125,7 +134,11 @@ async fn plan_rotation(
     session: &Session,
 ) -> Result<(v1::Plan, PlanText), Report> {
     let plan = plan::request_plan(request, about, session).await?;
-    let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: request.erase_old };
+    let value_of = match request.value.as_ref().and_then(|value| value.source.as_ref()) {
+        Some(v1::value::Source::Earlier(number)) => Some(*number),
+        _ => None,
+    };
+    let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: request.erase_old, value_of };
     let text = PlanText::new(&plan, Some(&rotated), &session.view(AFFECTED).await?, time::now_ms());
     Ok((plan, text))
 }

@@ -43,9 +43,9 @@ fn next(
             _ if is_rollback => return Some((UpdateState::RollbackPaused, why("rollback paused", task))),
             FailureAction::Pause => return Some((UpdateState::Paused, why("update paused", task))),
             FailureAction::Rollback => {
-                return Some(match change_order.state.rollback_spec(change_order.service) {
-                    Ok(_) => (UpdateState::RollbackStarted, why("update rolled back", task)),
-                    Err(refusal) => (UpdateState::Paused, format!("{}; {refusal}", why("update paused", task))),
+                return Some(match obstacle_to_rollback(change_order) {
+                    None => (UpdateState::RollbackStarted, why("update rolled back", task)),
+                    Some(obstacle) => (UpdateState::Paused, format!("{}; {obstacle}", why("update paused", task))),
                 });
             }
         }
@@ -76,6 +76,18 @@ fn next(
     } else {
         (UpdateState::Completed, "update completed".to_owned())
     })
+}
+
+/// A member can make an update fail, so no rollback by itself shares a secret again.
+fn obstacle_to_rollback(change_order: &ChangeOrder<'_>) -> Option<String> {
+    let ChangeOrder { state, service, .. } = change_order;
+    match state.rollback_spec(service) {
+        Ok(previous) => {
+            let secret = state.shares_only_in(previous, &service.spec).next()?;
+            Some(format!("a rollback would share {secret} with the team again, which only an admin may do"))
+        }
+        Err(refusal) => Some(refusal.to_string()),
+    }
 }
 
 /// Returns the newest failure if more slots failed than the settings allow.

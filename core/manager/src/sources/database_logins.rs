@@ -77,7 +77,9 @@ fn lingers_until_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64
     // Programs of the host that read these files do not restart with the task, except those of `wardroom run`.
     let spec = state.services().get(&task.service).map(|service| &service.spec);
     let is_of_host = spec.is_some_and(|spec| spec.run.executor == Executor::Files && !spec.one_off);
-    if delivered_ms <= task.status.running_since_ms && !is_of_host {
+    // A new task runs its reload hook, by which an operator restarts them.
+    let has_hook = spec.is_some_and(|spec| spec.run.reload.is_some());
+    if delivered_ms <= task.status.running_since_ms && (!is_of_host || has_hook) {
         return None;
     }
     let from_ms = match uses(state, task, file) {

@@ -7,7 +7,7 @@ use wardroom_api::v1::{
     CheckLevel, Executor, Grant, Holding, OnChange, Plan, PlanAction, PlanStep, Reading, RollSettings, Secret, Service,
     Task, TaskState,
 };
-use wardroom_api::{ClusterView, USED_BEFORE};
+use wardroom_api::{ClusterView, NEW_VALUE, USED_BEFORE};
 
 use crate::{format, keys, old_values, secrets, service_status, time};
 
@@ -21,6 +21,8 @@ const NAMED: usize = 8;
 pub struct Rotated {
     pub secrets: Vec<String>,
     pub erases_old: bool,
+    /// In a rollback, the version whose value comes back.
+    pub value_of: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,6 +163,10 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
         let text = format!("each get a new value{erased}");
         lines.push(line(CheckLevel::Ok, &format!("{} secrets", format::number(several)), "", &text));
     }
+    if let ([one], Some(earlier)) = (found.as_slice(), rotated.value_of) {
+        let next = format!("v{}", secrets::next_version(view, one));
+        lines.push(line(CheckLevel::Ok, &next, "", &format!("gets the value of v{earlier}")));
+    }
     lines.extend(services(&affected));
     if let [one] = found.as_slice()
         && one.current > 0
@@ -292,11 +298,17 @@ fn old_value(plan: &Plan, next: u32, erases: bool) -> String {
     format!("{places} once every task has v{next}")
 }
 
-/// The warning that a rotation has brought back an earlier value. A plan that was confirmed had no value, so only the
-/// plan in the answer has it.
-pub fn returned_value(plan: &Plan) -> Option<String> {
-    let check = plan.checks.iter().find(|check| check.text.starts_with(USED_BEFORE))?;
-    Some(format!("{}; if that one has leaked, rotate again", check.text))
+/// The warnings about the value of a rotation, such as that it was used before. A plan that was confirmed may have had
+/// no value, so only the plan in the answer is sure to have them.
+pub fn value_warnings(plan: &Plan) -> Vec<String> {
+    let warning = |text: &String| {
+        if text.starts_with(USED_BEFORE) {
+            Some(format!("{text}; if that one has leaked, rotate again"))
+        } else {
+            text.starts_with(NEW_VALUE).then(|| text.clone())
+        }
+    };
+    plan.checks.iter().filter_map(|check| warning(&check.text)).collect()
 }
 
 #[cfg(test)]

@@ -47,6 +47,9 @@ pub(crate) fn cluster_update(
     if request.old_cluster_gone && state.outside_held_since_ms().is_some() {
         let detail = "change logins again; programs of the old cluster would lose theirs";
         plan.step(PlanAction::Swap, "sources and hooks", detail);
+        if state.monitoring().receivers.values().any(|receiver| state.holds_alerts_of(receiver)) {
+            plan.step(PlanAction::Swap, "receivers of alerts", "get alerts and heartbeats from this cluster");
+        }
     }
     for name in &request.network_rm {
         plan.step(PlanAction::Destroy, format!("network {name}"), "no service can use it any more");

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use wardroom_api::NEW_VALUE;
 use wardroom_api::v1::{self, PlanAction};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
@@ -68,6 +69,10 @@ fn kept(secret: &Secret, number: u32) -> Result<&Version, Failure> {
 pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, number: u32) -> Plan {
     let creations = plan.0.steps.iter_mut().filter(|step| step.action() == PlanAction::Create);
     creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
+    if was_rolled_back(secret, number) {
+        let text = format!("{NEW_VALUE}is that of version {number}, from which the last rollback went away");
+        plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
+    }
     let names = known_to(state, secret, number);
     if !names.is_empty() {
         let text =
@@ -75,6 +80,14 @@ pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, numbe
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
     plan
+}
+
+/// Whether the current version has replaced this one with an older value.
+fn was_rolled_back(secret: &Secret, number: u32) -> bool {
+    let Some(current) = secret.current.and_then(|current| secret.versions.get(&current)) else { return false };
+    let is_previous = secret.versions.keys().rfind(|other| **other < current.number) == Some(&number);
+    is_previous
+        && secret.versions.values().any(|other| other.number < number && other.fingerprint == current.fingerprint)
 }
 
 /// The removed operators who could read the version.

@@ -25,7 +25,7 @@ use crate::control::cluster::key_rotation::order_at;
 use crate::control::nodes::labels;
 use crate::control::{operator_limits, plan};
 use crate::raft::ProposeError;
-use crate::secret_values::{check_end, check_template, end_of, open, seal};
+use crate::secret_values::{check_end, check_template, end_of, open, seal, warnings};
 use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
 use crate::{sources, wire};
@@ -137,10 +137,20 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     if let Some(index) = fingerprint.filter(|_| request.if_changed).and_then(|new| is_current(&call, &secret, new)) {
         return Ok(v1::RotateSecretResponse { index, ..Default::default() });
     }
+    // Earlier releases have recorded the end of a chain's first certificate, which may be too late.
+    let kept_end = || {
+        let kept_ms = call.replica.read(|state| Some(state.value_end(&secret, earlier?)?.at_ms))?;
+        check_end(value.as_ref()?, kept_ms).ok().map(|()| kept_ms)
+    };
+    let end_ms = given_end(request.ends_at_ms).or_else(kept_end);
+    let now_ms = call.now_ms();
     let plan = call.plan(&request.plan_basis, |state, health| {
         let secret = state.find_secret(secret.as_str())?;
         // Whoever goes back needs no warning that the value was used before.
-        let plan = plan::rotation(state, secret, fingerprint.filter(|_| earlier.is_none()), request.erase_old, health)?;
+        let mut plan =
+            plan::rotation(state, secret, fingerprint.filter(|_| earlier.is_none()), request.erase_old, health)?;
+        let texts = value.iter().flat_map(|value| warnings(state, secret, value, end_ms.is_some(), now_ms));
+        plan.0.checks.extend(texts.map(|text| v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text }));
         Ok(earlier.into_iter().fold(plan, |plan, number| earlier_value::name_in_plan(plan, state, secret, number)))
     })?;
     let Some(value) = value else {
@@ -148,8 +158,7 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     };
 
     let version = seal(&call, &secret, &value, origin);
-    let kept_end = || call.replica.read(|state| Some(state.value_end(&secret, earlier?)?.at_ms));
-    let end = end_of(&call, &secret, &version, &value, given_end(request.ends_at_ms).or_else(kept_end))?;
+    let end = end_of(&call, &secret, &version, &value, end_ms)?;
     drop(value);
     let version_id = version.id.clone();
     let rotation = RotationId::new(call.new_id());
