@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 /// Prefix of the names of configs, which are not secret.
 pub const CONFIG: &str = "config/";
 /// The label that `docker stack deploy` sets on its objects.
-pub(crate) const STACK: &str = "com.docker.stack.namespace";
+pub(crate) const STACK: &str = wardroom_api::teams::STACK_LABEL;
 
 /// Docker's id and name of a version. A journal stores them as a list of two.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -67,7 +67,7 @@ fn print(exposure: &Exposure, output: &mut Output) -> Result<(), Report> {
         holders.row([holder.who(), holder.machines(), holder.period(), holder.state()]);
     }
     if exposure.holders.is_empty() {
-        output.line("No delivery is on record.")?;
+        output.line(exposure.without_holders())?;
     } else {
         output.text(&holders.render())?;
     }

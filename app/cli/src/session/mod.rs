@@ -232,11 +232,15 @@ impl Session {
         Ok(self.view_with(feature, &[Kind::Cluster, Kind::Monitoring]).await?.monitoring.unwrap_or_default())
     }
 
+    pub fn not_on_docker_swarm(feature: &str) -> Report {
+        Report::new(Exit::Conflict, format!("a Docker Swarm has no {feature}"))
+            .hint("`wardroom help docker` lists what only a wardroom cluster can do")
+    }
+
     /// A view that begins with the cluster. Fails unless that has a `feature` of format 6.
     pub async fn view_with(&self, feature: &str, kinds: &[Kind]) -> Result<ClusterView, Report> {
         if self.target.is_swarm() {
-            return Err(Report::failure(format!("a Docker Swarm has no {feature}"))
-                .hint("`wardroom help docker` lists what only a wardroom cluster can do"));
+            return Err(Self::not_on_docker_swarm(feature));
         }
         let view = self.view(kinds).await?;
         if view.cluster.as_ref().is_none_or(|cluster| cluster.format < MONITORING_FORMAT) {

@@ -116,6 +116,9 @@ async fn one(name: &str, session: &Session) -> Result<v1::Secret, Report> {
 
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, NAMED)?;
+    if session.target.is_swarm() {
+        session.output.note("note: a Docker Swarm has no sources");
+    }
     let mut followers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for secret in session.secrets().await? {
         if let Some(source) = sources::source_of(&secret).map(str::to_owned) {

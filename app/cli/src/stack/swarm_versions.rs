@@ -37,7 +37,7 @@ pub async fn choose(
         let is_used = is_used(stack, &wanted.name);
         let choice = match (value, present.iter().find(|secret| secret.name == wanted.name)) {
             (None, _) if !is_used => continue,
-            (None, _) => external(wanted, &present, &mut |text| session.output.note(text))?,
+            (None, _) => external(wanted, stack, &present, &mut |text| session.output.note(text))?,
             (Some(value), Some(secret)) => with_value(secret, value, is_used, session).await?,
             (Some(_), None) => {
                 new_names.push(wanted.name.as_str());
@@ -52,8 +52,14 @@ pub async fn choose(
     Ok((versions, steps))
 }
 
-/// The name of a secret means its current version. The name of a later version means that one.
-fn external(wanted: &StackSecret, present: &[v1::Secret], note: &mut dyn FnMut(&str)) -> Result<Choice, Report> {
+/// The name of a secret means its current version. So does that of a version, unless the stack names the current one
+/// too, as for checking older signatures.
+fn external(
+    wanted: &StackSecret,
+    stack: &Stack,
+    present: &[v1::Secret],
+    note: &mut dyn FnMut(&str),
+) -> Result<Choice, Report> {
     let subject = subject(&wanted.name);
     let name = shown(&wanted.name);
     let same_kind = || present.iter().filter(|secret| noun(&secret.name) == noun(&wanted.name));
@@ -65,7 +71,7 @@ fn external(wanted: &StackSecret, present: &[v1::Secret], note: &mut dyn FnMut(&
             .hint("nothing was changed; it is external, so create it before the stack"));
     };
     let whole = shown(&secret.name);
-    let Some(version) = version.filter(|version| version.state() != VersionState::Revoked) else {
+    let Some(mut version) = version.filter(|version| version.state() != VersionState::Revoked) else {
         let hint = match secret.current {
             0 => format!("give it a new value with `wardroom {} rotate {whole} FILE`", noun(&secret.name)),
             _ => format!("write `name: {whole}` for the current version"),
@@ -73,11 +79,21 @@ fn external(wanted: &StackSecret, present: &[v1::Secret], note: &mut dyn FnMut(&
         return Err(Report::new(Exit::Conflict, format!("{subject} is revoked"))
             .hint(format!("nothing was changed; {hint}, then deploy again")));
     };
-    if version.state() != VersionState::Current {
-        note(&format!(
-            "note: {subject} is version {} of {whole}, which is not current; `name: {whole}` means the current one",
-            version.number
-        ));
+    if secret.current == 0 {
+        return Err(Report::new(Exit::Conflict, format!("the newest version of {whole} is revoked")).hint(format!(
+            "nothing was changed; give it a new value with `wardroom {} rotate {whole} FILE`",
+            noun(&secret.name)
+        )));
+    }
+    if let Some(current) = secret.current_version().filter(|current| current.number != version.number) {
+        let names_current = |other: &StackSecret| other.name == secret.name || shown(&other.name) == current.name;
+        if !stack.secrets.iter().any(|other| names_current(other) && is_used(stack, &other.name)) {
+            note(&format!(
+                "note: {subject} was replaced, so the stack gets {}; write `name: {whole}` for the current version",
+                current.name
+            ));
+            version = current;
+        }
     }
     Ok(Choice {
         action: "keep",
@@ -141,7 +157,7 @@ mod tests {
             ("db", &[(1, Superseded), (2, Current)], Ok(Some("db_v2")), 0),
             ("db", &[(2, Current)], Ok(Some("db_v2")), 0),
             ("db", &[(1, Superseded), (2, Revoked)], Err(Exit::Conflict), 0),
-            ("db_v2", &[(2, Superseded), (3, Current)], Ok(None), 1),
+            ("db_v2", &[(2, Superseded), (3, Current)], Ok(Some("db_v3")), 1),
             ("db_v2", &[(2, Revoked), (3, Current)], Err(Exit::Conflict), 0),
             ("config/db", &[(1, Current)], Err(Exit::Usage), 0),
         ] {
@@ -154,7 +170,7 @@ mod tests {
                 template_driver: String::new(),
             };
             let mut noted = 0;
-            let choice = external(&wanted, &[secret(states)], &mut |_| noted += 1);
+            let choice = external(&wanted, &Stack::default(), &[secret(states)], &mut |_| noted += 1);
             let chosen = choice.map(|it| it.version.map(|version| version.name)).map_err(|report| report.exit);
             assert_eq!((chosen, noted), (expected.map(|it| it.map(str::to_owned)), notes), "{name} {states:?}");
         }

@@ -280,7 +280,13 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
     }
     let (count, ends) = keys::certificates(&model.cluster);
     if count > 0 && ends > model.now_ms {
-        facts.push((passed("certificates are valid"), time::long_left(model.now_ms, ends)));
+        let is_soon = ends.saturating_sub(model.now_ms) < wardroom_view::due::SOON_MS;
+        let text = if is_soon {
+            warning(sign::WAITING) + plain(" a certificate ends in")
+        } else {
+            passed("certificates are valid")
+        };
+        facts.push((text, time::long_left(model.now_ms, ends)));
     }
     match (model.broken_record, model.cluster.audit.len()) {
         (Some(record), _) => {
@@ -288,6 +294,8 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
             facts.insert(0, (text, String::new()));
         }
         (None, 0) => {}
+        // Changes by Docker's own client are in no chain.
+        (None, _) if keys::is_docker_swarm(&model.cluster) => {}
         (None, records) => facts.push((passed("audit chain has no gap"), format::count(records, "record"))),
     }
     facts

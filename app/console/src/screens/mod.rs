@@ -50,6 +50,7 @@ pub struct Drawn {
 /// Draws the whole console.
 pub fn draw(model: &Model, buffer: &mut Buffer, theme: Theme) -> Drawn {
     let mut canvas = Canvas::new(buffer, theme);
+    canvas.is_docker_swarm = wardroom_view::keys::is_docker_swarm(&model.cluster);
     all(&mut canvas, model);
     let drawn = Drawn { cursor: canvas.cursor, geometry: canvas.geometry };
     if theme.is_ascii {

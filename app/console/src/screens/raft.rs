@@ -94,7 +94,12 @@ fn draw_leaders(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = canvas.section(area, "Who led", Text::default(), false);
     let view = &model.cluster;
     let tenures = history::leader_terms(view);
-    let Some(first) = tenures.first() else { return canvas.lines(inner, [dim("no election is known yet")]) };
+    let none = if wardroom_view::keys::is_docker_swarm(view) {
+        "Docker does not report its elections"
+    } else {
+        "no election is known yet"
+    };
+    let Some(first) = tenures.first() else { return canvas.lines(inner, [dim(none)]) };
     let names = managers(view);
     let label = names.iter().map(|manager| manager.node.hostname.len()).max().unwrap_or(0).clamp(8, 16) + 3;
     let label = extent(label);

@@ -30,6 +30,7 @@ pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) ->
         let sum = sum.map_or_else(|| dim("-"), |sum| plain(sum.to_string()));
         vec![dim(event.label()), spark(minutes, event.tone()), sum]
     };
-    let table = Table::of(vec![Column::untitled(); 3], vec![Event::Restart, Event::Read], row, cells);
+    let events = if canvas.is_docker_swarm { vec![Event::Restart] } else { vec![Event::Restart, Event::Read] };
+    let table = Table::of(vec![Column::untitled(); 3], events, row, cells);
     list::draw_static(canvas, area, "The last hour", dim("one bar a minute"), &table)
 }

@@ -18,6 +18,8 @@ pub struct Canvas<'a, G> {
     pub cursor: Option<Position>,
     /// Whether the colours of states are left out, because the data is old.
     fades: bool,
+    /// Whether tables leave out the columns that Docker cannot fill.
+    pub is_docker_swarm: bool,
     pub geometry: G,
 }
 
@@ -26,7 +28,7 @@ impl<'a, G> Canvas<'a, G> {
     where
         G: Default,
     {
-        Self { buffer, theme, cursor: None, fades: false, geometry: G::default() }
+        Self { buffer, theme, cursor: None, fades: false, is_docker_swarm: false, geometry: G::default() }
     }
 
     pub fn fade(&mut self, fades: bool) {

@@ -21,11 +21,12 @@ pub struct Column {
     /// The order in which columns are dropped, highest first. Columns with 0 always stay.
     drop_level: u8,
     is_right_aligned: bool,
+    is_unknown_to_docker: bool,
 }
 
 impl Column {
     pub fn new(title: impl Into<String>) -> Self {
-        Self { title: title.into(), drop_level: 0, is_right_aligned: false }
+        Self { title: title.into(), drop_level: 0, is_right_aligned: false, is_unknown_to_docker: false }
     }
 
     /// A table in which no column has a title has no line of headings.
@@ -40,6 +41,11 @@ impl Column {
 
     pub fn right_aligned(self) -> Self {
         Self { is_right_aligned: true, ..self }
+    }
+
+    /// Leaves the column out on a Docker Swarm, where it would be empty.
+    pub fn unknown_to_docker(self) -> Self {
+        Self { is_unknown_to_docker: true, ..self }
     }
 
     /// The first word of the title, by which a filter names the column.
@@ -175,7 +181,9 @@ pub fn draw_with<G>(
     }
     let x = area.x + 1;
     let room = area.width.saturating_sub(2);
-    let is_hidden = |column: &Column| options.hidden.contains(&column.title);
+    let is_hidden = |column: &Column| {
+        options.hidden.contains(&column.title) || (canvas.is_docker_swarm && column.is_unknown_to_docker)
+    };
     let wanted = layout.widths.iter().zip(columns).map(|(width, column)| if is_hidden(column) { 0 } else { *width });
     let wanted: Vec<u16> = wanted.collect();
     let (widths, gap) =

@@ -25,6 +25,14 @@ pub(crate) struct SecretSpec {
     pub(crate) config_data: String,
     /// A [`Templating`], or null. A new version gets it unchanged.
     pub(crate) templating: Value,
+    /// The plugin that gives each task its value, if Docker stores none.
+    pub(crate) driver: Driver,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct Driver {
+    pub(crate) name: String,
 }
 
 #[derive(Default, Deserialize)]

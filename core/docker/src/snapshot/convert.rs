@@ -63,14 +63,16 @@ pub(crate) fn objects(docker: &EngineObjects, is_attended: &dyn Fn(&str) -> bool
 }
 
 fn rotation(docker: &EngineObjects, secret: &VersionedSecret, to: &versions::Version, journal: &Journal) -> Rotation {
+    // Later changes of a service say nothing about a rotation that is done.
+    let is_done = journal.phase == Phase::Done;
     let progress = journal.services.iter().map(|service| {
         let counts = docker.task_counts(&service.id, Some(journal.target(service, &to.docker.id)));
         RotationProgress {
             service_id: service.id.clone(),
             service_name: service.name.clone(),
             tasks: counts.wanted,
-            proven: counts.running,
-            settled: counts.settled,
+            proven: if is_done { counts.wanted } else { counts.running },
+            settled: if is_done { counts.wanted } else { counts.settled },
         }
     });
     let phase = match journal.phase {
@@ -267,6 +269,7 @@ fn secret(secret: &VersionedSecret) -> Secret {
         name: secret.name.clone(),
         labels,
         template_driver: templating.name,
+        driver: secret.current().map(|current| current.docker.spec.driver.name.clone()).unwrap_or_default(),
         current,
         versions: secret.versions.iter().map(version).collect(),
         created_at_ms: created.min().unwrap_or(0),

@@ -185,7 +185,11 @@ impl Swarm {
         if request.plan_only {
             return Ok(v1::UpdateClusterResponse {
                 index: snapshot.index,
-                plan: Some(snapshot.plan_of("the swarm's settings", true)),
+                plan: Some(snapshot.plan(vec![v1::PlanStep {
+                    action: v1::PlanAction::Swap.into(),
+                    subject: "the swarm's settings".to_owned(),
+                    detail: "change at once; no task restarts".to_owned(),
+                }])),
             });
         }
         let span = |ms: Option<u64>| ms.map(|ms| json!(ms * NS));

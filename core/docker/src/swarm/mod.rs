@@ -303,8 +303,11 @@ impl Control for Swarm {
 
     async fn create_service(
         &self,
-        _: Request<v1::CreateServiceRequest>,
+        request: Request<v1::CreateServiceRequest>,
     ) -> Result<Response<v1::CreateServiceResponse>, Status> {
+        if request.get_ref().spec.as_ref().is_some_and(|spec| spec.one_off) {
+            return Err(unsupported_by_docker("way to give secrets to a program outside a service"));
+        }
         Err(Status::failed_precondition(
             "wardroom does not create services on a Docker Swarm; use `docker service create`, or deploy a stack",
         ))

@@ -374,6 +374,9 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
             rotated.files.retain(|_, version| Some(version.id.as_str()) == current);
         }
     }
+    if let Some(driver) = secret.current().map(|it| &it.docker.spec.driver.name).filter(|name| !name.is_empty()) {
+        planned.block(format!("the driver {driver} provides its value; change it there, and restart the services"));
+    }
     if let Some(journal) = secret.journals().find(|journal| !journal.is_over()) {
         planned.block(format!("rotation {} is not over; resume or cancel it first", journal.id));
     }

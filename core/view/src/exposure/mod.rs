@@ -53,6 +53,7 @@ pub struct Exposure {
     pub steps: Vec<Step>,
     /// What wardroom cannot know or do, in sentences.
     pub limits: Vec<String>,
+    is_docker_swarm: bool,
 }
 
 impl Exposure {
@@ -66,6 +67,7 @@ impl Exposure {
             versions: same.iter().map(|version| version.number).collect(),
             created_at_ms: same.iter().map(|version| version.created_at_ms).min().unwrap_or(0),
             destroyed_at_ms: same.iter().map(|version| version.state_since_ms).max().filter(|_| is_destroyed),
+            is_docker_swarm: keys::is_docker_swarm(view),
             ..Self::default()
         };
         let own = own_records(leaked, exposure.created_at_ms, records);
@@ -92,6 +94,15 @@ impl Exposure {
     /// `3 Nov 09:12 until now`.
     pub fn period(&self) -> String {
         period(self.created_at_ms, self.destroyed_at_ms)
+    }
+
+    /// What is said in place of an empty list of holders.
+    pub fn without_holders(&self) -> &'static str {
+        if self.is_docker_swarm {
+            "Unknown: Docker lists no task that has it now."
+        } else {
+            "No delivery is on record."
+        }
     }
 
     pub fn steps_done(&self) -> usize {

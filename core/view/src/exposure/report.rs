@@ -15,7 +15,7 @@ impl Exposure {
             String::new(),
         ];
         if self.holders.is_empty() {
-            lines.push("No delivery is on record.".to_owned());
+            lines.push(self.without_holders().to_owned());
         } else {
             lines.extend(["| who | where | when | now |".to_owned(), "|---|---|---|---|".to_owned()]);
         }

@@ -211,6 +211,11 @@ pub fn who<'a>(view: &'a ClusterView, actor: &'a str) -> &'a str {
     view.hostname(name)
 }
 
+/// ` by ada`, or nothing if the actor is not known, as on a Docker Swarm.
+pub fn by(view: &ClusterView, actor: &str) -> String {
+    if actor.is_empty() { String::new() } else { format!(" by {}", who(view, actor)) }
+}
+
 /// Checks that every record contains the hash of the previous one. Returns the number of records that do, or the first
 /// that does not.
 pub fn chain(view: &ClusterView) -> Result<usize, u64> {

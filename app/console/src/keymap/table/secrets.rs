@@ -69,7 +69,7 @@ pub static BINDINGS: &[Binding] = &[
     Binding::new("edit", &[char_key('e')], Action::EditSecret, ANY_SECRET)
         .writing()
         .menu("edit")
-        .help("its maximum age and labels; a config's text"),
+        .help("its settings and labels; a config's text"),
     Binding::new("leak", NO_KEY, Action::Leak, ANY_SECRET)
         .menu("it leaked")
         .help("who had this value, and how to close the leak"),
@@ -109,7 +109,7 @@ pub static BINDINGS: &[Binding] = &[
     Binding::new("edit", &[char_key('e')], Action::EditSecret, VARIABLES)
         .writing()
         .menu("edit")
-        .help("its maximum age and labels"),
+        .help("its settings and labels"),
     Binding::change("import", &[char_key('i'), char_key('n')], OperationId::ImportEnvironment, VARIABLES)
         .bar("import")
         .help("a .env file, as an environment"),

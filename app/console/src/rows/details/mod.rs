@@ -151,13 +151,10 @@ fn variable_facts<'a>(model: &'a Model, name: &str) -> Option<Facts<'a>> {
         let value = secret.current_version().map_or_else(
             || "revoked".to_owned(),
             |it| {
-                format!(
-                    "v{}, {}, set {} by {}",
-                    it.number,
-                    format::count(it.size, "byte"),
-                    time::day_and_minute(it.created_at_ms),
-                    history::who(&model.cluster, &it.created_by)
-                )
+                // Docker does not tell the size.
+                let size = if it.size == 0 { String::new() } else { format!("{}, ", format::count(it.size, "byte")) };
+                let by = history::by(&model.cluster, &it.created_by);
+                format!("v{}, {size}set {}{by}", it.number, time::day_and_minute(it.created_at_ms))
             },
         );
         let readers = Some(model.states.readers(&secret.id)).filter(|readers| !readers.is_empty());
@@ -260,10 +257,7 @@ fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'st
         (false, _) => "deleted",
     };
     vec![
-        (
-            "made",
-            plain(format!("{} by {}", time::date(version.created_at_ms), history::who(view, &version.created_by))),
-        ),
+        ("made", plain(format!("{}{}", time::date(version.created_at_ms), history::by(view, &version.created_by)))),
         ("value", plain(sealed)),
         (
             "ends",

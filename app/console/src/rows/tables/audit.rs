@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use wardroom_api::v1::{AuditFilter, AuditRecord};
-use wardroom_commands::requests::audit::{TermError, add_term};
+use wardroom_api::v1::AuditRecord;
+use wardroom_commands::requests::audit::{TermError, Terms};
 use wardroom_view::history::{self, index};
 use wardroom_view::{format, time};
 
@@ -25,18 +25,18 @@ pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
 
 /// The text after `/`: the terms that `audit ls --filter` has too, and words to search for.
 pub struct Search {
-    terms: AuditFilter,
+    terms: Terms,
     words: Filter,
     pub mistake: Option<TermError>,
 }
 
 impl Search {
     pub fn new(text: &str, now_ms: i64) -> Self {
-        let mut terms = AuditFilter::default();
+        let mut terms = Terms::default();
         let mut words = Vec::new();
         let mut mistake = None;
         for term in text.split_whitespace() {
-            match add_term(&mut terms, term, now_ms) {
+            match terms.add(term, now_ms) {
                 Ok(()) | Err(TermError::NoName(_)) => {}
                 Err(TermError::Unknown(_)) => words.push(term),
                 Err(error) => mistake = Some(error),

@@ -205,7 +205,12 @@ pub fn certificates_table<'a>(model: &'a Model) -> Table<'a> {
         ]
     };
     Table::of(
-        vec![Column::new("CERTIFICATE"), Column::new("FOR"), Column::new("ENDS IN"), Column::untitled().optional(1)],
+        vec![
+            Column::new("CERTIFICATE"),
+            Column::new("FOR"),
+            Column::new("ENDS IN").unknown_to_docker(),
+            Column::untitled().optional(1).unknown_to_docker(),
+        ],
         certificates(model),
         row,
         cells,

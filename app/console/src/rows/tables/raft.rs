@@ -87,8 +87,8 @@ pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
         vec![
             Column::new("MANAGER"),
             Column::new("STANDING"),
-            Column::new("STORED").optional(1),
-            Column::new("DISK").optional(2),
+            Column::new("STORED").optional(1).unknown_to_docker(),
+            Column::new("DISK").optional(2).unknown_to_docker(),
         ],
         managers(&model.cluster),
         row,
@@ -121,10 +121,10 @@ pub fn changes_table(model: &Model) -> Table<'_> {
     };
     Table::new(
         vec![
-            Column::new("CHANGE").right_aligned(),
+            Column::new("CHANGE").right_aligned().unknown_to_docker(),
             Column::new("TIME").optional(2),
             Column::new("WHAT"),
-            Column::new("STORED ON").optional(1),
+            Column::new("STORED ON").optional(1).unknown_to_docker(),
         ],
         || model.cluster.audit.values().rev().map(audit::row).collect(),
         cells,

@@ -54,21 +54,25 @@ pub fn task_of(key: &str) -> Option<&str> {
     key.split('/').nth(1).filter(|task| !task.is_empty())
 }
 
+fn heading(all: &[Reader<'_>]) -> &'static str {
+    service::files_heading(all.iter().map(|it| it.grant))
+}
+
 fn file_width(all: &[Reader<'_>]) -> usize {
     let widest = all.iter().map(|it| it.grant.target.chars().count()).max().unwrap_or(0);
-    widest.max(service::FILES.len())
+    widest.max(heading(all).len())
 }
 
 pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
     let found = readers(model, secret_id);
     // The file and the task share a column, in which a branch connects them.
-    let file = format!("{:<1$}TASK", service::FILES, file_width(&found) + 4);
+    let file = format!("{:<1$}TASK", heading(&found), file_width(&found) + 4);
     let columns = vec![
         Column::new("SERVICE"),
         Column::new(file),
         Column::new("WORKER").optional(1),
         Column::new("HAS"),
-        Column::new("READ").optional(2),
+        Column::new("READ").optional(2).unknown_to_docker(),
         Column::new("ON ROTATION").optional(3),
     ];
     let all = found.clone();

@@ -117,11 +117,11 @@ impl SecretColumn {
             Self::Version => Column::new("VERSION").optional(4),
             Self::State => Column::new("STATE"),
             Self::Origin => Column::new("COMES FROM").optional(2),
-            Self::Due => Column::new("DUE").optional(3),
+            Self::Due => Column::new("DUE").optional(3).unknown_to_docker(),
             Self::InMemory => Column::new("IN MEMORY").optional(5),
             Self::UsedBy => Column::new("USED BY").optional(1),
             Self::Age => Column::new("AGE").right_aligned().optional(6),
-            Self::Size => Column::new("SIZE").right_aligned().optional(8),
+            Self::Size => Column::new("SIZE").right_aligned().optional(8).unknown_to_docker(),
             Self::Labels => Column::new("LABELS").optional(7),
         }
     }
@@ -308,6 +308,9 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
             let next = running.map_or(0, |it| it.to);
             plain(format!("since {}, until v{next} is {}", day(from), secrets::proved(view)))
         }
+        VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused if who.is_empty() => {
+            plain(format!("since {}{size}", day(from)))
+        }
         VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused => {
             plain(format!("since {}, by {who}{size}", day(from)))
         }
@@ -349,7 +352,9 @@ pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
         rows,
         cells,
     )
-    .or_empty(if model.has_all_records() {
+    .or_empty(if keys::is_docker_swarm(&model.cluster) {
+        "no change with wardroom is on record"
+    } else if model.has_all_records() {
         "no record is left"
     } else {
         "none among the newest records; h shows all"

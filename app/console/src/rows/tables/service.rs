@@ -17,8 +17,11 @@ use crate::widgets::{Column, Text, bar, dim, good, plain, strong, warning};
 
 /// From this number on, the overview folds the services that run as they should.
 const LISTED: usize = 12;
-/// The heading of the files that tasks see. The folder is the same for all of them.
-pub const FILES: &str = "IN /run/secrets";
+
+/// The heading of the files that tasks see.
+pub fn files_heading<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> &'static str {
+    if grants.any(|grant| grant.target.starts_with('/')) { "FILE" } else { "IN /run/secrets" }
+}
 
 pub fn status_text(verdict: &ServiceStatus) -> Text {
     let word = verdict.word();
@@ -93,7 +96,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             Column::new("TASKS"),
             Column::new("STATE"),
             Column::new("RESTARTS, 1 H").optional(2),
-            Column::new("READS, 1 H").optional(5),
+            Column::new("READS, 1 H").optional(5).unknown_to_docker(),
             Column::new("SECRETS").optional(1),
             Column::new("STACK").optional(3),
             Column::new("KIND").optional(4),
@@ -143,7 +146,7 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
     };
     let columns = vec![
         Column::new("SECRET"),
-        Column::new(FILES),
+        Column::new(files_heading(service.iter().flat_map(|it| &it.spec).flat_map(|spec| &spec.grants))),
         Column::new("IN MEMORY"),
         Column::new("ROTATION").optional(1),
         Column::new("MODE").optional(2),
