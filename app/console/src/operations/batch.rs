@@ -8,7 +8,7 @@ use wardroom_view::format;
 use wardroom_view::plan_text::Rotated;
 
 use super::reader::Reader;
-use super::{Call, Operation, OperationError, Response, TrackedChange};
+use super::{Call, Operation, OperationError, Response, TrackedChange, ValueFrom};
 
 /// From this number on, objects are counted instead of named.
 const FEW: usize = 4;
@@ -26,6 +26,12 @@ pub fn operation(lines: &[Vec<String>], view: &ClusterView) -> Result<Operation,
     let mut parts: Vec<Operation> = parts.into_iter().flatten().collect();
     let refused: Vec<OperationError> = refused.into_iter().filter_map(Result::err).collect();
     let count = parts.len();
+    // All calls get the value of the first one, unless the leader generates each.
+    let is_given =
+        |part: &Operation| part.value.as_ref().is_some_and(|value| !matches!(value, ValueFrom::Generated(_)));
+    if count > 1 && parts.iter().any(is_given) {
+        return Err(OperationError::OneValueForSeveral);
+    }
     let Some(first) = parts.first_mut() else { return Err(OperationError::AllRefused(refused)) };
     let value = first.value.take();
     let verb = first.verb;

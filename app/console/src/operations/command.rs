@@ -227,7 +227,7 @@ fn result(command: &Noun) -> Option<String> {
         Noun::Stack(arguments::Stack::Deploy(it)) if !it.plan => {
             format!("deployed stack {}; its state shows when every task runs", it.name)
         }
-        Noun::Stack(arguments::Stack::Rm { names }) => format!("removed stack {}", names.join(", ")),
+        Noun::Stack(arguments::Stack::Rm { names, .. }) => format!("removed stack {}", names.join(", ")),
         Noun::Alert(Alert::Rm { names }) => format!("removed receiver {}", names.join(", ")),
         Noun::Team(Team::Create { name, .. }) => format!("created team {name}; a adds a member"),
         Noun::Team(Team::Update(it)) => format!("changed team {}", it.name),

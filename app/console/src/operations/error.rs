@@ -100,7 +100,14 @@ pub enum OperationError {
     NotInConsole,
     #[error("run this command in a shell: {0}")]
     NeedsShell(&'static str),
-
+    #[error("a line acts on the open cluster only; `:ctx NAME` opens another one")]
+    OtherCluster,
+    #[error("--read-only is for a shell; `:ro` makes this session read-only")]
+    ReadOnlyOption,
+    #[error("all of them would get the same value: choose random values, or rotate one after the other")]
+    OneValueForSeveral,
+    #[error("{0} has got another value since this page was opened: press esc, and open it again")]
+    Outdated(String),
     #[error("this command changes nothing")]
     ChangesNothing,
     #[error("only one object at a time; the command line accepts several")]

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use wardroom_api::PASSPHRASE_MIN;
+use wardroom_api::v1::Secret;
+use wardroom_api::{ClusterView, PASSPHRASE_MIN};
 use wardroom_commands::advice::{complete, quoted};
 use wardroom_commands::backup::check_new_passphrase;
 use wardroom_commands::command::{COMMANDS, Command};
@@ -51,6 +52,8 @@ pub struct Page {
     passphrase: Option<PassphraseFields>,
     /// For a page that edits an object: the command lines of the form as it was opened.
     unchanged: Option<Vec<Vec<String>>>,
+    /// The secrets on whose current version the form's texts and defaults depend, by id.
+    versions: Vec<(String, u32)>,
     objects: usize,
     compose: Compose,
 }
@@ -75,6 +78,7 @@ impl Page {
             suspects_value: false,
             passphrase: None,
             unchanged: None,
+            versions: Vec::new(),
             objects: objects.len(),
             compose: Box::new(move |form, index| compose(form, &objects[index])),
         }
@@ -126,6 +130,30 @@ impl Page {
     /// For a form that shows how an object is now. It cannot be run until a field is changed.
     pub fn editing(self) -> Self {
         Self { unchanged: Some(self.lines()), ..self }
+    }
+
+    /// For a form that was filled in for the current values of these secrets.
+    pub fn for_current_values<'a>(self, secrets: impl Iterator<Item = &'a Secret>) -> Self {
+        Self { versions: secrets.map(|secret| (secret.id.clone(), secret.current)).collect(), ..self }
+    }
+
+    /// The secret that has got another value since the form was made.
+    pub fn outdated_by<'a>(&self, view: &'a ClusterView) -> Option<&'a Secret> {
+        self.versions.iter().find_map(|(id, number)| view.secrets.get(id).filter(|secret| secret.current != *number))
+    }
+
+    /// Text that the field with the focus does not take is meant to be the value, unless there is one already. A single
+    /// character is a key that has followed a paste closely.
+    pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
+        let may_be_value = text.len() > 1 && self.typed_value().is_some_and(SecretInput::is_empty);
+        match self.form.paste(text) {
+            Err(FormError::NoFocus | FormError::TakesNoPaste | FormError::SeveralLines | FormError::NotANumber)
+                if may_be_value && self.value.is_some_and(|value| self.form.focus_hidden(value)) =>
+            {
+                self.form.paste(text)
+            }
+            pasted => pasted,
+        }
     }
 
     /// Refuses a form that is not complete, or changes nothing.

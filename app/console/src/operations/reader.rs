@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use clap::FromArgMatches;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
 use wardroom_commands::arguments::{self, Arguments, Noun};
@@ -55,10 +54,19 @@ impl<'a> Reader<'a> {
         operation
     }
 
-    fn parse(&mut self, words: &[String]) -> Result<Option<Noun>, clap::Error> {
+    fn parse(&mut self, words: &[String]) -> Result<Option<Noun>, OperationError> {
         let line = std::iter::once("wardroom").chain(words.iter().map(String::as_str));
         let matches = self.parser.try_get_matches_from_mut(line)?;
-        Ok(Arguments::from_arg_matches(&matches)?.command)
+        let Arguments { selection, read_only, command, .. } = arguments::from_matches(&matches)?;
+        let selects = selection.host.is_some() || selection.context.is_some() || selection.bundle.is_some();
+        // A new context stores these options.
+        if selects && !matches!(command, Some(Noun::Context(arguments::Context::Create { .. }))) {
+            return Err(OperationError::OtherCluster);
+        }
+        if read_only {
+            return Err(OperationError::ReadOnlyOption);
+        }
+        Ok(command)
     }
 
     /// The previous command for another secret, if the lines differ in nothing else. The parser would need a second for
@@ -69,7 +77,7 @@ impl<'a> Reader<'a> {
         let name = match &mut command {
             Noun::Secret(arguments::Secret::Rotate(it)) => &mut it.name,
             Noun::Secret(arguments::Secret::Revoke(it)) => &mut it.name,
-            Noun::Secret(arguments::Secret::Rm(it)) => it.references.first_mut()?,
+            Noun::Secret(arguments::Secret::Rm(it)) => it.of.references.first_mut()?,
             _ => return None,
         };
         let at = before.iter().position(|word| *word == *name)?;

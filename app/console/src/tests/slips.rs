@@ -1,6 +1,6 @@
 //! Tests that a paste, a default or a slip of the finger destroys nothing.
 
-use wardroom_api::v1::{Confidential, ReadConfigResponse, Value};
+use wardroom_api::v1::{Confidential, ReadConfigResponse, Value, Version};
 
 use super::hidden::SCREENS;
 use super::play::{Play, assert_no_canary, play};
@@ -307,4 +307,54 @@ fn a_refused_text_is_named_by_its_field() {
     let mut play = play("33nzoe<tab><tab><tab><tab>soon");
     play.shows("Ends after: ");
     play.hides("invalid value");
+}
+
+#[test]
+fn a_line_acts_on_no_other_cluster() {
+    for option in ["--context staging", "--host unix:///other.sock", "--read-only"] {
+        for command in ["secret rm smtp_key", "team rm shop"] {
+            let mut play = play(&format!(":{command} {option}<enter>"));
+            play.shows(if option == "--read-only" { "`:ro`" } else { "open cluster only" });
+            play.keys("y");
+            assert_eq!(play.changes(), 0, "{command} {option}");
+        }
+    }
+}
+
+#[test]
+fn a_line_with_an_option_that_only_the_command_reads_runs_that_command() {
+    for options in ["--env-file app.env --no-resolve-image", "--with-registry-auth --no-resolve-image", "-d"] {
+        let play = play(&format!(":service create --name a {options} redis:7<enter>"));
+        let operation = play.model.operation.as_ref().unwrap().operation.as_ref().unwrap();
+        assert!(matches!(operation.call, Call::Command(_)), "{options}: {:?}", operation.call);
+    }
+}
+
+#[test]
+fn several_secrets_never_get_one_pasted_value() {
+    let mut play = with_given("db_password");
+    play.keys("4*r").paste("hunter2").keys("<tab>y");
+    play.shows("would get the same value");
+    assert_eq!(play.changes(), 0);
+}
+
+#[test]
+fn a_paste_outside_a_text_field_is_the_value() {
+    let mut play = play("4nnew_key<enter>");
+    play.paste(PEM).shows("(private key, 4 lines, hidden)");
+    play.keys("<enter>").paste(PEM).shows("(private key, 4 lines, hidden)");
+}
+
+#[test]
+fn a_rotation_does_not_run_with_the_defaults_of_an_earlier_version() {
+    let mut play = play(":db_password<enter>r");
+    play.plan();
+    let mut view = play.model.cluster.clone();
+    let secret = view.secrets.get_mut("s-db_password").unwrap();
+    let number = secret.versions.iter().map(|version| version.number).max().unwrap() + 1;
+    secret.versions.push(Version { number, generated: false, ..secret.current_version().unwrap().clone() });
+    secret.current = number;
+    play.show(view);
+    play.keys("yy").shows("has got another value");
+    assert_eq!(play.changes(), 0);
 }

@@ -50,7 +50,7 @@ pub fn operation(edited: &EditedConfig, view: &ClusterView) -> Result<Operation,
         ..RotateSecretRequest::default()
     });
     let tracked = TrackedChange::Rotation(config.id.clone());
-    let rotated = Some(Rotated { secrets: vec![config.id.clone()], erases_old: false });
+    let rotated = Some(Rotated { secrets: vec![config.id.clone()], erases_old: false, value_of: None });
     let details = difference(&edited.before, &edited.text);
     Ok(Operation { rotated, details, ..Operation::new(format!("Change config {name}"), "change it", call, tracked) })
 }

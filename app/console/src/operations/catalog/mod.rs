@@ -318,7 +318,7 @@ pub(super) fn interpret(command: Option<&Noun>, reader: &Reader<'_>) -> Result<O
             }
             arguments::Secret::Prune(it) => Ok(revoke::prune(it)),
             arguments::Secret::WriteOff(it) => open_copies::write_off(it),
-            arguments::Secret::Rm(it) => Ok(remove::secret(reader.secret(one(&it.references)?)?, view)),
+            arguments::Secret::Rm(it) => Ok(remove::secret(reader.secret(one(&it.of.references)?)?, view)),
             _ => Err(OperationError::NotInConsole),
         },
         Some(Noun::Config(arguments::Config::Rollback(it))) => {
@@ -341,7 +341,7 @@ pub(super) fn interpret(command: Option<&Noun>, reader: &Reader<'_>) -> Result<O
             arguments::Swarm::StepDown { to } => nodes::step_down(to.as_deref(), view),
             arguments::Swarm::Ca(it) if it.rotate => Ok(cluster::root(it)),
             arguments::Swarm::JoinToken(it) if it.rotate => cluster::token(it, view),
-            arguments::Swarm::UnlockKey(it) if it.rotate => Ok(cluster::unlock_key()),
+            arguments::Swarm::UnlockKey(it) if it.rotate && it.shares.is_none() => Ok(cluster::unlock_key()),
             arguments::Swarm::Update(it) => cluster::settings(it),
             arguments::Swarm::Dek(it) if it.rotate => Ok(cluster::disk_keys()),
             _ => Err(OperationError::NotInConsole),

@@ -13,7 +13,7 @@ use wardroom_view::access::history::{former_operators, history};
 use wardroom_view::copies::{self, Copies};
 use wardroom_view::exposure::known_values::PastAccess;
 use wardroom_view::format::{count, is_active, service_name};
-use wardroom_view::members::{self, operator_role};
+use wardroom_view::members::operator_role;
 
 use crate::operations::form::{Form, switch};
 use crate::operations::lookup::{self, node_reference, one};
@@ -62,9 +62,8 @@ pub fn service(reference: &str, view: &ClusterView) -> Result<Operation, Operati
 }
 
 pub fn node_page(nodes: &Targets<'_, Node>) -> Page {
-    let are_up = !nodes.iter().any(members::is_down);
     let mut form = Form::default();
-    let force = form.add(switch("Force", are_up, "even if it is up; a manager is demoted first"));
+    let force = form.add(switch("Force", false, "even if it is up; better drain it first"));
     Page::for_each(form, nodes.map(node_reference).to_vec(), move |form, name| {
         let force = if force.is_on(form) { "--force" } else { "" };
         words(["node", "rm", force, name])

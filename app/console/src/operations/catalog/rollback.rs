@@ -51,7 +51,7 @@ pub fn operation(line: &SecretRollback, secret: &Secret) -> Result<Operation, Op
         ..RotateSecretRequest::default()
     });
     let title = format!("Roll {} back to the value of v{number}", shown(&secret.name));
-    let rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: false });
+    let rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: false, value_of: Some(number) });
     let operation = Operation::new(title, "roll back", call, TrackedChange::Rotation(secret.id.clone()));
     let previous = secret.versions.iter().rev().find(|version| version.number < secret.current);
     let skips_one = previous.is_some_and(|previous| previous.number > number && !previous.has_value());

@@ -171,8 +171,12 @@ pub fn create(line: &SecretCreate, view: &ClusterView) -> Result<Operation, Oper
     });
     let tracked = TrackedChange::Done(format!("secret {name} is encrypted and stored"));
     let operation = Operation::new(format!("New secret {name}"), "create it", Call::CreateSecret(request), tracked);
-    let value = match &line.next.from {
-        Some(from) => ValueFrom::AtSource(from.clone()),
+    let value = match secret::source_path(line) {
+        // The command says why it refuses that.
+        Some(_) if line.source.file.is_some() || line.source.generate.is_some() => {
+            return Err(OperationError::NotInConsole);
+        }
+        Some(from) => ValueFrom::AtSource(from),
         None => ValueFrom::of(&line.source)?,
     };
     Ok(operation.planned(plan(view, steps, invalid.or(taken))).value(value))
@@ -226,7 +230,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
         }
         line
     });
-    page.with_value(typed)
+    page.with_value(typed).for_current_values(secrets.iter())
 }
 
 /// Names the versions, if they are the same for all secrets.
@@ -241,7 +245,7 @@ fn erase_old_text(view: &ClusterView, secrets: &Targets<'_, Secret>) -> String {
 pub fn rotate(line: &SecretRotate, secret: &Secret, next_version: u32) -> Result<Operation, OperationError> {
     let title = format!("Rotate {} to v{next_version}", secret.name);
     let call = Call::RotateSecret(secret::rotate_request(line));
-    let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: line.erase_old };
+    let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: line.erase_old, value_of: None };
     let operation = Operation {
         rotated: Some(rotated),
         ..Operation::new(title, "rotate now", call, TrackedChange::Rotation(secret.id.clone()))

@@ -2,9 +2,9 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    CreateServiceRequest, NodeState, PlanAction, RollbackServiceRequest, Service, UpdateServiceRequest,
+    CreateServiceRequest, Executor, NodeState, PlanAction, RollbackServiceRequest, Service, UpdateServiceRequest,
 };
-use wardroom_commands::arguments::{ServiceCreate, ServiceUpdate};
+use wardroom_commands::arguments::{ImageOptions, ServiceCreate, ServiceUpdate, SpecChanges};
 use wardroom_commands::requests::service::{create_spec, scale, update_spec};
 use wardroom_view::format::{count, service_name};
 
@@ -61,6 +61,9 @@ pub fn create(line: &ServiceCreate, view: &ClusterView) -> Result<Operation, Ope
         return Err(OperationError::NoName);
     }
     let spec = create_spec::spec(line)?;
+    if !line.env_files.is_empty() || needs_registry(&line.image, spec.executor() == Executor::Container) {
+        return Err(OperationError::NotInConsole);
+    }
     let name = spec.name.clone();
     let tasks = if spec.global { "one task on every node".to_owned() } else { count(spec.replicas, "task") };
     let mut steps = vec![step(PlanAction::Create, name.clone(), tasks)];
@@ -74,6 +77,11 @@ pub fn create(line: &ServiceCreate, view: &ClusterView) -> Result<Operation, Ope
     let call = Call::CreateService(CreateServiceRequest { spec: Some(spec), ..CreateServiceRequest::default() });
     let operation = Operation::new(format!("New service {name}"), "create it", call, TrackedChange::Service(name));
     Ok(operation.planned(plan(view, steps, taken.into_iter().chain(nobody))))
+}
+
+/// Only the command itself reads files and asks registries.
+fn needs_registry(options: &ImageOptions, names_image: bool) -> bool {
+    options.with_registry_auth || (names_image && !options.no_resolve_image)
 }
 
 /// `typed` is the number of tasks that the user has already typed.
@@ -106,6 +114,11 @@ pub fn scale(size: &str, view: &ClusterView) -> Result<Operation, OperationError
 }
 
 pub fn change(line: &ServiceUpdate, view: &ClusterView) -> Result<Operation, OperationError> {
+    let image = &line.changes.image;
+    let is_mixed_rollback = line.rollback && (line.force || line.changes != SpecChanges::default());
+    if is_mixed_rollback || needs_registry(image, image.image.is_some()) {
+        return Err(OperationError::NotInConsole);
+    }
     if line.rollback {
         return roll_back(&line.reference, view);
     }

@@ -165,6 +165,16 @@ impl Form {
         }
     }
 
+    /// Moves the focus to a hidden field, and chooses the option that shows it. Returns whether it has the focus.
+    pub fn focus_hidden(&mut self, field: FieldRef<Hidden>) -> bool {
+        if let Visibility::With(OptionsRef { field: choice, .. }) = self.fields[field.index].visibility {
+            self.choose_hidden_input(choice);
+        }
+        let place = self.visible().iter().position(|at| *at == field.index);
+        self.focus = place.unwrap_or(self.focus);
+        place.is_some()
+    }
+
     /// Wipes every typed or loaded value.
     pub fn wipe(&mut self) {
         for field in &mut self.fields {

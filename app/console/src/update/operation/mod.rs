@@ -67,6 +67,9 @@ fn read(model: &Model, page: &Page) -> Result<Operation, OperationError> {
         Some(ConsoleChange::FindLeak) => catalog::leak::find(view),
         None => {
             page.check()?;
+            if let Some(secret) = page.outdated_by(view) {
+                return Err(OperationError::Outdated(secret.name.clone()));
+            }
             operations::read_lines(&page.lines(), view).map_err(|error| error.in_form(&page.form))
         }
     }
@@ -89,7 +92,7 @@ fn request_plan(model: &mut Model, mut page: Box<OperationPage>) {
     page.top = 0;
     page.planned = page.page.lines();
     page.file.clear();
-    page.value_warnings = typed_value_warnings(&page);
+    page.value_warnings = typed_value_warnings(&page, model.now_ms);
     page.planned_ms = model.now_ms;
     if let Ok(operation) = &mut page.operation {
         if let Some(plan) = operation.plan.take() {
@@ -114,7 +117,7 @@ fn refresh(model: &mut Model) {
     if page.page.lines() != page.planned || is_refused || (page.plan_waits && !page.page.form.takes_text()) {
         plan(model);
     } else if page.file.is_empty() {
-        let warnings = typed_value_warnings(page);
+        let warnings = typed_value_warnings(page, model.now_ms);
         warn_about_value(model, warnings);
     }
     paths::look(model);
@@ -190,7 +193,7 @@ pub fn paste(model: &mut Model, text: &str) {
     let refusal = if page.name_to_confirm().is_some() {
         Some("type the name: a paste does not confirm".to_owned())
     } else {
-        page.page.form.paste(text).err().map(|error| error.to_string())
+        page.page.paste(text).err().map(|error| error.to_string())
     };
     page.note = refusal.map(|text| (Level::Warn, text));
     refresh(model);
@@ -387,7 +390,7 @@ fn accepted(model: &mut Model, tracked: TrackedChange, response: Response) {
     // Offer to show a new unlock key next.
     let shows_key = tracked == TrackedChange::UnlockKey;
     let (plan, accepted) = response.split();
-    if let Some(warning) = plan.as_ref().and_then(wardroom_view::plan_text::returned_value) {
+    for warning in plan.iter().flat_map(wardroom_view::plan_text::value_warnings) {
         model.show_message(Level::Warn, warning);
     }
     if let TrackedChange::Together(all) = &tracked {

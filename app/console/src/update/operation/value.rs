@@ -12,7 +12,7 @@ use crate::model::{Dirty, Model, OperationPage};
 use crate::operations::catalog::secrets::TRIM_LABEL;
 use crate::operations::{Operation, TrackedChange, ValueFrom};
 
-pub fn typed_value_warnings(page: &OperationPage) -> Vec<String> {
+pub fn typed_value_warnings(page: &OperationPage, now_ms: i64) -> Vec<String> {
     // A command decides by itself what it keeps of its input.
     let is_command = matches!(&page.operation, Ok(Operation { tracked: TrackedChange::Command(_), .. }));
     let typed = page.page.typed_value().filter(|_| !is_command);
@@ -23,7 +23,8 @@ pub fn typed_value_warnings(page: &OperationPage) -> Vec<String> {
         Addition::Newline => is_one_line.then(|| format!("{addition}, which is kept; backspace removes it")),
         _ => Some(format!("{addition}, which is kept")),
     };
-    secret_value::additions(&value).into_iter().filter_map(warning).collect()
+    let additions = secret_value::additions(&value).into_iter().filter_map(warning);
+    additions.chain(secret_value::certificate_warnings(&value, now_ms)).collect()
 }
 
 /// Shows the plan with these warnings. Returns whether they are new.
@@ -69,6 +70,7 @@ pub fn file_read(model: &mut Model, ticket: Ticket, read: Result<Confidential, R
     page.reads_file = false;
     let taken = keep_value(page, read);
     let is_trimmed = matches!(&page.operation, Ok(Operation { value: Some(ValueFrom::File { trim: true, .. }), .. }));
+    let of_certificate = secret_value::certificate_warnings(&Zeroizing::new(page.file.copy(false)), model.now_ms);
     model.wants_frame(Dirty::Now);
     let additions = match taken {
         Ok(additions) => additions,
@@ -76,8 +78,9 @@ pub fn file_read(model: &mut Model, ticket: Ticket, read: Result<Confidential, R
     };
     // The page has asked about the last line end already.
     let unexpected = additions.into_iter().filter(|addition| !is_trimmed && *addition != Addition::Newline);
-    let warnings: Vec<String> =
+    let mut warnings: Vec<String> =
         unexpected.map(|addition| format!("{addition}; \"{TRIM_LABEL}\" also converts it to plain UTF-8")).collect();
+    warnings.extend(of_certificate);
     if !warnings.is_empty() && warn_about_value(model, warnings) {
         return refuse(model, "read the warning about the file, then press the key again");
     }
