@@ -91,6 +91,13 @@ fn harden() {
 
 /// Prints help, the version or a usage error, and returns the exit code.
 fn explain(error: &clap::Error) -> ExitCode {
+    if error.kind() == clap::error::ErrorKind::DisplayVersion {
+        let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+        if let Err(report) = arguments::check_version_alone(&words) {
+            let _ = writeln!(io::stderr(), "{report}");
+            return ExitCode::from(report.exit as u8);
+        }
+    }
     // Ignores a closed pipe.
     let _ = error.print();
     ExitCode::from(if error.use_stderr() { Exit::Usage as u8 } else { Exit::Ok as u8 })

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use harness::process::{CommandOutput, Demo};
+use harness::terminal::Terminal;
 
 use crate::binary;
 
@@ -45,6 +46,19 @@ fn refused_commands_report_the_reason_and_change_nothing() {
         .refused(2, &["name must be valid as a DNS name component"]);
     demo.line("service create --name w --secret source=known,colour=red -- true")
         .refused(2, &["invalid field in secret request: colour"]);
+    for (line, words) in [
+        ("secret update --keep-for 1M known", "30d for a month"),
+        ("secret revoke known --version 1 -y", "--version"),
+        ("service create --name w --dns dns.example --no-resolve-image app", "is not an IP address"),
+        (
+            "service create --name w --mount type=bind,src=/etc,dst=/app --secret source=known,target=/app/db \
+             --no-resolve-image app",
+            "/app/db",
+        ),
+    ] {
+        demo.line(line).refused(2, &[words]);
+    }
+    assert!(demo.line("secret revoke --version").ok().contains(env!("CARGO_PKG_VERSION")));
     assert_eq!(everything(&demo), before, "nothing changed");
 }
 
@@ -191,5 +205,18 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
         } else {
             std::fs::copy(&path, target).unwrap();
         }
+    }
+}
+
+#[test]
+fn a_generated_value_is_removed_from_a_terminal_only_after_a_question() {
+    let demo = Demo::reused(&binary());
+    demo.line("secret create --generate 32 only_here").ok();
+    for (typed, is_kept) in [("y\r", true), ("only_here\r", false)] {
+        let mut terminal =
+            Terminal::open(&binary(), &["--host", &demo.host(), "secret", "rm", "only_here"], &[], 24, 80);
+        terminal.shows("Type only_here to remove it");
+        terminal.keys(typed);
+        assert_eq!((terminal.ended() != 0, everything(&demo).contains("only_here")), (is_kept, is_kept));
     }
 }

@@ -52,6 +52,8 @@ fn a_value_is_found_in_a_git_history_and_in_a_log() {
     let said = demo.feed(&["scan", "--format", "json", "-"], log.as_bytes());
     let found = serde_json::from_str::<serde_json::Value>(&said.out).unwrap();
     assert_eq!((said.code, &found["leaks"][0]["place"]), (1, &"standard input (base64)".into()));
+    demo.feed(&["secret", "create", "dollar", "-"], b"Wq81$xZm4Lk9pT7vRb4M").ok();
+    assert_eq!(demo.feed(&["scan", "-"], b"PW: Wq81$$xZm4Lk9pT7vRb4M").code, 1, "as a compose file has it");
     // Old values are searched for, too, because they may still be in use.
     demo.run(&["secret", "rotate", "db", "--generate", "32", "--yes"]).ok();
     assert_eq!(demo.feed(&["scan", "-"], log.as_bytes()).code, 1);

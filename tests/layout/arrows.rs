@@ -94,11 +94,11 @@ fn libraries_are_used_only_by_the_allowed_crates() {
         ("hmac", &["wardroom-keys", "wardroom-sources"]),
         ("vsss-rs", &["wardroom-keys"]),
         ("rcgen", &["wardroom-ca", "wardroom-sources"]),
-        ("x509-parser", &["wardroom-ca"]),
+        ("x509-parser", &["wardroom-ca", "wardroom-sources"]),
         // The cluster's own certificates and the trust in outside servers are handled separately.
         ("rustls", &["wardroom-ca", "wardroom-sources", "wardroom-docker", "wardroom-engine"]),
         ("gotmpl", &["wardroom-agent", "wardroom-cli"]),
-        ("uzers", &["wardroom-agent", "wardroom-cli"]),
+        ("uzers", &["wardroom-agent", "wardroom-cli", "wardroom-manager"]),
     ];
     let direct = direct();
     for (library, homes) in fences {

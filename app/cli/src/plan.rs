@@ -143,7 +143,8 @@ pub fn ask(
 /// Asks the user to type the object's name. Any other input cancels.
 pub fn confirm(name: &str, verb: &str) -> Result<(), Report> {
     let mut notes = io::stderr();
-    write!(notes, "Type {} to {verb} it: ", sanitize(name))?;
+    let action = verb.strip_suffix(" back").map_or_else(|| format!("{verb} it"), |verb| format!("{verb} it back"));
+    write!(notes, "Type {} to {action}: ", sanitize(name))?;
     notes.flush()?;
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);

@@ -93,7 +93,7 @@ fn show(
         }
         if !too_plain.is_empty() {
             let names = too_plain.join(", ");
-            session.output.note(&format!("note: too short or too simple to search for: {names}"));
+            session.output.note(&format!("note: public, too short or too simple to search for: {names}"));
         }
     }
     verdict(rows, seen).map(|clean| session.output.note(&clean))

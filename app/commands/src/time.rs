@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use wardroom_spec::duration::DurationError;
 
 /// When something ends, as a user has written it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,16 +16,31 @@ pub enum End {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("write a date such as 2027-03-01, a time such as 2027-03-01T09:00:00Z, a duration such as 90d, or never")]
-pub struct EndError;
+pub enum EndError {
+    #[error("write a date such as 2027-03-01, a time such as 2027-03-01T09:00:00Z, a duration such as 90d, or never")]
+    Unknown,
+    #[error(transparent)]
+    Duration(DurationError),
+}
 
 impl End {
-    /// A date or time without a zone is in UTC.
+    /// A date or time without a zone is in UTC. Also reads the form that `openssl x509` prints.
     pub fn parse(text: &str) -> Result<Self, EndError> {
-        let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
-        let at = text.parse().ok().or_else(in_utc).filter(|at| *at > Timestamp::UNIX_EPOCH).map(Self::At);
-        let after = || wardroom_spec::duration::parse_positive(text).ok().map(Self::After);
-        at.or_else(after).or((text == "never").then_some(Self::Never)).ok_or(EndError)
+        let bare = text.trim_start_matches("notAfter=").trim_end_matches(" UTC").trim_end_matches(" GMT");
+        let civil = bare.parse::<DateTime>().or_else(|_| DateTime::strptime("%b %e %H:%M:%S %Y", bare)).ok();
+        // Certificates and databases write that year for no end.
+        if text == "never" || civil.is_some_and(|civil| civil.year() == 9999) {
+            return Ok(Self::Never);
+        }
+        let at = text.parse().ok().or_else(|| TimeZone::UTC.to_timestamp(civil?).ok());
+        if let Some(at) = at.filter(|at| *at > Timestamp::UNIX_EPOCH) {
+            return Ok(Self::At(at));
+        }
+        match wardroom_spec::duration::parse_positive(text) {
+            Ok(span) => Ok(Self::After(span)),
+            Err(error @ DurationError::Months(_)) => Err(EndError::Duration(error)),
+            Err(_) => Err(EndError::Unknown),
+        }
     }
 
     /// In Unix milliseconds; 0 for never.
@@ -133,5 +149,14 @@ mod tests {
         assert_eq!(rfc3339(1_767_323_045_595), "2026-01-02T03:04:05.595Z");
         assert_eq!(rfc3339(0), "");
         assert_eq!(rfc3339(i64::MAX), "");
+    }
+
+    #[test]
+    fn an_end_is_read_as_other_tools_print_it() {
+        for text in ["2027-03-01 12:00:00 UTC", "Mar  1 12:00:00 2027 GMT", "notAfter=Mar  1 12:00:00 2027 GMT"] {
+            assert_eq!(End::parse(text), End::parse("2027-03-01T12:00:00Z"), "{text}");
+        }
+        assert_eq!(End::parse("9999-12-31"), Ok(End::Never));
+        assert!(matches!(End::parse("6M"), Err(EndError::Duration(_))));
     }
 }

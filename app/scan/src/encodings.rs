@@ -29,9 +29,23 @@ pub fn each(text: &[u8], look: &mut dyn FnMut(&'static str, &[u8])) {
     if text.contains(&b'\\') {
         look("escaped", &unescaped(text, b'\\'));
     }
+    if text.windows(2).any(|pair| pair == b"$$") {
+        look("Compose-escaped", &without_double_dollars(text));
+    }
     if let Some(plain) = without_entities(text) {
         look("XML-escaped", &plain);
     }
+}
+
+/// Compose files and makefiles write `$` twice.
+fn without_double_dollars(text: &[u8]) -> Vec<u8> {
+    let mut is_second = false;
+    let is_kept = |byte: &u8| {
+        let was_second = std::mem::take(&mut is_second);
+        is_second = *byte == b'$' && !was_second;
+        *byte != b'$' || !was_second
+    };
+    text.iter().copied().filter(is_kept).collect()
 }
 
 /// Decodes `&amp;`, `&#38;` and `&#x26;` in XML and HTML. Returns `None` if the text has none.

@@ -1,5 +1,5 @@
-//! Parses durations such as `1h30m` and `90d`, and prints them in Docker's format. In addition to Docker's units, days
-//! are accepted.
+//! Parses durations such as `1h30m` and `90d`, and prints them in Docker's format. In addition to Docker's units, days,
+//! weeks and years of 365 days are accepted.
 
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ const UNITS: &[Unit] = &[
     Unit { spellings: &["h", "hr", "hrs", "hour", "hours"], nanoseconds: 3_600 * SECOND },
     Unit { spellings: &["d", "day", "days"], nanoseconds: 86_400 * SECOND },
     Unit { spellings: &["w", "week", "weeks"], nanoseconds: 7 * 86_400 * SECOND },
+    Unit { spellings: &["y", "year", "years"], nanoseconds: 365 * 86_400 * SECOND },
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,6 +32,8 @@ pub enum DurationError {
     Invalid(String),
     #[error("the duration must be longer than 0: {EXPECTED}")]
     Zero,
+    #[error("{0:?} is ambiguous: write 1m for a minute, and 30d for a month")]
+    Months(String),
 }
 
 /// Parses a duration of whole milliseconds, at most 100 years. `0` needs no unit.
@@ -47,6 +50,9 @@ pub fn parse(text: &str) -> Result<Duration, DurationError> {
         let after = after.trim_start();
         let end = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
         let (unit, after) = after.split_at(end);
+        if unit == "M" || ["mo", "mon", "month", "months"].contains(&unit.to_lowercase().as_str()) {
+            return Err(DurationError::Months(text.to_owned()));
+        }
         let unit = unit.to_lowercase();
         let unit = UNITS.iter().find(|known| known.spellings.contains(&unit.as_str())).ok_or_else(invalid)?;
         nanoseconds =
@@ -147,5 +153,13 @@ mod tests {
         ] {
             assert_eq!(text(milliseconds), expected);
         }
+    }
+
+    #[test]
+    fn a_month_is_never_taken_for_a_minute() {
+        for text in ["1M", "6 M", "1d2M", "6mo", "3 Months"] {
+            assert_eq!(parse(text), Err(DurationError::Months(text.to_owned())));
+        }
+        assert_eq!([parse("1MIN"), parse("1y")], [parse("60s"), parse("365d")]);
     }
 }

@@ -1,5 +1,6 @@
 //! Decides which audit records a filter takes. Managers, the adapter of a Docker Swarm and clients all use this.
 
+use crate::CONFIG;
 use crate::v1::{AuditFilter, AuditRecord};
 
 impl AuditRecord {
@@ -8,10 +9,20 @@ impl AuditRecord {
         self.outcome == "denied"
     }
 
+    /// Whether the actor has this whole name. `root (ada)` has two, and so has `ada@ember` on a Docker Swarm.
+    /// `hostname` finds the name of a node, because its records contain only its id.
+    pub fn is_by<'a>(&self, who: &str, hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
+        let name = self.actor.split_once(':').map_or(self.actor.as_str(), |(_, name)| name);
+        let name = hostname(name).unwrap_or(name);
+        let mut names = [self.actor.as_str(), name].into_iter().chain(name.split([' ', '(', ')', '@']));
+        names.any(|name| name.eq_ignore_ascii_case(who))
+    }
+
     /// Whether the record is about the object with this name. `db v2 -> worker-1 web.3` is about the secret, the node,
     /// the task and its service.
     pub fn is_about(&self, name: &str) -> bool {
-        let is_name = |word: &str| word.eq_ignore_ascii_case(name);
+        let is_name =
+            |word: &str| [word, word.trim_start_matches(CONFIG)].iter().any(|it| it.eq_ignore_ascii_case(name));
         let is_in_delivery = |place: &str| {
             let (node, task) = place.rsplit_once(' ').unwrap_or((place, ""));
             is_name(node) || is_name(task) || task.rsplit_once('.').is_some_and(|(service, _)| is_name(service))
@@ -29,17 +40,11 @@ impl AuditFilter {
 
     /// `hostname` finds the name of a node, because its records contain only its id.
     pub fn takes<'a>(&self, record: &AuditRecord, hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
-        let has_who = |name: &str| name.to_lowercase().contains(&self.who.to_lowercase());
-        let is_by = || {
-            let name = record.actor.split_once(':').map_or(record.actor.as_str(), |(_, name)| name);
-            let is_whole = record.actor.eq_ignore_ascii_case(&self.who);
-            is_whole || has_who(hostname(name).unwrap_or(name))
-        };
         record.at_ms >= self.since_ms
             && (self.before_ms == 0 || record.at_ms < self.before_ms)
             && (!self.refused || record.is_refusal())
             && (self.object.is_empty() || record.is_about(&self.object))
-            && (self.who.is_empty() || is_by())
+            && (self.who.is_empty() || record.is_by(&self.who, hostname))
     }
 }
 

@@ -86,7 +86,8 @@ fn pins_owner_by_name(name: &str, pattern: &str) -> Option<bool> {
     if OWNERS.contains(&name) {
         Some(is_whole)
     } else if PATHS.contains(&name) {
-        Some(is_whole || fixed.contains('/'))
+        // GitHub writes the owner of a newer repository as `NAME@ID`.
+        Some(is_whole || fixed.contains(['/', '@']))
     } else {
         NOT_OWNERS
             .iter()
@@ -115,6 +116,7 @@ mod tests {
             ("project_path=org/team/*", true, true),
             ("namespace_path=org", true, true),
             ("sub=repo:org/app:*", true, true),
+            ("sub=repo:org@*/app@*:*", true, true),
             ("sub=repo:org/*:ref:refs/heads/main", true, true),
             ("sub=project_path:org/app:ref_type:branch:ref:main", true, true),
             ("sub=repository_owner:org:*", true, true),

@@ -17,19 +17,19 @@ use crate::session::Session;
 
 /// The records that the user asks for.
 struct Selection {
-    filter: v1::AuditFilter,
+    filter: requests::audit::Terms,
     /// For the hostnames of actors.
     nodes: Vec<v1::Node>,
 }
 
 impl Selection {
     async fn of(terms: &[String], session: &Session) -> Result<Self, Report> {
-        let mut filter = v1::AuditFilter::default();
+        let mut filter = requests::audit::Terms::default();
         for term in terms {
-            let added = requests::audit::add_term(&mut filter, term, time::now_ms());
+            let added = filter.add(term, time::now_ms());
             added.map_err(|error| Report::usage(sanitize(&error.to_string())))?;
         }
-        let nodes = if filter.who.is_empty() { Vec::new() } else { session.nodes().await? };
+        let nodes = if filter.is_empty() { Vec::new() } else { session.nodes().await? };
         Ok(Self { filter, nodes })
     }
 
@@ -73,7 +73,7 @@ pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Repo
 
 /// Lists the records that the manager has selected. They have gaps, so their chain cannot be verified.
 async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(), Report> {
-    let (cluster, mut records) = session.audit_records(selection.filter.clone()).await?;
+    let (cluster, mut records) = session.audit_records(selection.filter.request()).await?;
     // A manager of an earlier version ignores the filter.
     records.retain(|record| selection.takes(record));
     if session.output.format == Format::Jsonl {

@@ -11,11 +11,11 @@ pub mod rotate;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterObject, SOURCE, Word};
-use wardroom_commands::arguments::{Inspect, List, SecretCreate, SecretUpdate};
-use wardroom_commands::output::{PrintedPages, Table, natural_order};
+use wardroom_commands::arguments::{Inspect, List, SecretCreate, SecretRm, SecretUpdate};
+use wardroom_commands::output::{Output, PrintedPages, Table, natural_order};
 use wardroom_commands::requests::secret::{create_request, source_path, update_request};
 use wardroom_commands::{inspect, object, time};
-use wardroom_report::{Exit, Report};
+use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::config_name::CONFIG;
 use wardroom_spec::duration;
 use wardroom_view::copies::{self, Copies};
@@ -23,11 +23,11 @@ use wardroom_view::secrets::ends_at_ms;
 use wardroom_view::states::States;
 
 use self::open_copies::RemovedSecret;
-use crate::batch;
 use crate::filter::Filters;
 use crate::input::secret_value;
 use crate::session::id_prefix::SelectedObject;
 use crate::session::{Pages, Session};
+use crate::{batch, plan};
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
     let describe = async |session: &Session, reference: &str| Ok(inspect::secret(&session.look_up(reference).await?));
@@ -37,6 +37,9 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
 pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
     let request = create_request(create)?;
     check_can_expire(create.expires, session).await?;
+    if create.next.from.is_some() && session.target.is_swarm() {
+        return Err(Session::not_on_docker_swarm("sources"));
+    }
     let value = match source_path(create) {
         None => secret_value::read(&create.source)?,
         Some(_) if create.source.file.is_some() || create.source.generate.is_some() => {
@@ -44,6 +47,8 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
         }
         Some(from) => v1::Value::at_source(&from),
     };
+    secret_value::note_certificate(&value, session.target.is_swarm(), &mut session.output);
+    note_past(create.expires, &mut session.output);
     let message = v1::CreateSecretRequest { value: Some(value), ..request };
     let response = session.call(message).await?;
     let document = json!({
@@ -62,6 +67,12 @@ async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(
         session.monitoring("dates for values").await?;
     }
     Ok(())
+}
+
+fn note_past(end: Option<time::End>, output: &mut Output) {
+    if let Some(at_ms) = end.map(time::End::at_ms).filter(|at_ms| (1..time::now_ms()).contains(at_ms)) {
+        output.note(&format!("note: {} UTC is in the past", wardroom_view::time::date(at_ms)));
+    }
 }
 
 /// The filter keys of Docker, and the state that `wardroom status` and the console show.
@@ -84,6 +95,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let name_parts = filters.values("name").map(str::to_owned).collect();
     let mut pages = Pages::new(v1::ListRequest { kind: Kind::Secret.into(), name_parts, ..Default::default() });
     let mut printed = PrintedPages::default();
+    let is_swarm = session.target.is_swarm();
     while let Some(page) = pages.next(session).await? {
         let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::of).collect();
         secrets.retain(is_selected);
@@ -92,7 +104,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         if printed.is_whole() {
             secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
         }
-        let table = || list_table(&secrets, time::now_ms());
+        let table = || list_table(&secrets, is_swarm, time::now_ms());
         session.output.page(&mut printed, &secrets, list.quiet, |secret| &secret.id, list_json, table)?;
     }
     Ok(())
@@ -104,7 +116,7 @@ fn list_json(secret: &v1::Secret) -> Value {
         version: secret.current,
         versions: secret.versions.len(),
         state: state(secret),
-        labels, max_age_ms, template_driver,
+        labels, max_age_ms, template_driver, driver,
         rotates: policy::rotates(secret),
         schedule_error,
         ends: time::rfc3339(ends_at_ms(secret).unwrap_or(0)),
@@ -113,7 +125,8 @@ fn list_json(secret: &v1::Secret) -> Value {
     )
 }
 
-fn list_table(secrets: &[v1::Secret], now_ms: i64) -> Table {
+fn list_table(secrets: &[v1::Secret], is_swarm: bool, now_ms: i64) -> Table {
+    let no_end = if is_swarm { "unknown" } else { "" };
     let mut table = Table::new(&["ID", "NAME", "VERSION", "STATE", "DRIVER", "CREATED", "UPDATED", "ROTATES", "ENDS"]);
     for secret in secrets {
         let version = if secret.current == 0 { "-".to_owned() } else { format!("v{}", secret.current) };
@@ -122,11 +135,11 @@ fn list_table(secrets: &[v1::Secret], now_ms: i64) -> Table {
             &secret.name,
             &version,
             state(secret),
-            &secret.template_driver,
+            if secret.driver.is_empty() { &secret.template_driver } else { &secret.driver },
             &time::ago(secret.created_at_ms, now_ms),
             &time::ago(secret.updated_at_ms, now_ms),
             &policy::rotates(secret),
-            &ends_at_ms(secret).map(|at_ms| wardroom_view::time::relative(now_ms, at_ms)).unwrap_or_default(),
+            &ends_at_ms(secret).map_or_else(|| no_end.to_owned(), |at_ms| wardroom_view::time::relative(now_ms, at_ms)),
         ]);
     }
     table
@@ -138,11 +151,28 @@ fn state(secret: &v1::Secret) -> &'static str {
     version.map_or("empty", |version| version.state().word())
 }
 
-pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
+/// On a terminal, asks before generated values are destroyed, because they exist nowhere else.
+pub fn confirm_removal(secrets: &[v1::Secret], name: &str, yes: bool, output: &mut Output) -> Result<(), Report> {
+    let is_generated = |secret: &&v1::Secret| secret.current_version().is_some_and(|version| version.generated);
+    let generated: Vec<String> = secrets.iter().filter(is_generated).map(|secret| secret.name.clone()).collect();
+    if generated.is_empty() || !plan::may_ask(yes) {
+        return Ok(());
+    }
+    output.flush()?;
+    output.note(&format!("The value of {} was generated, and may exist nowhere else.", copies::list(&generated)));
+    plan::confirm(name, "remove")
+}
+
+pub async fn remove(arguments: &SecretRm, session: &mut Session) -> Result<(), Report> {
     let mut removed = Vec::new();
-    let outcome = batch::change(references, session, async |session, reference| {
+    let outcome = batch::change(&arguments.of.references, session, async |session, reference| {
         let secret = whole_secret(reference, session).await?;
-        let before = services_without_rollback(&session.services().await?, &secret.id);
+        let services = session.services().await?;
+        // The managers refuse to remove one that is in use.
+        if !services.iter().filter_map(|service| service.spec.as_ref()).any(|spec| spec.grants_secret(&secret.id)) {
+            confirm_removal(std::slice::from_ref(&secret), &secret.name, arguments.yes, &mut session.output)?;
+        }
+        let before = services_without_rollback(&services, &secret.id);
         let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
         let answer = session.call_about(message, Kind::Secret, reference).await?;
         if !before.is_empty() {
@@ -172,6 +202,15 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     let message = update_request(update)?;
     whole_secret(&update.reference, session).await?;
     let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
+    note_past(update.expires, &mut session.output);
+    for (what, span) in
+        [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
+    {
+        if let Some(span_ms) = span.and_then(|span| i64::try_from(span.as_millis()).ok()).filter(|span_ms| *span_ms > 0)
+        {
+            session.output.note(&format!("{what}: {}", wardroom_view::time::long(span_ms)));
+        }
+    }
     if update.lease.is_some() {
         warn_of_unreachable_holders(&answer.id, session).await?;
     }
@@ -238,6 +277,9 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
         ]);
     }
     session.output.table(&table)?;
+    for version in secret.versions.iter().filter(|version| version.same_as != 0) {
+        session.output.note(&format!("v{} has the value of v{}", version.number, version.same_as));
+    }
     if secret.keep_ms > 0 {
         let keep = duration::text(secret.keep_ms);
         session.output.note(&format!("kept for: old versions are destroyed after {keep}"));
@@ -261,7 +303,7 @@ fn version_json(version: &v1::Version) -> Value {
         since: time::rfc3339(version.state_since_ms),
         size,
         created: time::rfc3339(version.created_at_ms),
-        created_by, key_check,
+        created_by, key_check, same_as,
     )
 }
 
@@ -284,7 +326,9 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let rows = holders::sorted(holdings, &nodes);
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
-    if session.target.is_swarm() && !stored.is_empty() {
+    if !secret.driver.is_empty() {
+        session.output.note(&format!("note: the driver {} gives each task its value", sanitize(&secret.driver)));
+    } else if session.target.is_swarm() && !stored.is_empty() {
         session.output.note(&format!("note: Docker's store on every manager has {}", stored.join(", ")));
     }
     if session.output.is_json() {

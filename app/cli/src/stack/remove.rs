@@ -8,21 +8,24 @@ use wardroom_view::format::service_name;
 
 use super::{check_name, is_of, members};
 use crate::batch;
+use crate::secret::confirm_removal;
 use crate::secret::open_copies::{self, RemovedSecret};
 use crate::session::Session;
 
-pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
+pub async fn run(stacks: &[String], yes: bool, session: &mut Session) -> Result<(), Report> {
     stacks.iter().try_for_each(|stack| check_name(stack))?;
     let mut removed = Vec::new();
-    let outcome = batch::each(stacks, session, async |session, stack| one(stack, &mut removed, session).await).await;
+    let outcome =
+        batch::each(stacks, session, async |session, stack| one(stack, yes, &mut removed, session).await).await;
     if session.output.is_json() {
         session.output.json(&Value::Array(removed))?;
     }
     outcome
 }
 
-async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
+async fn one(stack: &str, yes: bool, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
     let (services, secrets) = members(stack, session).await?;
+    confirm_removal(&secrets, stack, yes, &mut session.output)?;
     let mut failed: Vec<Report> = Vec::new();
     for (name, id) in services.iter().map(|service| (service_name(service), &service.id)) {
         match service(name, id, session).await {

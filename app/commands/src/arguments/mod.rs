@@ -33,7 +33,7 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use wardroom_report::EXIT_CODES;
+use wardroom_report::{EXIT_CODES, Report};
 
 use crate::command::{COMMANDS, Changes, Command, NOUNS, NounHelp};
 use crate::manual;
@@ -400,6 +400,17 @@ pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
         arguments.format = format.clone();
     }
     Ok(arguments)
+}
+
+/// Refuses `--version` beside other arguments, because a script would take the printed version for a success.
+pub fn check_version_alone(words: &[String]) -> Result<(), Report> {
+    let parser = parser();
+    let mut others = words.iter().filter(|word| !["--version", "-V"].contains(&word.as_str()));
+    if others.try_fold(&parser, |node, word| node.find_subcommand(word)).is_some() {
+        return Ok(());
+    }
+    Err(Report::usage("--version only prints the version of wardroom, and takes no other arguments; nothing was done")
+        .hint("name a version of a secret as NAME@N, or with `rollback --to N`"))
 }
 
 /// The long options of the command at this path.

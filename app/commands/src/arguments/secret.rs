@@ -15,7 +15,7 @@ pub enum Secret {
     Ls(List),
     Inspect(Inspect),
     Update(SecretUpdate),
-    Rm(References),
+    Rm(SecretRm),
     Rotate(SecretRotate),
     Rollback(SecretRollback),
     Revoke(SecretRevoke),
@@ -38,6 +38,15 @@ pub struct Source {
     /// Strip one trailing newline and a leading byte order mark
     #[arg(long, conflicts_with = "generate")]
     pub trim: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct SecretRm {
+    /// Do not ask before a generated value is destroyed
+    #[arg(short, long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub of: References,
 }
 
 #[derive(Debug, Args)]

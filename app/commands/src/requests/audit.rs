@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
-use wardroom_api::v1::AuditFilter;
+use wardroom_api::v1::{AuditFilter, AuditRecord};
 use wardroom_spec::duration;
 use wardroom_view::time::{DAY, midnight};
 
@@ -19,26 +19,56 @@ pub enum TermError {
     NoName(&'static str),
 }
 
-/// Adds one term to the filter. Days are those of UTC. A day alone, such as `yesterday`, stands for `day=yesterday`.
-pub fn add_term(filter: &mut AuditFilter, term: &str, now_ms: i64) -> Result<(), TermError> {
-    let name = |key, name: &str| if name.is_empty() { Err(TermError::NoName(key)) } else { Ok(name.to_owned()) };
-    let day_ms = match term.split_once('=') {
-        Some(("who", who)) => return name("who", who).map(|who| filter.who = who),
-        Some(("object", object)) => return name("object", object).map(|object| filter.object = object),
-        Some(("since", time)) => {
-            filter.since_ms = instant(time, now_ms).ok_or_else(|| TermError::Time(time.to_owned()))?;
-            return Ok(());
+/// The records that terms select. A key that is given twice selects both, as in Docker's filters.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Terms {
+    who: Vec<String>,
+    objects: Vec<String>,
+    /// When each begins. Days are those of UTC.
+    days_ms: Vec<i64>,
+    since_ms: Option<i64>,
+    refused: bool,
+}
+
+impl Terms {
+    /// A day alone, such as `yesterday`, stands for `day=yesterday`.
+    pub fn add(&mut self, term: &str, now_ms: i64) -> Result<(), TermError> {
+        let name = |key, name: &str| if name.is_empty() { Err(TermError::NoName(key)) } else { Ok(name.to_owned()) };
+        match term.split_once('=') {
+            Some(("who", who)) => self.who.push(name("who", who)?),
+            Some(("object", object)) => self.objects.push(name("object", object)?),
+            Some(("since", time)) => {
+                let since_ms = instant(time, now_ms).ok_or_else(|| TermError::Time(time.to_owned()))?;
+                self.since_ms = Some(since_ms.min(self.since_ms.unwrap_or(since_ms)));
+            }
+            None if term == "refused" => self.refused = true,
+            Some(("day", text)) => self.days_ms.push(day(text, now_ms).ok_or_else(|| TermError::Day(text.to_owned()))?),
+            _ => self.days_ms.push(day(term, now_ms).ok_or_else(|| TermError::Unknown(term.to_owned()))?),
         }
-        None if term == "refused" => {
-            filter.refused = true;
-            return Ok(());
-        }
-        Some(("day", text)) => day(text, now_ms).ok_or_else(|| TermError::Day(text.to_owned()))?,
-        _ => day(term, now_ms).ok_or_else(|| TermError::Unknown(term.to_owned()))?,
-    };
-    filter.since_ms = day_ms;
-    filter.before_ms = day_ms + DAY;
-    Ok(())
+        Ok(())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// What a manager can select, which may be more.
+    pub fn request(&self) -> AuditFilter {
+        let who = if let [only] = self.who.as_slice() { only.clone() } else { String::new() };
+        let object = if let [only] = self.objects.as_slice() { only.clone() } else { String::new() };
+        let since_ms = self.days_ms.iter().copied().min().max(self.since_ms).unwrap_or(0);
+        let before_ms = self.days_ms.iter().max().map_or(0, |day_ms| day_ms + DAY);
+        AuditFilter { who, since_ms, before_ms, refused: self.refused, object }
+    }
+
+    /// `hostname` finds the name of a node, because its records contain only its id.
+    pub fn takes<'a>(&self, record: &AuditRecord, hostname: impl Fn(&str) -> Option<&'a str>) -> bool {
+        (self.who.is_empty() || self.who.iter().any(|who| record.is_by(who, &hostname)))
+            && (self.objects.is_empty() || self.objects.iter().any(|name| record.is_about(name)))
+            && (self.days_ms.is_empty() || self.days_ms.contains(&midnight(record.at_ms)))
+            && self.since_ms.is_none_or(|since_ms| record.at_ms >= since_ms)
+            && (!self.refused || record.is_refusal())
+    }
 }
 
 fn instant(text: &str, now_ms: i64) -> Option<i64> {
@@ -77,8 +107,26 @@ mod tests {
             ("who=", Err(TermError::NoName("who"))),
             ("actor=ben", Err(TermError::Unknown("actor=ben".to_owned()))),
         ] {
-            let mut filter = AuditFilter::default();
-            assert_eq!(add_term(&mut filter, term, NOW_MS).map(|()| filter), expected, "{term}");
+            let mut terms = Terms::default();
+            assert_eq!(terms.add(term, NOW_MS).map(|()| terms.request()), expected, "{term}");
+        }
+    }
+
+    #[test]
+    fn a_key_that_is_given_twice_selects_both() {
+        let mut terms = Terms::default();
+        for term in ["object=a", "object=b", "who=ben", "who=ada"] {
+            assert_eq!(terms.add(term, NOW_MS), Ok(()));
+        }
+        assert_eq!(terms.request(), AuditFilter::default());
+        for (actor, object, is_taken) in [
+            ("admin:ada", "a", true),
+            ("viewer:ben", "config/b", true),
+            ("viewer:benita", "a", false),
+            ("admin:ada", "c", false),
+        ] {
+            let record = AuditRecord { actor: actor.into(), object: object.into(), ..AuditRecord::default() };
+            assert_eq!(terms.takes(&record, |_| None), is_taken, "{actor} {object}");
         }
     }
 }

@@ -152,7 +152,7 @@ fn is_usable(ip: IpAddr) -> bool {
 /// Returns the only address of the machine's hardware interfaces, else of its virtual ones, because a network namespace
 /// has no hardware interface, else the loopback address, which is enough for a cluster on one machine.
 fn only(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
-    let up = || interfaces.iter().filter(|interface| interface.is_up);
+    let up = || interfaces.iter().filter(|interface| interface.is_up && !is_bridge_of_engine(&interface.name));
     let devices: Vec<_> = up().filter(|one| one.is_device && !one.is_loopback).collect();
     let others: Vec<_> = up().filter(|one| !one.is_device && !one.is_loopback).collect();
     let loopback: Vec<_> = up().filter(|one| one.is_loopback).collect();
@@ -162,6 +162,12 @@ fn only(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
         }
     }
     Err(AddressError::NoAddress)
+}
+
+/// Other machines do not reach the bridges of a Docker Engine. It names most of them after their network's id.
+fn is_bridge_of_engine(name: &str) -> bool {
+    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    ["docker0", "docker_gwbridge"].contains(&name) || name.strip_prefix("br-").is_some_and(is_id)
 }
 
 fn only_of(group: &[&Interface]) -> Result<Option<IpAddr>, AddressError> {
@@ -248,6 +254,9 @@ mod tests {
     fn the_only_address_is_the_default_and_several_are_an_error() {
         assert_eq!(chosen(any(), &machine()), Ok(at("192.0.2.2:2377")), "a bridge is ignored");
         assert_eq!(chosen(at("127.0.0.2:9"), &machine()), Ok(at("127.0.0.2:9")));
+        let names = [("eth0", "10.0.0.1"), ("docker0", "172.17.0.1"), ("br-0123456789ab", "172.18.0.1")];
+        let without_hardware = names.map(|(name, address)| interface(name, false, &[address]));
+        assert_eq!(chosen(any(), &without_hardware), Ok(at("10.0.0.1:2377")));
         let mut two = machine();
         two.push(interface("eth1", true, &["10.0.0.1"]));
         let text = chosen(any(), &two).unwrap_err().to_string();
@@ -265,6 +274,7 @@ mod tests {
     fn without_a_hardware_interface_a_virtual_one_or_loopback_is_used() {
         let mut namespace = machine();
         namespace.remove(1);
+        namespace[1].name = "veth0".into();
         assert_eq!(chosen(any(), &namespace), Ok(at("172.17.0.1:2377")));
         namespace.pop();
         assert_eq!(chosen(any(), &namespace), Ok(at("127.0.0.1:2377")));

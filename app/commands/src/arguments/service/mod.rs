@@ -242,6 +242,9 @@ pub enum Stack {
         /// Names of stacks
         #[arg(value_name = "STACK", required = true)]
         names: Vec<String>,
+        /// Do not ask before a generated value is destroyed
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
