@@ -9,6 +9,7 @@
 
 mod address;
 mod api_version;
+mod bridges;
 mod client;
 mod error;
 pub mod json;
@@ -20,6 +21,7 @@ mod program_output;
 pub mod settings;
 
 pub use address::AddressError;
+pub use bridges::is_bridge_of_engine;
 pub use client::{Editable, Engine, Headers, UNLOCK_KEY, escaped, filters, upgrade};
 pub use error::{EngineError, OUTDATED};
 pub use hyper::Method;

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 use wardroom_api::v1::Network;
+use wardroom_engine::is_bridge_of_engine;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -27,7 +28,7 @@ pub(super) fn check(network: &Network) -> Result<(), Overlap> {
 fn check_with(network: &Network, ipv4_table: &str, ipv6_table: &str) -> Result<(), Overlap> {
     let routes = ipv4_table.lines().filter_map(ipv4_route).chain(ipv6_table.lines().filter_map(ipv6_route));
     // The default route, or a VPN's halves of it, would rule out every subnet. The engine checks its own bridges.
-    for (route, interface) in routes.filter(|(route, name)| route.prefix_len() > 1 && !name.starts_with("br-")) {
+    for (route, interface) in routes.filter(|(route, name)| route.prefix_len() > 1 && !is_bridge_of_engine(name)) {
         let mut subnets = network.subnets.iter().filter_map(|it| it.subnet.parse::<IpNet>().ok());
         if let Some(subnet) = subnets.find(|subnet| subnet.contains(&route) || route.contains(subnet)) {
             return Err(Overlap { subnet, route, interface: interface.to_owned() });
@@ -61,12 +62,16 @@ mod tests {
         let line = |name, to, mask| format!("{name}\t{}\t00000000\t0001\t0\t0\t0\t{}\t0\t0\t0\n", hex(to), hex(mask));
         let ipv4 = "Iface\tDestination\n".to_owned()
             + &line("eth0", [0; 4], [0; 4])
-            + &line("eth0", [10, 77, 0, 0], [255, 255, 255, 0]);
+            + &line("eth0", [10, 77, 0, 0], [255, 255, 255, 0])
+            + &line("br-lan", [192, 168, 1, 0], [255, 255, 255, 0])
+            + &line("br-0123456789ab", [172, 18, 0, 0], [255, 255, 0, 0]);
         let ipv6 = "fd000000000000070000000000000000 40 0 00 0 00000100 00000001 00000000 00000001     eth0\n";
         for (subnet, is_refused) in [
             ("10.77.0.0/25", true),
             ("10.0.0.0/8", true),
             ("10.77.1.0/24", false),
+            ("192.168.1.0/25", true),
+            ("172.18.0.0/16", false),
             ("fd00:0:0:7::/80", true),
             ("fd00:0:0:8::/64", false),
         ] {

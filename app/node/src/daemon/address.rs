@@ -152,7 +152,10 @@ fn is_usable(ip: IpAddr) -> bool {
 /// Returns the only address of the machine's hardware interfaces, else of its virtual ones, because a network namespace
 /// has no hardware interface, else the loopback address, which is enough for a cluster on one machine.
 fn only(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
-    let up = || interfaces.iter().filter(|interface| interface.is_up && !is_bridge_of_engine(&interface.name));
+    // Other machines do not reach the bridges of a Docker Engine.
+    let up = || {
+        interfaces.iter().filter(|interface| interface.is_up && !wardroom_engine::is_bridge_of_engine(&interface.name))
+    };
     let devices: Vec<_> = up().filter(|one| one.is_device && !one.is_loopback).collect();
     let others: Vec<_> = up().filter(|one| !one.is_device && !one.is_loopback).collect();
     let loopback: Vec<_> = up().filter(|one| one.is_loopback).collect();
@@ -162,12 +165,6 @@ fn only(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
         }
     }
     Err(AddressError::NoAddress)
-}
-
-/// Other machines do not reach the bridges of a Docker Engine. It names most of them after their network's id.
-fn is_bridge_of_engine(name: &str) -> bool {
-    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    ["docker0", "docker_gwbridge"].contains(&name) || name.strip_prefix("br-").is_some_and(is_id)
 }
 
 fn only_of(group: &[&Interface]) -> Result<Option<IpAddr>, AddressError> {
