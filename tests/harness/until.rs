@@ -4,6 +4,10 @@ use std::process::{Child, ExitStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
+
 /// Far longer than any successful wait.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -22,15 +26,17 @@ pub fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 /// Waits for the end of a child. After [`DEADLINE`], kills it and panics.
 #[track_caller]
 pub fn exit_of(child: &mut Child) -> ExitStatus {
-    let started = Instant::now();
-    while started.elapsed() < DEADLINE {
-        if let Some(status) = child.try_wait().unwrap() {
-            return status;
-        }
-        std::thread::park_timeout(Duration::from_millis(5));
+    if let Some(status) = child.try_wait().unwrap() {
+        return status;
     }
-    let _ = child.kill();
-    panic!("process {} has not ended within {DEADLINE:?}", child.id());
+    // It becomes readable when the process ends.
+    let process = pidfd_open(Pid::from_child(child), PidfdFlags::empty()).unwrap();
+    let deadline = Timespec::try_from(DEADLINE).unwrap();
+    if retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&deadline))).unwrap() == 0 {
+        let _ = child.kill();
+        panic!("process {} has not ended within {DEADLINE:?}", child.id());
+    }
+    child.wait().unwrap()
 }
 
 /// Tells a background thread to stop, also when the test fails. Without this, a failing test would wait for the thread
