@@ -282,7 +282,7 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
     if count > 0 && ends > model.now_ms {
         let is_soon = ends.saturating_sub(model.now_ms) < wardroom_view::due::SOON_MS;
         let text = if is_soon {
-            warning(sign::WAITING) + plain(" a certificate ends in")
+            warning(sign::WAITING) + plain(" a certificate expires in")
         } else {
             passed("certificates are valid")
         };
