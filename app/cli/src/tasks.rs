@@ -113,6 +113,8 @@ fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_m
         previous = &task.name;
         let run = context.run(task);
         let node = if listing.no_resolve { &task.node_id } else { context.view.hostname(&task.node_id) };
+        let is_unreachable = wardroom_view::members::is_unreachable(&context.view, task);
+        let problem = if is_unreachable { Some("its node is down") } else { wardroom_view::format::task_problem(task) };
         table.row([
             if listing.no_trunc { &task.id } else { short(&task.id) },
             &shown,
@@ -124,7 +126,7 @@ fn table(tasks: &[v1::Task], context: &TaskContext, listing: &TaskListing, now_m
                 enum_names::task_state(task.state),
                 time::ago(task.state_since_ms, now_ms).to_lowercase()
             ),
-            &quoted(wardroom_view::format::task_problem(task).unwrap_or_default(), listing.no_trunc),
+            &quoted(problem.unwrap_or_default(), listing.no_trunc),
             &ports(task, run),
         ]);
     }

@@ -18,6 +18,8 @@ use crate::wire::own_networks;
 pub(crate) struct Usage {
     of_tasks: BTreeMap<TaskId, Vec<Use>>,
     counts: Counts,
+    /// The tasks on nodes that are down. They use nothing, and wait for room on another node.
+    unreachable: BTreeMap<TaskId, ServiceId>,
 }
 
 /// How many tasks have each use.
@@ -57,6 +59,11 @@ impl Usage {
         }
     }
 
+    /// The replicated services with a task that another node may take over.
+    pub(crate) fn services_to_move(&self) -> impl Iterator<Item = &ServiceId> {
+        self.unreachable.values()
+    }
+
     fn update(&mut self, state: &State, id: &TaskId) {
         for used in self.of_tasks.remove(id).unwrap_or_default() {
             match self.counts.get_mut(&used) {
@@ -65,6 +72,13 @@ impl Usage {
             }
         }
         let task = state.tasks().get(id).filter(|task| !task.status.state.is_final());
+        self.unreachable.remove(id);
+        if let Some(task) = task.filter(|task| state.is_unreachable(task)) {
+            if task.slot != 0 {
+                self.unreachable.insert(id.clone(), task.service.clone());
+            }
+            return;
+        }
         let uses = task.and_then(|task| {
             let service = state.services().get(&task.service)?;
             Some(uses(state, service, service.run_of(task.generation)?, task.node.as_ref()?, task.is_live()))

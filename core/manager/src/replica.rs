@@ -78,6 +78,11 @@ impl Changes {
         self.everything || self.keys.iter().any(wants)
     }
 
+    /// Whether a node may have room now, or a task may have given up a port or a place that another one waits for.
+    pub(crate) fn may_make_room(&self) -> bool {
+        self.touches(|key| matches!(key, ObjectKey::Node(_) | ObjectKey::Task(_) | ObjectKey::Service(_)))
+    }
+
     /// Waits until something has changed. Returns `false` if the replica is gone.
     pub(crate) async fn next(&mut self, applied: &mut broadcast::Receiver<Arc<Applied>>) -> bool {
         while !self.everything && self.keys.is_empty() {

@@ -81,10 +81,10 @@ pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file:
     Some(since_ms.saturating_add_unsigned(service.spec.update.monitor_ms))
 }
 
-/// A task whose program uses a value of the secret other than the current one, or may do so.
+/// A reachable task whose program uses a value of the secret other than the current one, or may do so.
 pub(crate) fn user_of_earlier<'a>(state: &'a State, secret: &SecretId) -> Option<&'a Task> {
     let current = state.secrets().get(secret)?.current;
-    let mut live = state.tasks_with(secret).filter(|task| task.is_placed_and_live());
+    let mut live = state.tasks_with(secret).filter(|task| task.is_placed_and_live() && !state.is_unreachable(task));
     live.find(|task| {
         let mut files = task.files.iter().filter(|file| file.secret == *secret);
         files.any(|file| {

@@ -1,6 +1,6 @@
 //! Finds nodes that change role, certificates from older roots, and facts about join tokens.
 
-use wardroom_api::v1::{JoinTokenFacts, Node, NodeState, Operator, OperatorRole, Role};
+use wardroom_api::v1::{JoinTokenFacts, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
 use wardroom_api::{ClusterView, Word};
 
 use crate::managers;
@@ -45,6 +45,16 @@ pub fn is_under_older_root(view: &ClusterView, issuer: &str) -> bool {
 
 pub fn is_down(node: &Node) -> bool {
     node.state() == NodeState::Down
+}
+
+/// Whether the task has not ended and its node is down, so that nobody knows whether it still runs.
+pub fn is_unreachable(view: &ClusterView, task: &Task) -> bool {
+    task.state() <= TaskState::Running && view.nodes.get(&task.node_id).is_some_and(is_down)
+}
+
+/// Whether the task is known to run.
+pub fn is_running(view: &ClusterView, task: &Task) -> bool {
+    task.state() == TaskState::Running && !is_unreachable(view, task)
 }
 
 /// Whether the node is a runner that does not answer. The cluster removes it soon.

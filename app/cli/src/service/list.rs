@@ -115,7 +115,7 @@ async fn running(session: &Session) -> Result<StatusByService, Report> {
         let verdict = service_status::verdict(&view, service, tasks, None, time::now_ms());
         let wanted = || tasks.iter().filter(|task| task.desired() == TaskState::Running);
         ReplicaStatus {
-            up: wanted().filter(|task| task.state() == TaskState::Running).count(),
+            up: wanted().filter(|task| wardroom_view::members::is_running(&view, task)).count(),
             wanted: wanted().count(),
             state: verdict.word(),
             reason: verdict.failure().map(|failure| failure.reason.clone()),

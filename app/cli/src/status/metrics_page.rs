@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{HoldingState, LogStatus, ManagerStatus, NodeState, TaskState};
+use wardroom_api::v1::{HoldingState, LogStatus, ManagerStatus, NodeState};
 use wardroom_commands::time;
 use wardroom_report::sanitize;
 use wardroom_view::attention::{About, Severity, is_shown};
@@ -48,7 +48,7 @@ pub fn page(read: &ClusterStatus) -> String {
     gauge(&mut page, "workers", "Workers of the cluster.", &workers);
     gauge(&mut page, "secrets", "Secrets and configs.", &[("", view.secret_count())]);
     gauge(&mut page, "services", "Services.", &[("", view.services.len())]);
-    let running = view.tasks.values().filter(|task| task.state() == TaskState::Running).count();
+    let running = view.tasks.values().filter(|task| members::is_running(view, task)).count();
     gauge(&mut page, "tasks_running", "Running tasks.", &[("", running)]);
     let present = view.holdings.values().filter(|file| file.state() == HoldingState::Present);
     let owed = view.holdings.values().filter(|file| file.owed).count();

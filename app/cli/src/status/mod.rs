@@ -9,7 +9,7 @@ pub mod version;
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use wardroom_api::v1::{self, HoldingState, Kind, NodeState, TaskState, VersionState};
+use wardroom_api::v1::{self, HoldingState, Kind, NodeState, VersionState};
 use wardroom_api::{Client, ClusterView, NO_LEADER};
 use wardroom_commands::arguments::Status;
 use wardroom_commands::output::{Table, natural_order};
@@ -81,7 +81,7 @@ fn counts(view: &ClusterView) -> Counts {
     Counts {
         ready_workers: members::workers(view).filter(|node| node.state() == NodeState::Ready).count(),
         workers: members::workers(view).count(),
-        running_tasks: view.tasks.values().filter(|task| task.state() == TaskState::Running).count(),
+        running_tasks: view.tasks.values().filter(|task| members::is_running(view, task)).count(),
         files: present_files(view).count(),
     }
 }

@@ -229,6 +229,9 @@ async fn listed(request: &ApiRequest, client: &Client) -> ApiResult {
             && filters.labels("label", &spec.labels)
     });
     let tasks: Vec<v1::Task> = if request.is_set("status") { all(client).await? } else { Vec::new() };
+    let nodes: Vec<v1::Node> = if request.is_set("status") { all(client).await? } else { Vec::new() };
+    let down = nodes.iter().filter(|node| node.state() == v1::NodeState::Down);
+    let down: std::collections::BTreeSet<&String> = down.map(|node| &node.id).collect();
     let listed = services.iter().map(|service| {
         let own = tasks.iter().filter(|task| task.service_id == service.id);
         let spec = service.spec.as_ref();
@@ -238,7 +241,8 @@ async fn listed(request: &ApiRequest, client: &Client) -> ApiResult {
             Some(spec) if !spec.global && !spec.is_job() => spec.replicas as usize,
             _ => wanted,
         };
-        let running = own.clone().filter(|task| task.state() == TaskState::Running).count();
+        let runs = |task: &&v1::Task| task.state() == TaskState::Running && !down.contains(&task.node_id);
+        let running = own.clone().filter(runs).count();
         let complete =
             own.filter(|task| task.state() == TaskState::Complete && task.generation == service.generation).count();
         let status = request.is_set("status").then_some(response::TaskCounts { running, wanted, complete });

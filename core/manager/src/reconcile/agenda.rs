@@ -25,6 +25,9 @@ impl Agenda {
     pub(crate) fn add(&mut self, state: &State, changes: &Changes, now_ms: i64) {
         self.scope.add(state, changes);
         self.usage.follow(state, changes);
+        if changes.may_make_room() {
+            self.scope.services.extend(self.usage.services_to_move().cloned());
+        }
         self.scope.services.extend(self.later.due(now_ms).cloned());
     }
 

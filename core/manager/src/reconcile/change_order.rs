@@ -81,7 +81,7 @@ impl<'a> ChangeOrder<'a> {
     /// Whether a task that has not ended has the rotation's version.
     fn has_version_of(&self, rotation: &Rotation) -> bool {
         let has = |file: &SecretFile| file.secret == rotation.secret && file.version == rotation.to;
-        self.tasks().any(|task| !task.status.state.is_final() && task.files.iter().any(has))
+        self.reachable().any(|task| !task.status.state.is_final() && task.files.iter().any(has))
     }
 
     /// Whether every task has the rotation's version and has settled with it.
@@ -96,13 +96,20 @@ impl<'a> ChangeOrder<'a> {
         self.state.tasks_of(&self.service.id)
     }
 
-    pub(crate) fn live(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
-        self.tasks().filter(|task| task.is_live())
+    /// All tasks except those on nodes that are down, for which no change waits.
+    fn reachable(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
+        let state = self.state;
+        self.tasks().filter(move |task| !state.is_unreachable(task))
     }
 
-    /// Tasks that have not ended, except those that are being removed.
+    /// The reachable tasks that should run.
+    pub(crate) fn live(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
+        self.reachable().filter(|task| task.is_live())
+    }
+
+    /// Reachable tasks that have not ended, except those that are being removed.
     pub(crate) fn unended(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
-        self.tasks().filter(|task| !task.status.state.is_final() && task.desired < TaskState::Remove)
+        self.reachable().filter(|task| !task.status.state.is_final() && task.desired < TaskState::Remove)
     }
 
     /// Why the rotation waits at this service; `None` if it does not wait or is itself paused.

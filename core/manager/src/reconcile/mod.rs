@@ -22,6 +22,7 @@ mod slots;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod unreachable;
 mod update;
 #[cfg(test)]
 mod worker_fixture;

@@ -1,6 +1,6 @@
 //! Groups a service's tasks by slot, or by node if the service is global.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_state::State;
 use wardroom_state::model::ids::NodeId;
@@ -37,18 +37,22 @@ impl<'a> ServiceSlot<'a> {
 }
 
 impl<'a> ChangeOrder<'a> {
-    /// Every slot that the service should have. For a global service, the nodes that it has run on and that accept its
-    /// tasks.
+    /// Every slot that the service should have, except those that wait for a node that is down. For a global service,
+    /// the nodes that it has run on and that accept its tasks.
     pub(crate) fn slots(&self) -> Vec<ServiceSlot<'a>> {
         match self.service.spec.mode {
             Mode::Replicated(replicas) => {
                 let mut slots: BTreeMap<u32, ServiceSlot<'_>> =
                     (1..=replicas).map(|slot| (slot, ServiceSlot::default())).collect();
+                let mut unreachable = BTreeSet::new();
                 for task in self.tasks() {
-                    if let Some(place) = slots.get_mut(&task.slot) {
+                    if task.is_live() && self.state.is_unreachable(task) {
+                        unreachable.insert(task.slot);
+                    } else if let Some(place) = slots.get_mut(&task.slot) {
                         place.tasks.push(task);
                     }
                 }
+                slots.retain(|slot, place| !unreachable.contains(slot) || place.live().next().is_some());
                 slots.into_values().collect()
             }
             Mode::Global => {

@@ -1,12 +1,11 @@
 //! Decides which tasks a service should have, and on which nodes: fills slots, removes surplus tasks, and replaces
-//! ended tasks and those of lost nodes.
+//! ended and unreachable ones.
 
 use std::collections::BTreeMap;
 
 use wardroom_state::State;
 use wardroom_state::command::TaskChange;
-use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
-use wardroom_state::model::node::NodeState;
+use wardroom_state::model::ids::{NodeId, TaskId};
 use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::{Task, TaskState};
 
@@ -28,7 +27,10 @@ pub(crate) fn decide(
 ) -> Decision {
     let mut round = TaskChanges::new(state, usage, now_ms, new_id);
     for id in &scope.services {
-        round.leave_dead_nodes(id);
+        if round.orphan_unreachable(id) {
+            // The next round sees which slots are empty.
+            continue;
+        }
         let Some(service) = state.services().get(id) else {
             // The service was removed.
             state.tasks_of(id).for_each(|task| round.end(task, TaskState::Remove));
@@ -39,14 +41,10 @@ pub(crate) fn decide(
             Mode::Replicated(replicas) => round.fill_slots(&change_order, replicas),
             Mode::Global => round.cover_nodes(&change_order),
         }
+        round.update_unreachable(&change_order);
         round.decision.finish(id);
     }
     round.decide()
-}
-
-fn is_left_behind(state: &State, task: &Task) -> bool {
-    let down = |id| state.nodes().get(id).is_none_or(|node| node.state == NodeState::Down);
-    !task.status.state.is_final() && task.node.as_ref().is_some_and(down)
 }
 
 /// The tasks of one slot, or of one node of a global service.
@@ -56,31 +54,27 @@ struct Slot<'a> {
     live: Vec<&'a Task>,
     /// Whether a task was told to end and has not ended yet.
     stopping: bool,
+    /// A task that is kept on a node that is down. It is not among the `live` ones.
+    unreachable: Option<&'a Task>,
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Orphans the service's tasks on nodes that are down, because no worker will report on them.
-    fn leave_dead_nodes(&mut self, service: &ServiceId) {
-        let state = self.state;
-        for task in state.tasks_of(service).filter(|task| is_left_behind(state, task)) {
-            let node = task.node.as_ref().and_then(|id| state.nodes().get(id));
-            let message = node
-                .map_or_else(|| "its node was removed".to_owned(), |node| format!("node {} is down", node.hostname));
-            self.changes.push(TaskChange::Orphan { task: task.id.clone(), message });
-        }
-    }
-
     /// Tells a task to end, unless it was told so or has no worker that could end it.
     fn end(&mut self, task: &Task, desired: TaskState) {
-        if task.desired < desired && !task.status.state.is_final() && !is_left_behind(self.state, task) {
+        if task.desired < desired && !task.status.state.is_final() && !self.state.is_unreachable(task) {
             self.desire(task, desired);
         }
     }
 
-    fn slot(&self, tasks: Vec<&'a Task>) -> Slot<'a> {
-        let here = tasks.iter().filter(|task| !is_left_behind(self.state, task) && !task.status.state.is_final());
+    fn slot(&self, mut tasks: Vec<&'a Task>) -> Slot<'a> {
+        let unreachable = tasks.iter().copied().find(|task| self.state.is_unreachable(task));
+        if let Some(unreachable) = unreachable {
+            // How the tasks before it have ended says nothing about its replacement.
+            tasks.retain(|task| !task.status.state.is_final() || task.created_at_ms > unreachable.created_at_ms);
+        }
+        let here = tasks.iter().filter(|task| !self.state.is_unreachable(task) && !task.status.state.is_final());
         let (stopping, live): (Vec<&Task>, Vec<&Task>) = here.partition(|task| task.desired.is_final());
-        Slot { stopping: !stopping.is_empty(), live, place: ServiceSlot { tasks } }
+        Slot { stopping: !stopping.is_empty(), live, unreachable, place: ServiceSlot { tasks } }
     }
 
     fn fill_slots(&mut self, change_order: &ChangeOrder<'a>, replicas: u32) {
@@ -99,8 +93,15 @@ impl<'a> TaskChanges<'a, '_> {
                     self.place_pending(change_order, kept);
                 }
             } else if self.may_start(change_order, &slot) {
-                let node = self.place(change_order);
-                self.start(change_order, number, node, &slot);
+                match slot.unreachable {
+                    // A task that runs once is never replaced.
+                    Some(_) if change_order.service.spec.one_off => {}
+                    Some(task) => self.replace_unreachable(change_order, task),
+                    None => {
+                        let node = self.place(change_order);
+                        self.start(change_order, number, node, &slot);
+                    }
+                }
             }
         }
     }
@@ -150,7 +151,7 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Chooses a node. A task that lacks some of its files waits without a node.
-    fn place(&mut self, change_order: &ChangeOrder<'a>) -> Option<NodeId> {
+    pub(super) fn place(&mut self, change_order: &ChangeOrder<'a>) -> Option<NodeId> {
         if change_order.is_complete() { self.placement.pick(change_order.service) } else { None }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A task that has read the new login may have other processes that still use the old one, like the workers of a web
 //! server. So a task counts at once only if it started with the new login. For any other task, the old login stays open
-//! for some hours after it has read the new one.
+//! for some hours after it has read the new one. A task whose node is down gets as many hours for its return.
 
 use std::collections::BTreeMap;
 
@@ -73,6 +73,13 @@ pub(crate) fn last_possible_user<'a>(state: &'a State, secret: &SecretId) -> Opt
 }
 
 fn lingers_until_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
+    let lacks_login = proven_since_ms(state, task, file).is_none()
+        || state.secrets().get(&file.secret).is_some_and(|secret| secret.current != Some(file.version));
+    let uses_other = matches!(uses(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown);
+    if state.is_unreachable(task) && (lacks_login || uses_other) {
+        let down_since_ms = state.nodes().get(task.node.as_ref()?)?.state_since_ms;
+        return Some(down_since_ms.saturating_add(LINGER_HOURS * 3_600_000));
+    }
     let delivered_ms = proven_since_ms(state, task, file)?;
     // Programs of the host that read these files do not restart with the task, except those of `wardroom run`.
     let spec = state.services().get(&task.service).map(|service| &service.spec);

@@ -199,6 +199,11 @@ fn check_previous_login_unused(state: &State, id: &SecretId, now_ms: i64) -> Res
         .map(|(task, _)| task);
     let why = match (user_of_earlier(state, id), lingers) {
         (Some(task), _) => format!("a task of {} may still use the previous login; restart it first", name(task)),
+        (None, Some(task)) if state.is_unreachable(task) => format!(
+            "a task of {} may use the previous login on a node that is down; bring the node back, drain it, or wait \
+             until it has been down for {LINGER_HOURS} hours",
+            name(task)
+        ),
         (None, Some(task)) => format!(
             "processes of {} may use the previous login for {LINGER_HOURS} hours after one of them has read the \
              current one; restart the service, or wait",

@@ -37,9 +37,7 @@ impl Scope {
         for key in &changes.keys {
             self.add_object(state, key);
         }
-        // A node may have room now, or another task may have given up the port or the place that these tasks wait for.
-        let frees = |key: &ObjectKey| matches!(key, ObjectKey::Node(_) | ObjectKey::Task(_) | ObjectKey::Service(_));
-        if changes.keys.iter().any(frees) {
+        if changes.may_make_room() {
             self.services.extend(state.tasks_without_node().map(|task| task.service.clone()));
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::model::holding::HoldingState;
 use crate::model::ids::SecretId;
+use crate::model::node::NodeState;
 use crate::model::rotation::{Rotation, RotationProgress};
 use crate::model::secret::{Version, VersionState};
 use crate::model::service::{Grant, OnChange, Service};
@@ -44,13 +45,28 @@ impl State {
         self.services_with(&rotation.secret).filter(|service| service.followed(rotation).next().is_some())
     }
 
-    /// For each of [`Self::followers`]: the number of its live placed tasks, and how many of them have proven every
-    /// file of the rotation's new version. All must have before the rotation is done.
+    /// Whether the task has not ended and its node is down, so that nobody knows whether it still runs.
+    pub fn is_unreachable(&self, task: &Task) -> bool {
+        let is_down = |id| self.nodes().get(id).is_none_or(|node| node.state == NodeState::Down);
+        !task.status.state.is_final() && task.node.as_ref().is_some_and(is_down)
+    }
+
+    /// Whether tasks may stay on a node that is down. Managers of earlier formats refuse to finish a rotation without
+    /// them.
+    pub fn keeps_unreachable_tasks(&self) -> bool {
+        self.format() >= 7
+    }
+
+    /// For each of [`Self::followers`]: the number of its live placed tasks that can be reached, and how many of them
+    /// have proven every file of the rotation's new version. All must have before the rotation is done.
     pub fn rotation_progress(&self, rotation: &Rotation) -> Vec<RotationProgress> {
         let progress = |service: &Service| {
             let mut tasks = 0_u32;
             let mut proven = 0_u32;
             for task in self.tasks_of(&service.id).filter(|task| task.is_placed_and_live()) {
+                if self.keeps_unreachable_tasks() && self.is_unreachable(task) {
+                    continue;
+                }
                 tasks = tasks.saturating_add(1);
                 proven = proven.saturating_add(self.has_proven_rotation(service, task, rotation).into());
             }

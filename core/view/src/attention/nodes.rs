@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 
 use super::{About, Check, Findings, Severity};
-use crate::{format, members, secrets, time};
+use crate::{format, keys, members, secrets, time};
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     for node in view.nodes.values().filter(|node| members::is_down(node) && !members::is_lost_runner(node)) {
@@ -20,6 +20,13 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
         let mut why = format!("last known holder of {}", format::count(held.len(), "secret"));
         if owed > 0 {
             why = format!("{why}, {} not confirmed", format::count(owed, "erasure"));
+        }
+        let kept = view.tasks.values().filter(|task| task.node_id == node.id && format::is_active(task)).count();
+        if kept > 0 {
+            let locks = keys::of_manager(view, &node.id).is_some_and(|keys| keys.locks());
+            let until = if locks { "it is back and unlocked" } else { "it is back" };
+            why =
+                format!("{why}; it keeps {}, whose files cannot be revoked until {until}", format::count(kept, "task"));
         }
         if !node.message.is_empty() {
             why = format!("{}; {why}", node.message);

@@ -40,6 +40,7 @@ pub(super) enum Remedy {
     Logs,
     Tries,
     Nodes,
+    Return,
     EndForGood,
     Holders(String),
     Correct,
@@ -100,9 +101,8 @@ impl ServiceContext<'_> {
         for &task in self.tasks {
             let node = if self.spec.global { task.node_id.as_str() } else { "" };
             // A node that accepts no new tasks may keep its current one.
-            if !self.is_surplus(task)
-                && (!self.spec.global || format::is_active(task) || places.contains_key(&(0, node)))
-            {
+            let is_kept = format::is_active(task) && !members::is_unreachable(self.view, task);
+            if !self.is_surplus(task) && (!self.spec.global || is_kept || places.contains_key(&(0, node))) {
                 places.entry((task.slot, node)).or_default().push(task);
             }
         }
@@ -145,6 +145,12 @@ impl ServiceContext<'_> {
                 let why = problem.unwrap_or_else(|| "it has no node yet".to_owned());
                 Delay { what: why, until_ms: later(from_ms, PLACING_MS), remedy: Remedy::Nodes }
             }
+            _ if members::is_unreachable(self.view, task) => {
+                let node = self.view.nodes.get(&task.node_id);
+                let down_since_ms = node.map_or(since_ms, |node| node.state_since_ms);
+                let what = format!("{} is down; the task may still run there", self.view.hostname(&task.node_id));
+                Delay { what, until_ms: later(down_since_ms, PLACING_MS), remedy: Remedy::Return }
+            }
             TaskState::Running => match self.running_problem(task) {
                 Some(delay) => delay,
                 None => return self.watched(task, place),
@@ -176,7 +182,7 @@ impl ServiceContext<'_> {
             return SlotState::Waiting(Wait {
                 phase: match (task.state(), &failed_before) {
                     // The task gets another file, or may become healthy again.
-                    (TaskState::Running, _) => Phase::Running,
+                    (TaskState::Running, _) if members::is_running(self.view, task) => Phase::Running,
                     (_, None) => Phase::Starting,
                     (_, Some(_)) => Phase::Restarting,
                 },
@@ -330,6 +336,10 @@ impl ServiceContext<'_> {
                 "it starts as soon as a node takes it; `wardroom node ls` shows the nodes, \
                  `wardroom service inspect --pretty {name}` what it asks for"
             ),
+            Remedy::Return => {
+                "it goes on when the node is back, unless another node takes it; `wardroom node ls` shows the nodes"
+                    .to_owned()
+            }
             Remedy::EndForGood => {
                 format!("for a job: `wardroom service update --restart-condition on-failure {name}`")
             }

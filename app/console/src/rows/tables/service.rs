@@ -3,10 +3,10 @@
 use std::cell::OnceCell;
 
 use wardroom_api::Word;
-use wardroom_api::v1::{Grant, RotationProgress, Service, TaskState};
+use wardroom_api::v1::{Grant, RotationProgress, Service};
 use wardroom_spec::compose::NAMESPACE;
 use wardroom_view::service_status::{self, ServiceStatus};
-use wardroom_view::{format, grants, rotations, secrets, time};
+use wardroom_view::{format, grants, members, rotations, secrets, time};
 
 use super::{Status, tasks};
 use crate::model::activity::Event;
@@ -68,7 +68,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let tasks = by_service.get_or_init(|| service_status::tasks_by_service(view));
         let tasks = tasks.get(id).map_or(&[][..], Vec::as_slice);
         let active = || tasks.iter().filter(|task| format::is_active(task));
-        let running = active().filter(|task| task.state() == TaskState::Running).count();
+        let running = active().filter(|task| members::is_running(view, task)).count();
         let wanted = if spec.global { active().count() } else { spec.replicas as usize };
         let verdict = service_status::verdict(view, service, tasks, None, model.now_ms);
         let mut secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Rotation, RotationPhase, Task, TaskState};
-use wardroom_view::{format, history, rotations, secrets, time};
+use wardroom_view::{format, history, members, rotations, secrets, time};
 
 use super::Status;
 use crate::model::Model;
@@ -61,6 +61,7 @@ fn cells(model: &Model, task: &Task) -> Vec<Text> {
     let is_healthy = format::is_well(&task.health);
     let word = task.state().word();
     let status = match task.state() {
+        _ if members::is_unreachable(view, task) => Status::new(sign::WARNING, Tone::Warning, "node down"),
         TaskState::Running if is_healthy => Status::new(sign::GOOD, Tone::Good, word),
         TaskState::Running => Status::new(sign::WARNING, Tone::Warning, word),
         TaskState::Failed | TaskState::Rejected => Status::new(sign::BAD, Tone::Bad, word),

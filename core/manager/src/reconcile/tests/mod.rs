@@ -7,4 +7,5 @@ mod steering;
 mod tasks;
 mod templates;
 mod time;
+mod unreachable;
 mod update;

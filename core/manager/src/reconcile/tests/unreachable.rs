@@ -1,0 +1,119 @@
+//! Tests what happens to the tasks of a node that is down, and when it is back.
+
+use wardroom_state::command::Command;
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::node::{Availability, NodeState};
+use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
+use wardroom_state::model::service::{Mode, OnChange};
+use wardroom_state::model::task::TaskState;
+
+use crate::reconcile::cluster_fixture::TestCluster;
+
+/// A settled service whose worker `w1` has just gone down.
+fn without_w1(workers: u32, mode: Mode, on_change: OnChange) -> TestCluster {
+    let mut cluster = TestCluster::with_workers(workers);
+    cluster.secret("db");
+    cluster.service("web", mode, vec![TestCluster::grant("db", on_change)]);
+    cluster.update("web", |spec| spec.max_per_node = 1);
+    cluster.settle_in_time();
+    cluster.wait_ms(60_000);
+    cluster.node_state("w1", NodeState::Down);
+    cluster
+}
+
+fn bring_back(cluster: &mut TestCluster, node: &str) {
+    cluster.wait_ms(1_000);
+    cluster.node_state(node, NodeState::Ready);
+}
+
+#[test]
+fn a_global_task_and_one_that_has_nowhere_to_go_survive_a_cut_and_a_rotation() {
+    for mode in [Mode::Global, Mode::Replicated(2)] {
+        let mut cluster = without_w1(2, mode, OnChange::Signal("SIGHUP".into()));
+        let before = cluster.live_ids();
+        let rotation = cluster.rotate("db");
+        cluster.settle_in_time();
+        assert_eq!(cluster.phase(&rotation), RotationPhase::Done, "{mode:?}");
+        assert_eq!(cluster.versions("db"), [2, 2], "{mode:?}: the worker finds the new version when it is back");
+        bring_back(&mut cluster, "w1");
+        cluster.settle_in_time();
+        assert_eq!((cluster.live_ids(), cluster.tasks().len()), (before, 2), "{mode:?}");
+    }
+}
+
+#[test]
+fn a_missed_rotation_that_needs_a_restart_replaces_the_task_when_its_node_is_back() {
+    let mut cluster = without_w1(1, Mode::Replicated(1), OnChange::Restart);
+    let before = cluster.live_ids();
+    let rotation = cluster.rotate("db");
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&rotation), cluster.live_ids()), (RotationPhase::Done, before));
+    bring_back(&mut cluster, "w1");
+    cluster.settle_in_time();
+    assert_eq!(cluster.versions("db"), [2]);
+}
+
+#[test]
+fn a_rollback_does_not_wait_for_a_node_that_was_down_all_the_time() {
+    let mut cluster = without_w1(2, Mode::Global, OnChange::Swap);
+    let rotation = cluster.rotate("db");
+    cluster.rounds();
+    cluster.apply(Command::SteerRotation { rotation: rotation.clone(), steer: RotationSteer::Cancel });
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&rotation), cluster.versions("db")), (RotationPhase::RolledBack, vec![1, 1]));
+}
+
+#[test]
+fn a_revoke_stays_owed_until_the_node_is_back() {
+    let mut cluster = without_w1(1, Mode::Replicated(1), OnChange::Swap);
+    let before = cluster.live_ids();
+    let owed = |cluster: &TestCluster| cluster.state.holdings().values().filter(|holding| holding.owed).count();
+    cluster.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: None, expected: None });
+    cluster.settle_in_time();
+    assert_eq!(owed(&cluster), 1);
+    bring_back(&mut cluster, "w1");
+    cluster.settle_in_time();
+    assert_eq!((owed(&cluster), cluster.live_ids()), (0, before));
+}
+
+#[test]
+fn a_task_stays_if_its_replacement_was_sent_to_a_node_that_is_cut_off_too() {
+    let mut cluster = without_w1(2, Mode::Replicated(1), OnChange::Swap);
+    let before = cluster.live_ids();
+    cluster.rounds();
+    assert_eq!(cluster.placed(), ["web.1@w1", "web.1@w2"]);
+    cluster.node_state("w2", NodeState::Down);
+    cluster.rounds();
+    assert_eq!(cluster.live_ids(), before);
+}
+
+#[test]
+fn the_first_node_that_is_back_takes_over_only_after_the_others_had_time() {
+    let mut cluster = without_w1(2, Mode::Replicated(1), OnChange::Swap);
+    let before = cluster.task_on("w1");
+    cluster.node_state("w2", NodeState::Down);
+    cluster.rounds();
+    bring_back(&mut cluster, "w2");
+    cluster.settle();
+    assert_eq!(cluster.placed(), ["web.1@w1"]);
+    cluster.settle_in_time();
+    assert_eq!(cluster.placed(), ["web.1@w2"]);
+    assert_eq!(cluster.state.tasks()[&before].status.state, TaskState::Orphaned);
+}
+
+#[test]
+fn a_task_that_would_not_stay_is_given_up() {
+    let changes: [fn(&mut TestCluster); 3] = [
+        |cluster| cluster.availability("w1", Availability::Drain),
+        |cluster| cluster.update("web", |spec| spec.mode = Mode::Replicated(0)),
+        |cluster| cluster.update("web", |spec| spec.run.force += 1),
+    ];
+    for change in changes {
+        let mut cluster = without_w1(1, Mode::Replicated(1), OnChange::Swap);
+        let task = cluster.task_on("w1");
+        cluster.rounds();
+        change(&mut cluster);
+        cluster.rounds();
+        assert_eq!(cluster.state.tasks()[&task].status.state, TaskState::Orphaned);
+    }
+}
