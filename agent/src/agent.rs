@@ -1,6 +1,5 @@
-//! Starts a worker and shuts it down; both erase all its files.
+//! Starts a worker and shuts it down. Both erase all its files, except those of tasks that go on through a restart.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,13 +17,13 @@ use wardroom_keys::failpoint::is_planted;
 use wardroom_keys::{OsRandom, Random};
 
 use crate::config::AgentConfig;
-use crate::executor::{Containers, Executors, FilesOnly, Processes};
-use crate::files::service_paths::ServicePaths;
-use crate::files::{Files, FilesError, RootError, TmpfsFiles, choose_root, is_in_use};
+use crate::executor::{Executors, FilesOnly, Processes};
+use crate::files::{Files, FilesError, RootError};
+use crate::host::{Host, Prepared};
 use crate::reads::{Reads, Watcher};
 use crate::report::Outbox;
 use crate::session::{Instructions, Managers, SessionKeeper};
-use crate::task::Shared;
+use crate::task::{Leftovers, Shared};
 use crate::template::Node;
 use crate::worker::{Worker, erase_expired_values};
 
@@ -59,24 +58,17 @@ pub struct AgentSeams {
 }
 
 impl AgentSeams {
-    /// The real surroundings: TCP, files in memory, processes of this host and containers of its engine. Containers
-    /// that an earlier run of this worker left behind are removed before its files are. Services of the files
-    /// executor get their paths in the folder `service_paths`.
-    pub fn real(config: &AgentConfig, service_paths: Option<PathBuf>) -> Result<Self, RootError> {
-        let containers = Containers::new(&config.cluster_id, &config.node_id);
-        if !is_in_use(&config.node_id) {
-            containers.sweep_now();
-        }
-        let root = choose_root(&config.node_id)?;
-        if !root.is_swap_free() {
-            let path = root.path().display();
+    /// The real surroundings: TCP, files in memory, processes of this host and containers of its engine.
+    pub fn real(config: &AgentConfig, host: &Host) -> Result<Self, RootError> {
+        let Prepared { files, containers, service_paths } = host.prepare()?;
+        if !files.root().is_swap_free() {
+            let path = files.root().path().display();
             tracing::info!(%path, "secrets are kept in memory that the kernel may write to swap");
         }
-        let service_paths = service_paths.map(|folder| Arc::new(ServicePaths::new(folder)));
         Ok(Self {
             random: Arc::new(OsRandom),
             net: Arc::new(TcpNet),
-            files: Arc::new(TmpfsFiles::new(root)),
+            files: Arc::new(files),
             executors: Executors {
                 process: Arc::new(Processes::new(config.shim.clone())),
                 files: Arc::new(FilesOnly { service_paths, ..FilesOnly::default() }),
@@ -100,7 +92,11 @@ impl Agent {
     /// even for the other role, the next connection uses it and no task is affected.
     pub fn start(config: AgentConfig, tls: NodeTls, seams: AgentSeams) -> Result<Self, StartError> {
         check(&config, &tls)?;
-        seams.files.wipe()?;
+        let leftovers = Leftovers::of(&*seams.files);
+        leftovers.erase_others(&*seams.files)?;
+        if !leftovers.adoptable.is_empty() {
+            tracing::info!(tasks = leftovers.adoptable.len(), "adopting the tasks of the last run");
+        }
         let outbox = Arc::new(Outbox::default());
         let read_outbox = Arc::clone(&outbox);
         let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.reading(&file, reading));
@@ -114,6 +110,7 @@ impl Agent {
             reads: Reads::begin(seams.reads, Arc::new(report_reading)),
             node: Arc::new(Node { id: config.node_id.clone(), hostname: config.hostname.clone() }),
             timings: config.pace,
+            restart: CancellationToken::new(),
         };
         let instructions = Instructions { managers: config.managers.clone(), ..Instructions::default() };
         let session = Arc::new(SessionKeeper {
@@ -121,7 +118,7 @@ impl Agent {
             net: seams.net,
             tls,
             random: seams.random,
-            worker: Mutex::new(Worker::new(shared.clone())),
+            worker: Mutex::new(Worker::new(shared.clone(), leftovers)),
             shared,
             managers: Mutex::new(Managers::new(Vec::new())),
             followers: Mutex::default(),
@@ -147,6 +144,12 @@ impl Agent {
         self.session.shared.outbox.failure().await
     }
 
+    /// Like [`Self::shutdown`], but leaves the tasks that the next run of this worker can adopt, with their files.
+    pub fn shutdown_for_restart(self) -> BoxFuture<'static, Result<(), FilesError>> {
+        self.session.shared.restart.cancel();
+        self.shutdown()
+    }
+
     /// Ends every task, erases every file, and sends the last receipts if a manager is connected. After an error, bytes
     /// may be left in memory-backed files; the next start wipes them.
     pub fn shutdown(mut self) -> BoxFuture<'static, Result<(), FilesError>> {
@@ -160,7 +163,8 @@ impl Agent {
             // The timeout is needed because a task retries a failed erasure without end. `leave` erases what such a
             // task still has.
             let _ = timeout(grace + KILL_TIMEOUT, ending).await;
-            let left = shared.files.leave();
+            let kept = if shared.restart.is_cancelled() { Leftovers::of(&*shared.files).ids() } else { [].into() };
+            let left = if kept.is_empty() { shared.files.leave() } else { shared.files.wipe_except(&kept) };
             let is_served = self.session.served_by.borrow().is_some();
             if is_served {
                 let _ = timeout(LAST_REPORT_TIMEOUT, shared.outbox.wait_until_acknowledged()).await;

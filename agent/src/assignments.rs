@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use wardroom_api::Insertion;
 use wardroom_api::v1::RunSpec;
@@ -14,7 +15,7 @@ use crate::ids::{SecretId, TaskId, VersionId};
 use crate::values::Value;
 
 /// The service that a task belongs to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceInfo {
     pub id: String,
     pub name: String,
@@ -49,7 +50,7 @@ pub(crate) enum Desired {
 }
 
 /// A file that a task should have. Its target is checked where it becomes a path.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AssignedFile {
     pub(crate) target: String,
     pub(crate) secret: SecretId,

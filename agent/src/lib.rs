@@ -9,6 +9,7 @@
 //! ```
 //!
 //! - `agent` starts and stops a worker with its `config`, and [`runner`] does so inside `wardroom run`.
+//! - `host` cleans up after an earlier run, except for the tasks that this one adopts.
 //! - `session` talks to the leader, and [`manager_client`] makes all other calls.
 //! - `assignments` and `values` hold what was received, and `worker` starts and ends a `task` for each assignment.
 //! - [`files`] keeps the plaintext, and `template` expands it with [`template_engine`].
@@ -29,6 +30,7 @@ mod assignments;
 mod config;
 pub mod executor;
 pub mod files;
+mod host;
 mod ids;
 pub mod manager_client;
 pub mod one_off;
@@ -51,6 +53,7 @@ mod worker;
 
 pub use agent::{Agent, AgentSeams, StartError};
 pub use config::AgentConfig;
+pub use host::{Host, HostError};
 pub use ids::TaskId;
 pub use panics::recovers_from_panic;
 pub use session::{Instructions, removal};

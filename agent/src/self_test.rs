@@ -19,7 +19,7 @@ use wardroom_keys::SecretBytes;
 use crate::assignments::AssignedFile;
 use crate::executor::shim::SECRETS_DIR;
 use crate::executor::{Engine, Exit, Job, Processes, SpawnError, read_in_container};
-use crate::files::{Files, FilesError, NewFile, Reach, RootError, Target, TargetError, TmpfsFiles, extra_root};
+use crate::files::{Files, FilesError, NewFile, Reach, RootError, Target, TargetError, TmpfsFiles, lock_root};
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
 use crate::sandbox;
@@ -116,7 +116,7 @@ struct Delivery {
 impl Delivery {
     fn new() -> Result<Self, TrialError> {
         let name = format!("wardroom-self-test-{}-{}", std::process::id(), TESTS.fetch_add(1, Ordering::Relaxed));
-        let files = TestFiles(TmpfsFiles::new(extra_root(&name)?));
+        let files = TestFiles(TmpfsFiles::new(lock_root(&name)?));
         let task = TaskId::new("test");
         let (report, reading) = watch::channel(Reading::Watched);
         let watcher = Reads::begin(Watcher::Kernel, Arc::new(move |_file, reading| _ = report.send_replace(reading)));

@@ -76,9 +76,16 @@ impl Held {
 }
 
 impl Values {
-    /// Stores a value. Returns whether it was missing because its lease had expired.
+    /// Stores a value. Returns whether its tasks have to know: it was missing because its lease had expired, or it has
+    /// gained or lost a lease.
     pub(crate) fn keep(&self, version: VersionId, value: Value) -> bool {
-        matches!(self.0.lock().values.insert(version, Some(Arc::new(value))), Some(None))
+        let has_lease = value.lease.is_some();
+        match self.0.lock().values.insert(version, Some(Arc::new(value))) {
+            Some(None) => true,
+            Some(Some(before)) => before.lease.is_some() != has_lease,
+            // An adopted task has its file already.
+            None => has_lease,
+        }
     }
 
     /// Removes all other values. Their bytes are wiped at once, or when a task that is writing them has finished.
@@ -116,6 +123,11 @@ impl Values {
     pub(crate) fn has_expired(&self, version: &VersionId) -> bool {
         let held = self.0.lock();
         held.values.get(version).is_some_and(|value| held.is_over(value.as_deref()))
+    }
+
+    pub(crate) fn has_lease(&self, version: &VersionId) -> bool {
+        let held = self.0.lock();
+        held.values.get(version).is_some_and(|value| value.as_ref().is_none_or(|value| value.lease.is_some()))
     }
 
     pub(crate) fn leases(&self) -> Leases {

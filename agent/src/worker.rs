@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::assignments::{AssignedTask, Assignments, Gap, Update};
 use crate::ids::{TaskId, VersionId};
-use crate::task::{Shared, Task};
+use crate::task::{Leftovers, RecordError, Shared, Task};
 use crate::values::Leases;
 
 pub(crate) struct Worker {
@@ -19,17 +19,21 @@ pub(crate) struct Worker {
     tasks: BTreeMap<TaskId, Task>,
     /// Tasks that are no longer assigned, but have not finished erasing their files.
     ending: BTreeMap<TaskId, Task>,
+    /// Why tasks of the earlier run were not adopted, although they had a record.
+    refused: BTreeMap<TaskId, RecordError>,
     shared: Shared,
     pub(crate) leases: watch::Sender<Leases>,
     closed: bool,
 }
 
 impl Worker {
-    pub(crate) fn new(shared: Shared) -> Self {
+    /// Adopts what an earlier run has left. The leader's first message keeps, changes or ends each of those tasks.
+    pub(crate) fn new(shared: Shared, leftovers: Leftovers) -> Self {
         Self {
             assignments: Assignments::default(),
-            tasks: BTreeMap::new(),
+            tasks: leftovers.adoptable.into_iter().map(|task| Task::adopt(task, shared.clone())).collect(),
             ending: BTreeMap::new(),
+            refused: leftovers.refused,
             shared,
             leases: watch::Sender::default(),
             closed: false,
@@ -45,7 +49,7 @@ impl Worker {
         let values = Arc::clone(&self.shared.values);
         values.renew_leases(Instant::now());
         let received = incoming.values.into_iter().filter_map(|(version, value)| Some((version, value?)));
-        let restored: Vec<VersionId> =
+        let renewed: Vec<VersionId> =
             received.filter_map(|(version, value)| values.keep(version.clone(), value).then_some(version)).collect();
         for wanted in changed {
             let was_started = incoming.started.contains(&wanted.id);
@@ -56,8 +60,8 @@ impl Worker {
             self.end(id);
         }
         values.retain(|version| self.assignments.values.contains_key(version));
-        // These tasks may be unchanged in the message, but their expired values are available again.
-        self.update_tasks_with(&restored);
+        // These tasks may be unchanged in the message, but their expired values are back, or their leases differ.
+        self.update_tasks_with(&renewed);
         for task in &incoming.forgotten {
             self.shared.logs.forget(task);
         }
@@ -90,8 +94,11 @@ impl Worker {
         } else {
             let id = wanted.id.clone();
             let before = self.ending.remove(&id);
-            let has_ended = was_started && before.is_none();
-            self.tasks.insert(id, Task::begin(wanted, before, has_ended, self.shared.clone()));
+            let ended = (was_started && before.is_none()).then(|| match self.refused.remove(&id) {
+                Some(reason) => format!("the worker was restarted, and {reason}"),
+                None => "the worker was restarted".to_owned(),
+            });
+            self.tasks.insert(id, Task::begin(wanted, before, ended, self.shared.clone()));
         }
     }
 

@@ -223,14 +223,14 @@ async fn headless(
     };
     let announcement = tokio::select! {
         biased;
-        () = &mut stop_signal => None,
+        _ = &mut stop_signal => None,
         report = &mut failure => Some(Err(report)),
         announcement = announced => Some(announcement),
     };
     let ended = match announcement {
         Some(Ok(())) => tokio::select! {
             biased;
-            () = stop_signal => Ok(()),
+            _ = stop_signal => Ok(()),
             report = failure => Err(report),
         },
         Some(Err(report)) => Err(report),

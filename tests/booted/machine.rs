@@ -73,6 +73,10 @@ impl Machine {
         }
     }
 
+    pub(crate) fn host(&self) -> &Host {
+        &self.host
+    }
+
     fn cgroups(&self) -> Vec<String> {
         let mounted = HIERARCHIES.iter().filter(|hierarchy| Path::new(hierarchy).join("cgroup.procs").exists());
         mounted.map(|hierarchy| format!("{hierarchy}/{}", self.host.namespace)).collect()

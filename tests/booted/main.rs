@@ -12,6 +12,7 @@ mod manual;
 mod page;
 mod people;
 mod readers;
+mod restarts;
 mod restrictions;
 mod site;
 
@@ -39,11 +40,14 @@ fn the_package_works_as_the_manual_says() {
     readers::failed_restarts_are_failures(m1);
     restrictions::what_the_unit_forbids_is_named(m1, m2);
     restart_daemon(m1, w1);
+    restarts::programs_go_on(m1, w1);
+    restarts::other_tasks_are_replaced(m1, w1);
 
     let keys = Manual::open("keys");
     keys.follow(m1, "wardroom swarm update --autolock=true");
     keys.close();
     m1.ok("wardroom swarm update --autolock=true; wardroom swarm unlock-key -q > unlock.key");
+    restarts::a_locked_manager_keeps_its_tasks_until_it_stops(m1, w1);
     site.reboot();
     let [m1, w1, m2] = &site.machines;
     unlock_after_reboot(&site.machines);
@@ -133,7 +137,7 @@ fn use_read_only_socket(m1: &Machine) {
     m1.run("sudo -u proxy-user docker -H unix:///run/wardroom/docker.sock service ls").refused(1, &["denied"]);
 }
 
-/// The steps of an upgrade. A restart ends the daemon's own files and nothing else.
+/// The steps of an upgrade. A restart leaves the files of other programs alone.
 fn restart_daemon(m1: &Machine, w1: &Machine) {
     let page = Manual::open("upgrade");
     let folder_of_socket = "stat -c %i /run/wardroom/readonly";

@@ -154,14 +154,15 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     docker(&create.collect::<Vec<_>>());
     let networks = || docker(&["network", "ls", "-q", "--filter", &format!("label={label}")]);
     let neighbour = Containers::on(Engine::from_environment(), "cluster1", "neighbour");
-    neighbour.sweep_now();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(neighbour.sweep());
     assert_eq!(containers(&label).len(), 1, "containers of other running workers are kept");
     assert_ne!(images(), "", "and so are their images");
     assert_ne!(networks(), "", "and their networks");
     killed.kill().unwrap();
     killed.wait().unwrap();
     assert_eq!(containers(&label).len(), 1, "the container keeps running without its worker");
-    Containers::on(Engine::from_environment(), "cluster1", &node).sweep_now();
+    runtime.block_on(Containers::on(Engine::from_environment(), "cluster1", &node).sweep());
     assert_eq!((containers(&label), images(), networks()), (Vec::<String>::new(), String::new(), String::new()));
     // The files of the killed worker are removed with the test's own.
     let left = Bench::of(node);

@@ -119,7 +119,9 @@ start() {
   mkdir -p -m 700 "$state" "$state/hooks"
   printf '#!/bin/sh\ncat "%s/source/$WARDROOM_SECRET" >&3\n' "$LAB" >"$state/hooks/store"
   chmod 700 "$state/hooks/store"
-  exec_on $1 $1 "$WARDROOM" daemon --hostname $1 --state-dir "$state" --socket "$LAB/$1/socket" >>"$LAB/$1/log" 2>&1 &
+  # With NOTIFY_SOCKET, the daemon takes SIGHUP for a restart by systemd.
+  NOTIFY_SOCKET=$LAB/no-systemd exec_on $1 $1 "$WARDROOM" daemon --hostname $1 --state-dir "$state" \
+    --socket "$LAB/$1/socket" >>"$LAB/$1/log" 2>&1 &
   echo $! >"$LAB/$1/pid"
   retry on $1 swarm info
 }
@@ -152,6 +154,16 @@ crash() {
   begin_fault $1 crashed || return 0
   signal_daemon $1 KILL
   end_programs "MACHINE=$MEMORY/$1"
+}
+
+has_session() { on $1 swarm info --format json | grep -q '"state": *"active"'; }
+
+# restart_daemon NODE SIGNAL: what systemd does for a restart (HUP), or after a crash (KILL).
+restart_daemon() {
+  ! ls "$LAB"/n?/fault >/dev/null 2>&1 || return 0
+  signal_daemon $1 $2
+  end_programs "MACHINE=$MEMORY/$1"
+  start $1 && retry has_session $1 && retry w swarm join-token -q worker
 }
 
 cut_off() { if begin_fault $1 cut; then $NETWORK ip link set $1 nomaster; fi; }

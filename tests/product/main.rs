@@ -27,10 +27,35 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::scenario::{Powers, Scenario};
+use crate::step::Step;
 
 #[test]
 fn fixed_seeds_keep_every_promise() {
     Campaign { seeds: 1..5, steps: 30, jobs: 4, shrinks_for: Duration::from_secs(60) }.run();
+}
+
+/// Few seeds restart a daemon that has a container, a service of the files executor and a template.
+#[test]
+fn programs_survive_restarts_of_their_daemons() {
+    let powers = Powers::of_this_machine();
+    let value =
+        |verb: &str, name: &str, text: &str| Step::wardroom(format!("secret {verb} {name} -")).with_value(name, text);
+    let mut steps = vec![
+        value("create", "x_pw", "canary0001Qz"),
+        value("create --template-driver golang", "x_url", "canary0002Qz/{{secret \"x_pw\"}}"),
+    ];
+    let executors = ["files", "process"].into_iter().chain(powers.image.map(|_| "container"));
+    for executor in executors {
+        let name = format!("x_{executor}");
+        let options = format!("--name {name} --constraint node.hostname==n2 --secret x_pw --secret x_url");
+        steps.push(Step::new_service(executor, options).about(&name));
+    }
+    for (signal, next) in [("HUP", "canary0003Qz"), ("KILL", "canary0004Qz")] {
+        steps.push(actions::faults::restart_of("n2", signal));
+        steps.push(value("rotate", "x_pw", next).confirmed());
+    }
+    let violations = run::run(&Scenario { powers, managers: 1, steps });
+    assert!(violations.is_empty(), "{}", violations[0]);
 }
 
 /// `tests/README.md` has the variables.

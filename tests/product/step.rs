@@ -22,6 +22,8 @@ pub(crate) enum Disturbs {
     #[default]
     Nobody,
     Node(&'static str),
+    /// The daemon of this node is restarted, which only some of its tasks survive.
+    Daemon(&'static str),
     Everybody,
 }
 

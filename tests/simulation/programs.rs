@@ -18,11 +18,14 @@ const FAILS_AFTER: Duration = Duration::from_millis(200);
 pub(crate) struct Programs {
     running: Simulated,
     failing: Simulated,
+    outlive_worker: bool,
 }
 
 impl Programs {
-    pub(crate) fn new() -> Self {
-        Self { running: Simulated::default(), failing: Simulated::new(Behaviour::ExitAfter(FAILS_AFTER, 1)) }
+    /// Programs that outlive their worker are adopted, as containers are. The others end with it, as processes do.
+    pub(crate) fn new(outlive_worker: bool) -> Self {
+        let failing = Simulated::new(Behaviour::ExitAfter(FAILS_AFTER, 1));
+        Self { running: Simulated::default(), failing, outlive_worker }
     }
 }
 
@@ -34,6 +37,14 @@ impl Executor for Programs {
 
     async fn prepare(&self, job: &Job) -> Result<(), ExecutorError> {
         self.running.prepare(job).await
+    }
+
+    fn can_adopt(&self) -> bool {
+        self.outlive_worker
+    }
+
+    async fn adopt(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        self.start(job, absolute).await
     }
 
     async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {

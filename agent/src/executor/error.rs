@@ -14,6 +14,8 @@ pub enum ExecutorError {
     UnknownExecutor(i32),
     #[error("this worker runs no containers; use the process or the files executor")]
     NoContainers,
+    #[error("the worker was restarted, and cannot take over tasks of this executor")]
+    NotAdoptable,
     #[error(transparent)]
     Container(#[from] ContainerError),
 

@@ -52,6 +52,23 @@ impl Executor for FilesOnly {
         self.secrets_dir.send_replace(Some(job.secrets_dir.clone()));
         Ok(Box::new(WithoutProcess { job: job.clone(), lifetime, path }))
     }
+
+    fn can_adopt(&self) -> bool {
+        true
+    }
+
+    async fn adopt(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        let Some(paths) = self.service_paths.as_ref().filter(|_| for_process(&job.run.env).is_none()) else {
+            return self.start(job, absolute).await;
+        };
+        let had_path = paths.leads_to(&job.service.name).is_some();
+        let path = paths.adopt(&job.service.name, &job.secrets_dir)?;
+        if !had_path {
+            // The path led to another task of the service, which was not adopted.
+            hand_over(job).await;
+        }
+        Ok(Box::new(WithoutProcess { job: job.clone(), lifetime: Lifetime::UntilStopped, path: Some(path) }))
+    }
 }
 
 struct WithoutProcess {
@@ -79,6 +96,15 @@ async fn notify(job: &Job) -> Result<(), ReloadError> {
         (Some(name), _) => unit::restart(name, job).await,
         (None, Some(how)) => reload::notify(how, job).await,
         (None, None) => Ok(()),
+    }
+}
+
+/// Tells the host's programs that the service's path leads to the task of `job` now. Those that have mounted the
+/// directory of another task need this one.
+async fn hand_over(job: &Job) {
+    if let Err(error) = notify(job).await {
+        let error = error.to_string();
+        tracing::warn!(service = job.service.name, error, "programs were not told of the service's remaining task");
     }
 }
 
@@ -134,14 +160,16 @@ impl Running for WithoutProcess {
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
         let successor = self.path.take().filter(ServicePath::is_current).and_then(|path| path.successor());
-        // Programs that have mounted this task's directory need that of the remaining task.
-        if let Some(secrets_dir) = successor
-            && let Err(error) = notify(&Job { secrets_dir, ..self.job.clone() }).await
-        {
-            let error = error.to_string();
-            tracing::warn!(task = %self.job.task, error, "programs were not told of the service's remaining task");
+        if let Some(secrets_dir) = successor {
+            hand_over(&Job { secrets_dir, ..self.job.clone() }).await;
         }
         Exit::with_code(0)
+    }
+
+    fn detach(&mut self) {
+        if let Some(path) = self.path.take() {
+            path.detach();
+        }
     }
 }
 

@@ -27,6 +27,7 @@ pub use error::ExecutorError;
 pub use files_only::FilesOnly;
 pub use process::{Processes, SignalError, SpawnError};
 pub use reload::{CommandError, PidfileError, ProcessGroup, ReloadError, host_command};
+pub(crate) use unit::stop_bound_units;
 
 use crate::assignments::ServiceInfo;
 use crate::files::Reach;
@@ -118,6 +119,16 @@ pub trait Executor: Send + Sync {
     /// the files. `absolute` are the absolute paths at which a container must find some of its files.
     async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError>;
 
+    /// Whether workloads go on without the worker, so that its next run can adopt them.
+    fn can_adopt(&self) -> bool {
+        false
+    }
+
+    /// Takes over a workload that an earlier run of the worker has started, and that may have ended since.
+    async fn adopt(&self, _job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        Err(ExecutorError::NotAdoptable)
+    }
+
     /// Removes the workload, and returns once none of its processes runs. Called after the task's supervision has
     /// panicked. That dropped its [`Running`], which kills the workload, but does not wait for its end.
     async fn remove(&self, _job: &Job) {}
@@ -167,6 +178,9 @@ pub trait Running: Send {
 
     /// Asks the workload to stop, kills it after `grace`, and returns when it has ended.
     async fn stop(&mut self, grace: Duration) -> Exit;
+
+    /// Lets the workload go on after this is dropped. Only called if its executor [can adopt](Executor::can_adopt) it.
+    fn detach(&mut self) {}
 }
 
 #[derive(Clone)]

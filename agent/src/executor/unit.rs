@@ -3,6 +3,7 @@
 //! systemd removes those copies when the unit stops. So the unit is stopped before a file is replaced or erased, and
 //! the receipt of an erasure holds for the copy, too.
 
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -11,6 +12,23 @@ use super::reload::{ReloadError, host_command, systemctl};
 
 /// Longer than the 90 s that systemd gives a unit by default to stop or to start.
 const TIMEOUT: Duration = Duration::from_secs(100);
+
+/// The folder whose paths `wardroom-files@.service` waits for.
+const WATCHED_FOLDER: &str = "/run/wardroom/files";
+
+/// Stops the units that are bound to the paths of these services in `folder`, and returns once they do not run. A
+/// service may be a pattern.
+pub(crate) async fn stop_bound_units(folder: &Path, services: &[String]) {
+    if folder != Path::new(WATCHED_FOLDER) {
+        return;
+    }
+    let stopped = services.iter().map(async |service| {
+        if let Err(error) = stop(&format!("wardroom-files@{service}.service"), &Job::default()).await {
+            tracing::error!(service, error = error.to_string(), "a unit may still run with its copies of secrets");
+        }
+    });
+    futures_util::future::join_all(stopped).await;
+}
 
 /// Returns once the unit does not run.
 pub(super) async fn stop(unit: &str, job: &Job) -> Result<(), ReloadError> {

@@ -26,8 +26,13 @@ pub(super) fn file(directory: impl AsFd, name: &str) -> Result<()> {
 
 /// Erases everything below `directory`, but keeps the directory itself.
 pub(super) fn contents(directory: impl AsFd) -> Result<()> {
+    contents_except(directory, &|_| false)
+}
+
+/// Does the same, but leaves the entries of `directory` whose names are kept.
+pub(super) fn contents_except(directory: impl AsFd, is_kept: &dyn Fn(&str) -> bool) -> Result<()> {
     let directory = directory.as_fd();
-    for (name, kind) in open_beneath::entries(directory)? {
+    for (name, kind) in open_beneath::entries(directory)?.into_iter().filter(|(name, _)| !is_kept(name)) {
         let kind = match kind {
             // Some file systems do not list the types of entries.
             FileType::Unknown => FileType::from_raw_mode(statat(directory, &*name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode),

@@ -7,6 +7,8 @@
 //!                       ..data -> ..set-8       one rename switches all targets at once
 //!                       tls    -> ..data/tls    what a task sees
 //!                       ..absolute -> ..data/..absolute    the target of links inside a container
+//! <root>/<task>/record       what the next run of the worker needs to adopt the task; no value
+//!               owner        a link to the state directory of the daemon that will do so
 //! ```
 //!
 //! **A file is identified by its inode.** The file is written once, for one version of a secret at one target of one
@@ -18,22 +20,25 @@ mod erase;
 pub mod erase_after_kill;
 mod open_beneath;
 mod open_files;
+mod record_file;
 mod root;
 mod root_location;
 pub mod service_paths;
 mod target;
 mod tmpfs;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use rustix::fd::BorrowedFd;
+use rustix::fd::{BorrowedFd, OwnedFd};
 use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use wardroom_keys::SecretBytes;
 
 pub use root::{Root, RootError};
-pub use root_location::{choose_root, erase_node_files, is_in_use, root_at};
-pub(crate) use root_location::{extra_root, is_abandoned};
+pub use root_location::{choose_root, erase_node_files, root_at};
+pub(crate) use root_location::{is_abandoned, lock_root, wipe_other_roots};
 pub(crate) use target::{ABSOLUTE, SEEN_AT};
 pub use target::{Target, TargetError};
 pub use tmpfs::TmpfsFiles;
@@ -65,11 +70,11 @@ pub enum Reach {
     Host,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SetName(pub String);
 
 /// Identifies a file and its last change, to detect whether the file was replaced or modified.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileState {
     pub inode: u64,
     /// When the file's bytes, owner or mode last changed, in seconds and nanoseconds. Programs cannot set this time.
@@ -84,6 +89,16 @@ pub struct Written<'a> {
     pub state: FileState,
     /// An open handle to the file, unless the files are simulated.
     pub handle: Option<BorrowedFd<'a>>,
+}
+
+/// What an earlier run of the worker has left of a task with a record.
+#[derive(Debug, Default)]
+pub struct Leftover {
+    pub task: TaskId,
+    pub record: Vec<u8>,
+    pub visible_set: Option<SetName>,
+    /// Every set, with the paths of the files whose bytes are in it.
+    pub sets: BTreeMap<SetName, BTreeSet<String>>,
 }
 
 /// Keeps sets of files in memory. Calls are short and never block.
@@ -133,8 +148,29 @@ pub trait Files: Send + Sync {
 
     fn erase_task(&self, task: &TaskId) -> Result<(), FilesError>;
 
-    /// Overwrites and removes all files, such as those of an earlier run that was killed.
-    fn wipe(&self) -> Result<(), FilesError>;
+    /// Whether a later run of the worker may adopt tasks. Without that, no record is written.
+    fn keeps_records(&self) -> bool;
+
+    /// Replaces the record of a task in one step.
+    fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError>;
+
+    /// A missing record counts as removed. Needs no free memory.
+    fn remove_record(&self, task: &TaskId) -> Result<(), FilesError>;
+
+    /// The tasks that have a record. What cannot be read of one is empty.
+    fn leftovers(&self) -> Vec<Leftover>;
+
+    /// A handle by which the file at `target` can be watched. Simulated files have none.
+    fn handle(&self, _task: &TaskId, _target: &Target) -> Option<OwnedFd> {
+        None
+    }
+
+    /// Overwrites and removes the files of all other tasks, such as those of an earlier run that was killed.
+    fn wipe_except(&self, kept: &BTreeSet<TaskId>) -> Result<(), FilesError>;
+
+    fn wipe(&self) -> Result<(), FilesError> {
+        self.wipe_except(&BTreeSet::new())
+    }
 
     /// Does the same as [`Files::wipe`], and then removes the directory or mount. No set can be published afterwards.
     fn leave(&self) -> Result<(), FilesError>;

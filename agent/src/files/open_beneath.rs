@@ -31,6 +31,11 @@ pub(super) fn overwrite(below: impl AsFd, path: &str) -> Result<OwnedFd> {
     openat2(below, path, OFlags::WRONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty(), STRICT)
 }
 
+/// Opens an existing file to read it, without waiting if it is a pipe.
+pub(super) fn read(below: impl AsFd, path: &str) -> Result<OwnedFd> {
+    openat2(below, path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty(), STRICT)
+}
+
 /// Finds a file as a task does: follows the links of the set, but never leaves `below`. Does not open the file for
 /// reading, so that programs that watch it are not notified.
 pub(super) fn find(below: impl AsFd, path: &str) -> Result<OwnedFd> {

@@ -1,7 +1,8 @@
 //! Chooses where a worker keeps its secrets: a tmpfs of its own, or a directory already in memory.
 //!
 //! The best available location is used, but never a disk. Secrets that killed workers left at these locations are wiped
-//! first, because such workers may never start again: a demo cluster, for example, has new node ids every time.
+//! first, because such workers may never start again: a demo cluster, for example, has new node ids every time. The
+//! files that a daemon will adopt are left alone.
 
 use std::ffi::CStr;
 use std::fs::{DirEntry, read_dir};
@@ -14,8 +15,8 @@ use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_change, unmount};
 use rustix::process::geteuid;
 
-use super::erase;
 use super::root::{Root, RootError, is_mount_point};
+use super::{erase, record_file};
 
 /// Large enough for two sets of files per task, because a value is smaller than 500 KiB.
 const OPTIONS: &CStr = c"size=64m,nr_inodes=16k,mode=0711";
@@ -44,10 +45,23 @@ pub fn choose_root(node: &str) -> Result<Root, RootError> {
 }
 
 /// Like [`choose_root`], but leaves the files of killed workers, whose containers may not be removed yet.
-pub(crate) fn extra_root(name: &str) -> Result<Root, RootError> {
+pub(crate) fn lock_root(name: &str) -> Result<Root, RootError> {
     check(name)?;
     let _one_at_a_time = ROOT_LOCK.lock();
     first_usable(&locations(name))
+}
+
+/// Does the cleanup that [`lock_root`] has left out for `root`. What `node` has at another location is erased in any
+/// case, because its agent will not know of it.
+pub(crate) fn wipe_other_roots(node: &str, root: &Root) -> Result<(), RootError> {
+    let _one_at_a_time = ROOT_LOCK.lock();
+    for location in locations(node) {
+        sweep(&location.path, node, location.is_mount);
+        if location.path != root.path() && record_file::has_owner(&location.path) {
+            erase_location(&location.path)?;
+        }
+    }
+    Ok(())
 }
 
 /// Erases and removes all files that an agent of `node` has left in any possible location. Call this for a node that
@@ -57,13 +71,6 @@ pub fn erase_node_files(node: &str) -> Result<(), RootError> {
     let _one_at_a_time = ROOT_LOCK.lock();
     // An error at one location does not prevent the erasure of the others.
     locations(node).iter().map(|location| erase_location(&location.path)).fold(Ok(()), Result::and)
-}
-
-/// Whether an agent of `node` is running and keeps its files where [`choose_root`] would.
-pub fn is_in_use(node: &str) -> bool {
-    let _one_at_a_time = ROOT_LOCK.lock();
-    let is_busy = |at: &RootLocation| matches!(Root::take(&at.path), Err(RootError::Busy { .. }));
-    check(node).is_ok() && locations(node).iter().any(is_busy)
 }
 
 fn erase_location(path: &Path) -> Result<(), RootError> {
@@ -210,10 +217,10 @@ fn sweep(path: &Path, node: &str, is_mount: bool) {
     }
 }
 
-/// Whether a worker that no longer runs has left its files here.
+/// Whether a worker that no longer runs has left its files here, and will not adopt them.
 pub(crate) fn is_abandoned(root: &Path) -> bool {
     // An empty directory may belong to a worker that is about to lock it.
-    entries(root).next().is_some() && Root::take(root).is_ok()
+    entries(root).next().is_some() && !record_file::has_owner(root) && Root::take(root).is_ok()
 }
 
 /// Removes an empty directory only with `even_empty`, and only if it is old.
@@ -221,7 +228,7 @@ fn wipe(path: &Path, even_empty: bool) {
     // The time of the last change cannot be read, or is in the future, if a clock was wrong. Then the directory stays.
     let changed = path.metadata().and_then(|found| found.modified()).ok();
     let is_old = changed.and_then(|at| at.elapsed().ok()).is_some_and(|age| age > LOCKED_WITHIN);
-    if entries(path).next().is_none() && !(even_empty && is_old) {
+    if entries(path).next().is_none() && !(even_empty && is_old) || record_file::has_owner(path) {
         return;
     }
     if let Ok(root) = Root::take(path) {

@@ -53,13 +53,29 @@ pub(crate) struct ServicePath {
 }
 
 impl ServicePaths {
-    /// Removes the links that an earlier run has left in `folder`, and nothing else.
     pub fn new(folder: PathBuf) -> Self {
-        let paths = Self { folder, tasks: Mutex::default() };
-        for entry in fs::read_dir(paths.folder.join(SERVICES)).into_iter().flatten().flatten() {
-            paths.unlink(&entry.file_name().to_string_lossy());
+        Self { folder, tasks: Mutex::default() }
+    }
+
+    /// The services whose paths an earlier run has left, except those that lead to one of the `kept` directories.
+    pub(crate) fn services_without(&self, kept: &[PathBuf]) -> Vec<String> {
+        let entries = fs::read_dir(self.folder.join(SERVICES)).into_iter().flatten().flatten();
+        let services = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        services.filter(|service| self.leads_to(service).is_none_or(|directory| !kept.contains(&directory))).collect()
+    }
+
+    /// The directory of the task to which the path of `service` leads.
+    pub(crate) fn leads_to(&self, service: &str) -> Option<PathBuf> {
+        fs::read_link(self.folder.join(link_target(service))).ok()
+    }
+
+    /// Like [`Self::add`], for a task of an earlier run. A path that leads to another task stays as it is.
+    pub(crate) fn adopt(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
+        if self.leads_to(service).is_none_or(|current| current == directory) {
+            return self.add(service, directory);
         }
-        paths
+        self.tasks.lock().entry(service.to_owned()).or_default().insert(0, directory.to_owned());
+        Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
 
     pub(crate) fn folder(&self) -> &Path {
@@ -100,8 +116,9 @@ impl ServicePaths {
         symlink(link_target(service), path)
     }
 
-    /// Errors are ignored, because a link that stays leads nowhere once its task's files are erased.
-    fn unlink(&self, service: &str) {
+    /// Removes the links of a service, and nothing else. Errors are ignored, because a link that stays leads nowhere
+    /// once its task's files are erased.
+    pub(crate) fn unlink(&self, service: &str) {
         let path = self.folder.join(service);
         if fs::read_link(&path).is_ok_and(|target| target == link_target(service)) {
             let _ = fs::remove_file(path);
@@ -111,6 +128,11 @@ impl ServicePaths {
 }
 
 impl ServicePath {
+    /// Leaves the path as it is, for the next run of the worker.
+    pub(crate) fn detach(self) {
+        std::mem::forget(self);
+    }
+
     /// Whether the service's path leads to this task.
     pub(crate) fn is_current(&self) -> bool {
         self.paths.tasks.lock().get(&self.service).and_then(|tasks| tasks.last()) == Some(&self.directory)

@@ -95,7 +95,10 @@ fn a_start_removes_only_the_links_of_an_earlier_run() {
     let node = Node::new();
     std::mem::forget(node.paths.add("web", &node.task("t1", &[])).unwrap());
     symlink("elsewhere", node.path("other")).unwrap();
-    ServicePaths::new(node.path(""));
+    let next = ServicePaths::new(node.path(""));
+    for service in next.services_without(&[]) {
+        next.unlink(&service);
+    }
     assert!(!node.path("web").is_symlink() && node.path("other").is_symlink());
 }
 

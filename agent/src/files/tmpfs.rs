@@ -20,8 +20,8 @@ use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, name_in_var_run};
 use wardroom_keys::SecretBytes;
 
 use super::{
-    ABSOLUTE, FileState, Files, FilesError, NewFile, Reach, Root, SetName, Target, Written, erase, open_beneath,
-    open_files,
+    ABSOLUTE, FileState, Files, FilesError, Leftover, NewFile, Reach, Root, SetName, Target, Written, erase,
+    open_beneath, open_files, record_file,
 };
 use crate::ids::TaskId;
 
@@ -37,16 +37,50 @@ const VALUE_BYTES_MAX: u64 = 1 << 20;
 pub struct TmpfsFiles {
     root: Root,
     sequence: AtomicU64,
+    /// The state directory of the daemon whose next run adopts the tasks.
+    owner: Option<PathBuf>,
 }
 
 impl TmpfsFiles {
     /// Does not change existing files. [`Files::wipe`] removes those of an earlier run.
     pub fn new(root: Root) -> Self {
-        Self { root, sequence: AtomicU64::new(1) }
+        Self { root, sequence: AtomicU64::new(1), owner: None }
+    }
+
+    /// With the state directory of a daemon, tasks get records, and other workers leave their files alone.
+    #[must_use]
+    pub fn owned_by(self, state_dir: Option<PathBuf>) -> Self {
+        Self { owner: state_dir, ..self }
     }
 
     pub fn root(&self) -> &Root {
         &self.root
+    }
+
+    fn own_directory(&self, task: &TaskId) -> Result<OwnedFd, FilesError> {
+        open_beneath::directory(self.root.handle(), name(task)?)
+            .map_err(FilesError::io(format!("open the directory of task {task}")))
+    }
+
+    /// An adopted task has sets that an earlier run has numbered.
+    fn unused_set_name(&self, secrets: &OwnedFd) -> SetName {
+        loop {
+            let name = format!("{SET}{}", self.sequence.fetch_add(1, Ordering::Relaxed));
+            if open_beneath::directory(secrets, &name).is_err() {
+                return SetName(name);
+            }
+        }
+    }
+
+    fn leftover(&self, task: TaskId) -> Option<Leftover> {
+        let record = record_file::read(&self.own_directory(&task).ok()?)?;
+        let secrets = self.secrets(&task).ok();
+        Some(Leftover {
+            visible_set: secrets.as_ref().and_then(|secrets| record_file::visible_set(secrets, CURRENT)),
+            sets: secrets.and_then(|secrets| record_file::sets(&secrets).ok()).unwrap_or_default(),
+            task,
+            record,
+        })
     }
 
     fn secrets(&self, task: &TaskId) -> Result<OwnedFd, FilesError> {
@@ -122,7 +156,7 @@ impl Files for TmpfsFiles {
     ) -> Result<SetName, FilesError> {
         let passage = Passage::of(reach, files);
         let (own, secrets) = self.make_secrets(task, passage)?;
-        let set = SetName(format!("{SET}{}", self.sequence.fetch_add(1, Ordering::Relaxed)));
+        let set = self.unused_set_name(&secrets);
         let directory = make_directory(&secrets, &set.0, 0o755).map_err(FilesError::io("create a set"))?;
         let written = write_all(&directory, files, each).and_then(|()| switch(&secrets, &set, files));
         if let Err(error) = written {
@@ -178,8 +212,33 @@ impl Files for TmpfsFiles {
         erase::tree(self.root.handle(), name(task)?).map_err(FilesError::io(format!("erase the files of task {task}")))
     }
 
-    fn wipe(&self) -> Result<(), FilesError> {
-        erase::contents(self.root.handle()).map_err(FilesError::io("erase everything"))
+    fn keeps_records(&self) -> bool {
+        self.owner.is_some()
+    }
+
+    fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError> {
+        let Some(owner) = &self.owner else { return Ok(()) };
+        record_file::write(&self.own_directory(task)?, owner, record)
+            .map_err(FilesError::io(format!("write the record of task {task}")))
+    }
+
+    fn remove_record(&self, task: &TaskId) -> Result<(), FilesError> {
+        record_file::remove(&self.own_directory(task)?)
+            .map_err(FilesError::io(format!("remove the record of task {task}")))
+    }
+
+    fn leftovers(&self) -> Vec<Leftover> {
+        let tasks = open_beneath::entries(self.root.handle()).unwrap_or_default();
+        tasks.into_iter().filter_map(|(name, _)| self.leftover(TaskId::new(name))).collect()
+    }
+
+    fn handle(&self, task: &TaskId, target: &Target) -> Option<OwnedFd> {
+        open_beneath::find(self.secrets(task).ok()?, target.as_str()).ok()
+    }
+
+    fn wipe_except(&self, kept: &BTreeSet<TaskId>) -> Result<(), FilesError> {
+        erase::contents_except(self.root.handle(), &|name| kept.contains(&TaskId::new(name)))
+            .map_err(FilesError::io("erase everything"))
     }
 
     fn leave(&self) -> Result<(), FilesError> {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use serde::{Deserialize, Serialize};
 use wardroom_keys::{OsRandom, Random, SecretBytes};
 
 /// The prime 2^61 - 1. It is so large that two texts almost never have the same fingerprint.
@@ -10,7 +11,7 @@ const MODULUS: u64 = (1 << 61) - 1;
 /// The maximum number of fingerprints. Beyond it, the oldest ones are dropped.
 const KEPT_MAX: usize = 10_000;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Fingerprints {
     /// Generated with the first value.
     key: u64,
@@ -19,6 +20,7 @@ pub(super) struct Fingerprints {
     kept: VecDeque<(usize, u64)>,
 }
 
+#[derive(Clone)]
 struct Prints {
     /// The factor of the first byte of such a text. It is stored because computing it takes as many steps as the text
     /// has bytes.
@@ -26,24 +28,53 @@ struct Prints {
     prints: BTreeSet<u64>,
 }
 
+/// Fingerprints in the record of a task.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct SavedFingerprints {
+    key: u64,
+    kept: VecDeque<(usize, u64)>,
+}
+
 impl Fingerprints {
     pub(super) fn remember(&mut self, texts: &[SecretBytes]) {
+        self.add(texts);
+        while self.kept.len() > KEPT_MAX {
+            self.forget_earliest();
+        }
+    }
+
+    /// These fingerprints and those of `texts`, however many they are.
+    pub(super) fn save_with(&self, texts: &[SecretBytes]) -> SavedFingerprints {
+        let mut all = self.clone();
+        all.add(texts);
+        SavedFingerprints { key: all.key, kept: all.kept }
+    }
+
+    pub(super) fn restore(saved: SavedFingerprints) -> Self {
+        let mut restored = Self { key: saved.key, ..Self::default() };
+        for (length, print) in saved.kept {
+            restored.insert(length, print);
+        }
+        restored
+    }
+
+    fn add(&mut self, texts: &[SecretBytes]) {
         if self.key == 0 {
             self.key = OsRandom.next_u64() % (MODULUS - 256) + 256;
         }
         for text in texts.iter().map(SecretBytes::expose) {
-            let print = text.iter().fold(0, |print, byte| self.take(print, *byte));
-            let key = self.key;
-            let same_length = self.by_length.entry(text.len()).or_insert_with(|| Prints {
-                first: (1..text.len()).fold(1, |power, _| times(power, key)),
-                prints: BTreeSet::new(),
-            });
-            if same_length.prints.insert(print) {
-                self.kept.push_back((text.len(), print));
-            }
-            if self.kept.len() > KEPT_MAX {
-                self.forget_earliest();
-            }
+            self.insert(text.len(), text.iter().fold(0, |print, byte| self.take(print, *byte)));
+        }
+    }
+
+    fn insert(&mut self, length: usize, print: u64) {
+        let key = self.key;
+        let same_length = self.by_length.entry(length).or_insert_with(|| Prints {
+            first: (1..length).fold(1, |power, _| times(power, key)),
+            prints: BTreeSet::new(),
+        });
+        if same_length.prints.insert(print) {
+            self.kept.push_back((length, print));
         }
     }
 

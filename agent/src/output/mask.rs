@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use wardroom_keys::{SecretBytes, hex};
 
-use super::fingerprints::Fingerprints;
+use super::fingerprints::{Fingerprints, SavedFingerprints};
 use super::lines::LINE_BYTES_MAX;
 use crate::ids::VersionId;
 use crate::values::Value;
@@ -49,6 +49,16 @@ impl Mask {
         }
         self.values = values;
         self.search = None;
+    }
+
+    /// Fingerprints of all values, also the present ones: the next run of the worker may never receive those.
+    pub(super) fn save(&self) -> SavedFingerprints {
+        let texts: Vec<SecretBytes> = self.values.values().flat_map(|value| encodings(value.bytes.expose())).collect();
+        self.former.save_with(&texts)
+    }
+
+    pub(super) fn restore(saved: SavedFingerprints) -> Self {
+        Self { former: Fingerprints::restore(saved), ..Self::default() }
     }
 
     pub(super) fn hide(&mut self, text: &[u8]) -> SecretBytes {

@@ -22,6 +22,7 @@ use tokio::sync::watch;
 use wardroom_ca::{Clock, SystemClock};
 use wardroom_keys::SecretBytes;
 
+pub(crate) use fingerprints::SavedFingerprints;
 pub use lines::read_end;
 pub(crate) use lines::{Lines, OutputReaders, drain};
 pub(crate) use ring::Read;
@@ -79,6 +80,20 @@ impl Log {
 
     pub(crate) fn known(&self) -> BTreeMap<VersionId, Arc<Value>> {
         self.0.borrow().mask.values.clone()
+    }
+
+    pub(crate) fn save_mask(&self) -> SavedFingerprints {
+        self.0.borrow().mask.save()
+    }
+
+    /// Masks what an earlier run of the worker has masked.
+    pub(crate) fn restore_mask(&self, saved: SavedFingerprints) {
+        self.0.send_modify(|kept| kept.mask = Mask::restore(saved));
+    }
+
+    /// Writes a line of the worker's own.
+    pub(crate) fn note(&self, text: &str) {
+        self.write(Stream::Error, format!("wardroom: {text}").as_bytes());
     }
 
     /// Writes one line. Returns how much of it was stored; the rest of a long line belongs into a further one.

@@ -1,5 +1,6 @@
 //! Runs the thread that receives the kernel's events about a worker's files.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use tokio::time::Instant;
 
 use super::kernel_events::{Events, raise_thread_priority};
 use super::processes::{Proc, Process, ProcessEnds, ProcessTable};
+use super::values_in_use::SavedReads;
 use super::watched_files::{FileId, Opened, Report, Watched};
 use super::{Opener, Readers, Reading, ReadingCallback};
 use crate::ids::ReceiptKey;
@@ -54,8 +56,9 @@ impl EventThread {
         Ok(Self(shared))
     }
 
-    /// Watches a file. If that fails, nothing is reported for the file, which means that its readers are unknown.
-    pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>) {
+    /// Watches a file, and reports what is known `so_far`. If that fails, nothing is reported for the file, which means
+    /// that its readers are unknown.
+    pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>, so_far: Reading) {
         let files = &self.0.files;
         // Keep the lock until the file is registered, so that events about it wait for that.
         let mut watched = files.watched.lock();
@@ -64,10 +67,20 @@ impl EventThread {
                 let replaced = watched.add(id, &keys, Arc::clone(readers), Instant::now());
                 drop(watched);
                 files.report(replaced);
-                files.report(keys.into_iter().map(|key| (key, Reading::Watched)));
+                files.report(keys.into_iter().map(|key| (key, so_far)));
             }
             Err(error) => tracing::debug!(%error, ?keys, "cannot watch a file for readers"),
         }
+    }
+
+    pub(super) fn save(&self, task: &str) -> BTreeMap<String, SavedReads> {
+        self.0.files.watched.lock().save(task)
+    }
+
+    pub(super) fn restore(&self, task: &str, saved: BTreeMap<String, SavedReads>) {
+        self.0.files.watched.lock().restore(task, saved);
+        // Wakes the thread, because it may have to wait for the end of a process.
+        self.0.order(|_| ());
     }
 
     pub(super) fn forget(&self, key: &ReceiptKey) {

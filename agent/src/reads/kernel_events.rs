@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use nix::sys::fanotify::{EventFFlags, Fanotify, FanotifyEvent, InitFlags, MarkFlags, MaskFlags};
 use rustix::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, Reader, WatchFlags};
-use rustix::fs::{StatVfsMountFlags, fstat, fstatvfs};
+use rustix::fs::{CWD, StatVfsMountFlags, fstat, fstatvfs};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 use thread_priority::{
@@ -68,14 +68,15 @@ impl Events {
     }
 
     pub(super) fn watch(&self, file: BorrowedFd<'_>) -> Result<FileId, Errno> {
+        // By its path, because the handle of an adopted file is not open for reading or writing.
+        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         match self {
             Self::Fanotify(fanotify) => {
                 // `FAN_ACCESS` would not report a program that maps the file into memory.
-                fanotify.mark(MarkFlags::FAN_MARK_ADD, MaskFlags::FAN_OPEN, file, None::<&str>).map_err(errno)?;
+                fanotify.mark(MarkFlags::FAN_MARK_ADD, MaskFlags::FAN_OPEN, CWD, Some(&*path)).map_err(errno)?;
                 id(file)
             }
             Self::Inotify(inotify) => {
-                let path = format!("/proc/self/fd/{}", file.as_raw_fd());
                 inotify::add_watch(inotify, path, WatchFlags::ACCESS | WatchFlags::CLOSE_NOWRITE).map(FileId::Watch)
             }
         }

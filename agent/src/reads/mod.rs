@@ -19,7 +19,7 @@
 //! once no process of the task has an earlier one: each has read the new version or ended (`values_in_use`).
 //!
 //! An unknown reader is reported as such instead of a guess, and also if the kernel has dropped events. Neither readers
-//! nor deliveries wait for the watch.
+//! nor deliveries wait for the watch. Who has read an adopted file while no worker ran is unknown, too.
 
 mod event_thread;
 mod kernel_events;
@@ -27,7 +27,7 @@ mod processes;
 mod values_in_use;
 mod watched_files;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -35,12 +35,14 @@ use parking_lot::Mutex;
 use rustix::fd::BorrowedFd;
 use rustix::io::Errno;
 use rustix::process::geteuid;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use wardroom_api::v1::Executor as Kind;
 
 use self::event_thread::EventThread;
 use self::kernel_events::Events;
 pub use self::processes::started_at;
+pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
 use crate::ids::ReceiptKey;
 use crate::ids::TaskId;
@@ -111,6 +113,31 @@ impl TaskReads {
     /// Starts watching `file`, which is not visible yet. A read of a template is also one of the `inputs` that it has
     /// inserted. Simulated files have no `handle`.
     pub(crate) fn written(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
+        self.watch(file, inputs, handle, Reading::Watched);
+    }
+
+    /// Does the same for a file that has been visible since an earlier run of the worker.
+    pub(crate) fn adopted(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>) {
+        self.watch(file, inputs, handle, Reading::Unknown);
+    }
+
+    /// Which processes have read which versions, by target.
+    pub(crate) fn save(&self) -> BTreeMap<String, SavedReads> {
+        self.kernel().map(|kernel| kernel.save(&self.task)).unwrap_or_default()
+    }
+
+    pub(crate) fn restore(&self, saved: BTreeMap<String, SavedReads>) {
+        if let Some(kernel) = self.kernel() {
+            kernel.restore(&self.task, saved);
+        }
+    }
+
+    /// Waits until a process has read a version for the first time, which changes what [`Self::save`] returns.
+    pub(crate) async fn new_reader(&self) {
+        self.readers.new_reader.notified().await;
+    }
+
+    fn watch(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>, so_far: Reading) {
         let mut keys = vec![self.key(file)];
         keys.extend(inputs.iter().map(|input| self.key(&input.inserted_into(file))));
         match (&*self.all, handle) {
@@ -119,7 +146,7 @@ impl TaskReads {
                     callback(key, Reading::Read(Instant::now()));
                 }
             }
-            (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, keys, &self.readers),
+            (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, keys, &self.readers, so_far),
             _ => {}
         }
     }
@@ -191,6 +218,7 @@ struct Readers {
     sessions: Mutex<BTreeSet<String>>,
     /// Whether a health check or an `exec` was seen reading the files.
     sessions_read: AtomicBool,
+    new_reader: Notify,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::processes::{DELAY, PARENTS_MAX, Process, ProcessStat, ProcessTable, Ticks};
 
 /// A version of a secret: the secret's id, and the number.
@@ -32,7 +34,34 @@ pub(super) struct TargetReads {
     pub(super) is_incomplete: bool,
 }
 
+/// The same in the record of a task.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SavedReads {
+    present: Version,
+    waits_for: Option<Process>,
+    by_process: Vec<(Process, Vec<(Version, Ticks)>)>,
+    by_any: Vec<(Version, Ticks)>,
+    is_incomplete: bool,
+}
+
 impl TargetReads {
+    pub(super) fn save(&self) -> SavedReads {
+        SavedReads {
+            present: self.present.clone(),
+            waits_for: self.waits_for,
+            by_process: self.by_process.clone().into_iter().collect(),
+            by_any: self.by_any.clone(),
+            is_incomplete: self.is_incomplete,
+        }
+    }
+
+    /// The next read is reported again, because the earlier report may not have arrived.
+    pub(super) fn restore(saved: SavedReads) -> Self {
+        let SavedReads { present, waits_for, by_process, by_any, is_incomplete } = saved;
+        let by_process = by_process.into_iter().collect();
+        Self { present, waits_for, by_process, by_any, is_incomplete, is_read: false, full_at: 0 }
+    }
+
     /// Sets the version at the target. Returns the previous one if only a part of the processes has read it.
     pub(super) fn replace(&mut self, version: Version) -> Option<Version> {
         if version == self.present {

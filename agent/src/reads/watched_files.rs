@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 use super::processes::{Process, ProcessTable};
-use super::values_in_use::{TargetReads, Version};
+use super::values_in_use::{SavedReads, TargetReads, Version};
 use super::{Opener, Readers, Reading};
 use crate::ids::ReceiptKey;
 
@@ -95,6 +95,19 @@ impl Watched {
         self.targets.retain(|key, _| key.task != task);
     }
 
+    /// What the processes of a task have read, by target.
+    pub(super) fn save(&self, task: &str) -> BTreeMap<String, SavedReads> {
+        let first = TargetKey { task: task.to_owned(), target: String::new() };
+        let of_task = self.targets.range(first..).take_while(|(key, _)| key.task == task);
+        of_task.map(|(key, reads)| (key.target.clone(), reads.save())).collect()
+    }
+
+    pub(super) fn restore(&mut self, task: &str, saved: BTreeMap<String, SavedReads>) {
+        for (target, reads) in saved {
+            self.targets.insert(TargetKey { task: task.to_owned(), target }, TargetReads::restore(reads));
+        }
+    }
+
     pub(super) fn readers(&self, id: FileId) -> Option<Arc<Readers>> {
         self.files.get(&id).map(|(_, readers)| Arc::clone(readers))
     }
@@ -134,6 +147,9 @@ impl Watched {
                 Some(true) => {
                     if !reads.opened(&version, reader, processes) {
                         continue;
+                    }
+                    if reader.is_some() {
+                        readers.new_reader.notify_one();
                     }
                     if reads.is_read_now(&version, reader, &key.task, processes) {
                         reports.push((key.clone(), reading(reads, now)));

@@ -34,7 +34,7 @@ pub(super) struct Content {
 }
 
 /// A template that is left out, because the task has lost a file whose value it inserts.
-#[derive(Clone, Debug, Error)]
+#[derive(Clone, Debug, Error, serde::Serialize, serde::Deserialize)]
 #[error("the template of {} needs {input}, which the task no longer has", file.target)]
 pub(super) struct Withheld {
     pub(super) file: AssignedFile,

@@ -14,10 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::sync::Arc;
 
+use rustix::fd::AsFd;
 use tokio::time::Instant;
 use wardroom_keys::hex;
 
 use super::contents::{Content, Contents, PublishError, Withheld};
+use super::record::{SavedFile, SavedSets};
 use super::{Shared, TaskTimings};
 use crate::assignments::{AssignedFile, AssignedTask, FileKey};
 use crate::executor::IdOffsets;
@@ -142,6 +144,54 @@ impl FileSets {
             known_inputs: BTreeSet::new(),
             reads,
             id_offsets: IdOffsets::default(),
+        }
+    }
+
+    /// `None` while a file is to be erased.
+    pub(super) fn save(&self) -> Option<SavedSets> {
+        let saved = |stored: &Stored| SavedFile {
+            file: stored.file.clone(),
+            home: stored.home.clone(),
+            state: stored.state,
+            content: stored.content,
+            inputs: stored.inputs.clone(),
+            is_visible: stored.is_visible(),
+        };
+        self.stuck().is_empty().then(|| SavedSets {
+            assigned: self.proven.clone(),
+            visible_set: self.visible_set.clone(),
+            files: self.stored.iter().map(saved).collect(),
+            withheld: self.withheld.clone(),
+            known_inputs: self.known_inputs.clone(),
+        })
+    }
+
+    /// Takes over the files of an earlier run of the worker, and watches the visible ones. `sets` are all that exist.
+    pub(super) fn restore(&mut self, saved: SavedSets, sets: Vec<SetName>) {
+        let at = Instant::now();
+        let erase_at = at + self.timings.swap_grace;
+        for SavedFile { file, home, state, content, inputs, is_visible } in saved.files {
+            let target = Target::parse(&file.target).expect("the record was checked");
+            if is_visible {
+                self.reads.adopted(&file, &inputs, self.files.handle(&self.task, &target).as_ref().map(AsFd::as_fd));
+            }
+            let stage = if is_visible { Stage::Visible } else { Stage::Replaced { at, erase_at } };
+            self.stored.push(Stored { file, target, home, state, content, inputs, text_to_mask: None, stage });
+        }
+        let replaced = sets.into_iter().filter(|set| Some(set) != saved.visible_set.as_ref());
+        self.replaced_sets = replaced.map(|set| (set, erase_at)).collect();
+        self.visible_set = saved.visible_set;
+        self.proven = saved.assigned;
+        self.withheld = saved.withheld;
+        self.known_inputs = saved.known_inputs;
+    }
+
+    /// Accepts the present state of the visible files. With `SELinux`, an engine labels them when it starts their
+    /// container, which would otherwise count as a change.
+    pub(super) fn accept_labels(&mut self) {
+        for stored in self.stored.iter_mut().filter(|stored| stored.is_visible()) {
+            let found = self.files.find(&self.task, &stored.target);
+            stored.state = found.ok().filter(|found| found.inode == stored.state.inode).unwrap_or(stored.state);
         }
     }
 

@@ -65,8 +65,17 @@ pub(super) fn test_worker() -> TestWorker {
 
 /// Creates a worker whose executor is built from the simulated workloads by `executor`.
 pub(super) fn test_worker_on(executor: impl FnOnce(Arc<Simulated>) -> Arc<dyn Executor>) -> TestWorker {
-    let files = Arc::new(SimulatedFiles::new());
-    let workloads = Arc::new(Simulated::default());
+    start_worker(Arc::default(), Arc::default(), executor)
+}
+
+/// Starts a worker on the files that an earlier one may have left.
+pub(super) fn start_worker(
+    files: Arc<SimulatedFiles>,
+    workloads: Arc<Simulated>,
+    executor: impl FnOnce(Arc<Simulated>) -> Arc<dyn Executor>,
+) -> TestWorker {
+    let leftovers = Leftovers::of(&*files);
+    leftovers.erase_others(&*files).unwrap();
     let values = Arc::new(Values::default());
     let outbox = Arc::new(Outbox::default());
     let logs = Arc::new(Logs::default());
@@ -81,8 +90,9 @@ pub(super) fn test_worker_on(executor: impl FnOnce(Arc<Simulated>) -> Arc<dyn Ex
         reads: Reads::begin(Watcher::Nobody, Arc::new(|_, _| ())),
         node: Arc::default(),
         timings: TaskTimings::default(),
+        restart: CancellationToken::new(),
     };
-    let worker = Arc::new(Mutex::new(Worker::new(shared.clone())));
+    let worker = Arc::new(Mutex::new(Worker::new(shared.clone(), leftovers)));
     let timed = Arc::clone(&worker);
     tokio::spawn(async move { erase_expired_values(&timed).await });
     TestWorker {

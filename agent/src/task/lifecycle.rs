@@ -2,10 +2,9 @@
 //!
 //! The files are always erased and reported, however the workload ended. After a panic, the workload is removed, and
 //! erasing and reporting are retried until they succeed. If the runner is dropped because the runtime ends, it erases
-//! the files as well.
+//! the files as well, unless the next run of the worker can adopt the task.
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -13,40 +12,33 @@ use tokio::time::{Instant, sleep};
 use wardroom_api::v1::TaskState;
 use wardroom_keys::failpoint::reach;
 
-use super::contents::PublishError;
+use super::adoption::Resumed;
+use super::file_changes::{Attempt, PublishOutcome};
 use super::file_sets::FileSets;
 use super::receipts::Receipts;
 use super::{End, Order, Shared, Withdrawn, report};
-use crate::assignments::{AssignedFile, AssignedTask, Desired};
+use crate::assignments::{AssignedTask, Desired};
 use crate::executor::{Executor, Job, Login};
+use crate::files::Reach;
 use crate::output::Log;
 use crate::panics;
 use crate::reads::TaskReads;
 
 /// The failpoint at which tests make a task panic. Every step passes it.
-const FAILPOINT: &str = "agent.task";
+pub(super) const FAILPOINT: &str = "agent.task";
 
-pub(super) async fn run(
-    task: AssignedTask,
-    orders: watch::Receiver<Order>,
-    withdrawn: Withdrawn,
-    has_ended: bool,
-    shared: Shared,
-) {
-    let reads = Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor()));
-    let mut runner = TaskRunner {
-        orders,
-        file_sets: FileSets::new(&task, Arc::clone(&reads), &shared),
-        reads,
-        receipts: Receipts::new(task.id.clone(), Arc::clone(&shared.outbox), withdrawn),
-        log: shared.logs.open(&task.id),
-        started: None,
-        is_over: false,
-        task,
-        shared,
-    };
-    let end = match panics::catch(runner.run_workload(has_ended)).await {
-        Ok(Ok(end) | Err(end)) => {
+/// How a task comes to this run of the worker.
+pub(super) enum Origin {
+    New,
+    /// It has ended with an earlier run, for this reason, which is all that is left to report.
+    Ended(String),
+    Adopted(Resumed),
+}
+
+pub(super) async fn run(mut runner: TaskRunner, origin: Origin) {
+    let end = match panics::catch(runner.run_workload(origin)).await {
+        Ok(Ok(None)) => return,
+        Ok(Ok(Some(end)) | Err(end)) => {
             runner.started = None;
             end
         }
@@ -80,17 +72,19 @@ pub(super) struct TaskRunner {
     pub(super) shared: Shared,
     pub(super) file_sets: FileSets,
     pub(super) receipts: Receipts,
-    reads: Arc<TaskReads>,
+    pub(super) reads: Arc<TaskReads>,
     pub(super) log: Arc<Log>,
     /// The workload, from before its start until it is known to be gone.
-    started: Option<(Arc<dyn Executor>, Job)>,
+    pub(super) started: Option<(Arc<dyn Executor>, Job)>,
+    /// Whether the next run of the worker can adopt the task.
+    pub(super) has_record: bool,
     is_over: bool,
 }
 
 impl Drop for TaskRunner {
     fn drop(&mut self) {
         self.reads.end();
-        if !self.is_over {
+        if !self.is_over && !self.has_record {
             self.log.end("its worker has ended");
             if let Err(error) = self.file_sets.erase_all() {
                 tracing::warn!(
@@ -104,17 +98,56 @@ impl Drop for TaskRunner {
 }
 
 impl TaskRunner {
-    /// Runs the task from its acceptance to the end of the workload. Does not erase the files. An error is an end
-    /// before the workload has started. If the task `has_ended` with an earlier run of this worker, only reports that.
-    async fn run_workload(&mut self, has_ended: bool) -> Result<End, End> {
-        reach(FAILPOINT);
-        if self.wanted().is_none() {
-            return Err(End::shutdown(0));
+    pub(super) fn new(
+        task: AssignedTask,
+        orders: watch::Receiver<Order>,
+        withdrawn: Withdrawn,
+        shared: Shared,
+    ) -> Self {
+        let reads = Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor()));
+        Self {
+            orders,
+            file_sets: FileSets::new(&task, Arc::clone(&reads), &shared),
+            reads,
+            receipts: Receipts::new(task.id.clone(), Arc::clone(&shared.outbox), withdrawn),
+            log: shared.logs.open(&task.id),
+            started: None,
+            has_record: false,
+            is_over: false,
+            task,
+            shared,
         }
-        if has_ended {
-            return Err(End { error: "the worker was restarted".to_owned(), ..End::shutdown(0) });
+    }
+
+    /// Runs the task from its acceptance to the end of the workload. Does not erase the files. An error is an end
+    /// before the workload has started, and `None` means that it is left to the next run of the worker.
+    async fn run_workload(&mut self, origin: Origin) -> Result<Option<End>, End> {
+        reach(FAILPOINT);
+        match origin {
+            // Even if the task is to end, because its workload still runs.
+            Origin::Adopted(resumed) => return self.adopt_workload(resumed).await,
+            _ if self.wanted().is_none() => return Err(End::shutdown(0)),
+            Origin::Ended(error) => return Err(End { error, ..End::shutdown(0) }),
+            Origin::New => {}
         }
         self.report_state(TaskState::Accepted, "accepted");
+        let (executor, job) = self.job()?;
+        self.prepare(&*executor, &job).await?;
+        self.report_state(TaskState::Preparing, "preparing");
+        self.until_startable(&*executor).await?;
+        self.report_state(TaskState::Starting, "starting");
+        let absolute = self.file_sets.absolute();
+        self.started = Some((Arc::clone(&executor), job.clone()));
+        let started = self.complete(executor.start(&job, &absolute)).await;
+        let running = started.map_err(|error| End::failed("starting failed", error.to_string()))?;
+        self.reads.started(running.pid());
+        if executor.reach() == Reach::Container {
+            self.file_sets.accept_labels();
+        }
+        Ok(self.supervise(&*executor, &job, running, None).await)
+    }
+
+    pub(super) fn job(&self) -> Result<(Arc<dyn Executor>, Job), End> {
         let AssignedTask { id, name, service, run, login, .. } = &self.task;
         let executor = self.shared.executors.of(run).map_err(End::rejected)?;
         let run = self.shared.templates.spend(|budget| self.file_sets.context.expand_run(run, budget));
@@ -130,16 +163,7 @@ impl TaskRunner {
             log: Arc::clone(&self.log),
             reads: Arc::clone(&self.reads),
         };
-        self.prepare(&*executor, &job).await?;
-        self.report_state(TaskState::Preparing, "preparing");
-        self.until_startable(&*executor).await?;
-        self.report_state(TaskState::Starting, "starting");
-        let absolute = self.file_sets.absolute();
-        self.started = Some((Arc::clone(&executor), job.clone()));
-        let started = self.complete(executor.start(&job, &absolute)).await;
-        let running = started.map_err(|error| End::failed("starting failed", error.to_string()))?;
-        self.reads.started(running.pid());
-        Ok(self.supervise(&*executor, &job, running).await)
+        Ok((executor, job))
     }
 
     /// Prepares the workload, reports the progress, and stops if the task is to end.
@@ -186,156 +210,9 @@ impl TaskRunner {
         }
     }
 
-    /// Publishes `files` and sends their receipts, or reports the failure. In both cases, unwanted files are erased.
-    pub(super) fn place(
-        &mut self,
-        executor: &dyn Executor,
-        files: &[AssignedFile],
-        attempt: Attempt,
-    ) -> PublishOutcome {
-        let mut changed = self.file_sets.changed(files);
-        let inserted_before = self.file_sets.insertions();
-        self.receipts.begin_file_change();
-        reach(FAILPOINT);
-        self.file_sets.id_offsets = executor.id_offsets();
-        self.file_sets.note_expired(&self.receipts.expired);
-        let placed = match self.file_sets.publish(executor.reach(), files, &self.shared) {
-            Ok(proofs) => {
-                reach(FAILPOINT);
-                self.update_mask();
-                for (file, digest) in proofs {
-                    self.receipts.present(&file, digest);
-                }
-                let is_new = |now: &AssignedFile| inserted_before.iter().all(|before| before.key() != now.key());
-                changed.extend(self.file_sets.insertions().into_iter().filter(is_new));
-                PublishOutcome::Done { changed }
-            }
-            Err(PublishError::Missing) if self.orders.has_changed().unwrap_or(false) => PublishOutcome::Overtaken,
-            Err(error) => {
-                self.failed(&changed, &error.to_string(), attempt);
-                self.erase_unwanted(files, attempt);
-                if self.file_sets.shows(files) {
-                    // The new set only lacked some files, and those are erased now.
-                    PublishOutcome::Done { changed: Vec::new() }
-                } else {
-                    PublishOutcome::Failed(error)
-                }
-            }
-        };
-        self.erase_due();
-        // After the receipts of their erasure, so that the managers keep the reason.
-        for withheld in self.file_sets.withheld().iter().filter(|withheld| files.contains(&withheld.file)) {
-            self.receipts.failed(std::slice::from_ref(&withheld.file), &withheld.to_string());
-        }
-        self.receipts.end_file_change();
-        placed
-    }
-
-    /// Erases unwanted files from the visible set, so that a revocation succeeds even if no new set can be written.
-    pub(super) fn erase_unwanted(&mut self, files: &[AssignedFile], attempt: Attempt) {
-        let (gone, failure) = self.file_sets.erase_unwanted(files);
-        self.erased(&gone);
-        if let Some(error) = failure {
-            let stuck = self.file_sets.stuck();
-            self.failed(&stuck, &error.to_string(), attempt);
-        }
-    }
-
-    /// Sends receipts for erased files. From now on, the task's output masks their values by fingerprint only.
-    fn erased(&mut self, gone: &[AssignedFile]) {
-        reach(FAILPOINT);
-        self.update_mask();
-        for file in gone {
-            self.reads.gone(file);
-        }
-        self.receipts.erased(gone);
-    }
-
-    /// Masks the values of files that are gone by fingerprint from now on.
-    fn update_mask(&self) {
-        let known = self.log.known();
-        let held = self.file_sets.held();
-        let value = |file: &AssignedFile| {
-            if file.is_config {
-                return None;
-            }
-            let value = known.get(&file.version_id).cloned();
-            let value = value.or_else(|| self.shared.values.find(&file.version_id))?;
-            Some((file.version_id.clone(), value))
-        };
-        let values: BTreeMap<_, _> = held.iter().filter_map(value).chain(self.file_sets.texts_to_mask()).collect();
-        if !values.keys().eq(known.keys()) {
-            self.log.know(values);
-        }
-    }
-
-    /// Waits for a future that must not be cancelled. Meanwhile no files are published, but files that an order removes
-    /// are erased. The caller has to carry out the rest of the order: [`Self::next_order`] returns it again.
-    pub(super) async fn complete<T>(&mut self, future: impl Future<Output = T>) -> T {
-        let mut future = std::pin::pin!(future);
-        let mut has_order = false;
-        loop {
-            if self.orders.has_changed().is_err() {
-                return future.await;
-            }
-            tokio::select! {
-                biased;
-                done = &mut future => {
-                    if has_order {
-                        self.orders.mark_changed();
-                    }
-                    return done;
-                }
-                () = self.next_order() => has_order = true,
-            }
-            let order = self.orders.borrow().clone();
-            if let Some(wanted) = order {
-                self.receipts.expired = wanted.expired;
-                self.receipts.begin_file_change();
-                self.file_sets.withdraw(&wanted.withdrawn);
-                self.erase_unwanted(&wanted.files, Attempt::First);
-                self.erase_due();
-                self.receipts.end_file_change();
-            }
-        }
-    }
-
-    /// Reports a failure for each file, but only at the first attempt, because retries fail in the same way.
-    pub(super) fn failed(&mut self, files: &[AssignedFile], error: &str, attempt: Attempt) {
-        if attempt == Attempt::First {
-            self.receipts.failed(files, error);
-        }
-    }
-
-    /// Erases files that are no longer needed, and sends their receipts.
-    pub(super) fn erase_due(&mut self) {
-        let (gone, failure) = self.file_sets.erase_due();
-        self.erased(&gone);
-        if let Some(error) = failure {
-            tracing::warn!(task = %self.task.id, %error, "an erasure failed and will be retried");
-        }
-    }
-
-    /// Waits for the manager's next order. Meanwhile, erases old sets when their grace period ends.
-    pub(super) async fn next_order(&mut self) {
-        loop {
-            reach(FAILPOINT);
-            let due = self.file_sets.next_due();
-            tokio::select! {
-                biased;
-                // An error means that the worker was dropped. The next call of `wanted` handles that.
-                _ = self.orders.changed() => return,
-                () = at(due) => {
-                    self.receipts.begin_file_change();
-                    self.erase_due();
-                    self.receipts.end_file_change();
-                }
-            }
-        }
-    }
-
     /// Does everything that follows the workload. If it is called again after a panic, it continues where it stopped.
     async fn end(&mut self, end: &End) {
+        self.remove_record();
         if let Some((executor, job)) = self.started.clone() {
             self.complete(executor.remove(&job)).await;
             self.started = None;
@@ -437,22 +314,6 @@ impl TaskRunner {
     fn report_state(&self, state: TaskState, message: &str) {
         self.shared.outbox.change(|ledger| ledger.task(report(&self.task.id, state, message)));
     }
-}
-
-/// Whether publishing this set has failed before.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Attempt {
-    First,
-    Again,
-}
-
-pub(super) enum PublishOutcome {
-    /// The files that were replaced, about which the workload must be notified.
-    Done {
-        changed: Vec<AssignedFile>,
-    },
-    Overtaken,
-    Failed(PublishError),
 }
 
 pub(super) async fn at(due: Option<Instant>) {

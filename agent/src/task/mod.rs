@@ -9,12 +9,15 @@
 //!
 //! A task starts only when its files are complete, and its files are erased when it has ended (I5). When a file's lease
 //! expires, the file is removed from a running task, and restored when its value is received again. A task that has not
-//! started waits for the value.
+//! started waits for the value. A task that an earlier run of the worker has left with a `record` begins as RUNNING.
 
+mod adoption;
 mod contents;
+mod file_changes;
 mod file_sets;
 mod lifecycle;
 mod receipts;
+mod record;
 mod supervise;
 
 use std::sync::Arc;
@@ -22,8 +25,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use wardroom_api::v1::{TaskReport, TaskState};
+use wardroom_keys::failpoint::is_planted;
 
+use self::lifecycle::{Origin, TaskRunner};
+pub(crate) use self::record::{Adoptable, Leftovers, RecordError};
 use crate::assignments::{AssignedFile, AssignedTask, FileKey};
 use crate::executor::{Executors, Exit};
 use crate::files::Files;
@@ -66,6 +73,8 @@ pub(crate) struct Shared {
     pub node: Arc<Node>,
     pub templates: Arc<Reserve>,
     pub timings: TaskTimings,
+    /// Cancelled before the worker ends for a restart. A task with a record is then left running.
+    pub restart: CancellationToken,
 }
 
 /// The latest order to a task: the assignment that it should reach now. `None` ends and forgets the task, because it is
@@ -84,19 +93,43 @@ pub(crate) struct Task {
 
 impl Task {
     /// Starts a task. If `before`, an earlier instance of the same task, is still erasing its files, waits for that
-    /// first. A task that `has_ended` with an earlier run of this worker only reports that.
-    pub(crate) fn begin(wanted: AssignedTask, before: Option<Self>, has_ended: bool, shared: Shared) -> Self {
-        let grace = wanted.run.stop_grace_ms.map(Duration::from_millis);
-        let withdrawn = Withdrawn::default();
-        let (orders, received) = watch::channel(Some(wanted.clone()));
-        let withdrawn_for_runner = Arc::clone(&withdrawn);
+    /// first. A task that has `ended` with an earlier run of this worker only reports that, with the reason.
+    pub(crate) fn begin(wanted: AssignedTask, before: Option<Self>, ended: Option<String>, shared: Shared) -> Self {
+        let (task, orders) = Self::with_order(&wanted);
+        let withdrawn = Arc::clone(&task.withdrawn);
         tokio::spawn(async move {
             if let Some(before) = before {
                 before.over().await;
             }
-            lifecycle::run(wanted, received, withdrawn_for_runner, has_ended, shared).await;
+            let runner = TaskRunner::new(wanted, orders, withdrawn, shared);
+            lifecycle::run(runner, ended.map_or(Origin::New, Origin::Ended)).await;
         });
-        Self { orders, grace, withdrawn }
+        task
+    }
+
+    /// Takes over a task of an earlier run of this worker. The receipts of its files are queued on return.
+    pub(crate) fn adopt(adoptable: Adoptable, shared: Shared) -> (TaskId, Self) {
+        let wanted = adoptable.record.assignment();
+        let id = wanted.id.clone();
+        let (task, orders) = Self::with_order(&wanted);
+        let mut runner = TaskRunner::new(wanted, orders, Arc::clone(&task.withdrawn), shared);
+        if is_planted("agent.reports-before-adoption") {
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let resumed = runner.adopt_files(adoptable);
+                lifecycle::run(runner, Origin::Adopted(resumed)).await;
+            });
+        } else {
+            let resumed = runner.adopt_files(adoptable);
+            tokio::spawn(lifecycle::run(runner, Origin::Adopted(resumed)));
+        }
+        (id, task)
+    }
+
+    fn with_order(wanted: &AssignedTask) -> (Self, watch::Receiver<Order>) {
+        let grace = wanted.run.stop_grace_ms.map(Duration::from_millis);
+        let (orders, received) = watch::channel(Some(wanted.clone()));
+        (Self { orders, grace, withdrawn: Withdrawn::default() }, received)
     }
 
     /// Replaces the previous order, even if the task has not begun to carry it out.
@@ -168,6 +201,8 @@ fn report(task: &TaskId, state: TaskState, message: &str) -> TaskReport {
     TaskReport { task_id: task.to_string(), state: state.into(), message: message.to_owned(), ..Default::default() }
 }
 
+#[cfg(test)]
+mod adoption_tests;
 #[cfg(test)]
 mod file_sets_tests;
 #[cfg(test)]

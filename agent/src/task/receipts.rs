@@ -59,6 +59,11 @@ impl Receipts {
         self.send(Receipt { digest: digest.to_vec(), ..self.receipt(file, HoldingState::Present) });
     }
 
+    /// The digest in the last receipt of the file, if that says it is present.
+    pub(super) fn digest(&self, file: &AssignedFile) -> Option<[u8; 32]> {
+        self.sent.get(&file.key())?.digest.as_slice().try_into().ok()
+    }
+
     pub(super) fn failed(&mut self, files: &[AssignedFile], error: &str) {
         for file in files {
             self.send(Receipt { message: error.to_owned(), ..self.receipt(file, HoldingState::Failed) });

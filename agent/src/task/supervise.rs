@@ -1,14 +1,17 @@
 //! Supervises a running workload: changes its files when the assignment changes, and reports what the workload does.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use wardroom_api::Backoff;
 use wardroom_api::host_files::RELOADING;
 use wardroom_api::v1::{TaskReport, TaskState};
 
-use super::lifecycle::{Attempt, PublishOutcome, TaskRunner, at};
+use super::adoption::Resumed;
+use super::file_changes::{Attempt, PublishOutcome};
+use super::lifecycle::{TaskRunner, at};
 use super::{End, report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
 use crate::executor::{Executor, Job, Running, WorkloadEvent};
@@ -16,6 +19,9 @@ use crate::executor::{Executor, Job, Running, WorkloadEvent};
 /// The wait before publishing a set is retried for a running workload. After the minimum, the set before the last one
 /// has been erased and has freed its memory. The maximum is cheap even on a host that stays full.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+/// How long a new reader waits for others before the record of its task is written again.
+const READERS_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 struct TaskProblems {
@@ -60,20 +66,37 @@ impl TaskProblems {
 }
 
 impl TaskRunner {
-    /// Keeps the files of a running workload up to date, until the workload ends or must be stopped.
-    pub(super) async fn supervise(&mut self, executor: &dyn Executor, job: &Job, mut running: Box<dyn Running>) -> End {
-        let mut report = self.first_report(job, &*running);
+    /// Keeps the files of a running workload up to date, until the workload ends or must be stopped. Returns `None` if
+    /// it is left to the next run of the worker.
+    pub(super) async fn supervise(
+        &mut self,
+        executor: &dyn Executor,
+        job: &Job,
+        mut running: Box<dyn Running>,
+        resumed: Option<Resumed>,
+    ) -> Option<End> {
+        let (mut report, mut problems) = if let Some(Resumed { report, unsignalled }) = resumed {
+            (report, TaskProblems { unsignalled, ..TaskProblems::default() })
+        } else {
+            // Programs of the host may run already.
+            let unnotified = job.run.reload.as_ref().map(|_| Vec::new());
+            (self.first_report(job, &*running), TaskProblems { unnotified, ..TaskProblems::default() })
+        };
         let mut last_report = None;
-        // Programs of the host may run already.
-        let unnotified = job.run.reload.as_ref().map(|_| Vec::new());
-        let mut problems = TaskProblems { unnotified, ..TaskProblems::default() };
         let mut attempt = Attempt::First;
         let mut backoff = RETRY_BACKOFF;
         loop {
             // An order may have arrived while the workload started.
             let Some(wanted) = self.wanted() else {
-                return End::shutdown(self.stop(&mut *running).await);
+                if self.has_record && self.shared.restart.is_cancelled() {
+                    running.detach();
+                    return None;
+                }
+                return Some(End::shutdown(self.stop(&mut *running).await));
             };
+            if !self.file_sets.shows(&wanted.files) {
+                self.remove_record();
+            }
             let has_hook = job.run.reload.is_some();
             if has_hook && attempt == Attempt::First && !self.file_sets.shows(&wanted.files) {
                 // Before the receipts of the new files, so that the leader never takes them for a success of the hook.
@@ -90,6 +113,15 @@ impl TaskRunner {
             self.send_withdrawn_receipts();
             self.receipts.end_file_change();
             let is_done = self.file_sets.shows(&wanted.files) && problems.unnotified.is_none();
+            if is_done {
+                self.save_record(executor, &report, &problems.unsignalled);
+            }
+            let reads = Arc::clone(&self.reads);
+            let new_readers = async {
+                reads.new_reader().await;
+                sleep(READERS_PAUSE).await;
+            };
+            let has_record = self.has_record;
             let retry = (!is_done).then(|| Instant::now() + backoff.pause());
             let event = tokio::select! {
                 biased;
@@ -99,6 +131,7 @@ impl TaskRunner {
                     backoff.reset();
                     continue;
                 }
+                () = new_readers, if has_record => continue,
                 () = at(retry) => {
                     attempt = Attempt::Again;
                     backoff.fail();
@@ -106,10 +139,10 @@ impl TaskRunner {
                 }
             };
             match event {
-                WorkloadEvent::Ended(exit) => return End::exited(exit),
+                WorkloadEvent::Ended(exit) => return Some(End::exited(exit)),
                 WorkloadEvent::Unhealthy(message) => {
                     self.stop(&mut *running).await;
-                    return End::failed("unhealthy", format!("unhealthy: {message}"));
+                    return Some(End::failed("unhealthy", format!("unhealthy: {message}")));
                 }
                 WorkloadEvent::Healthy => {
                     report.state = TaskState::Running as i32;
@@ -145,6 +178,7 @@ impl TaskRunner {
     }
 
     async fn stop(&mut self, running: &mut dyn Running) -> i32 {
+        self.remove_record();
         let grace = self.task.run.stop_grace_ms.map_or(self.shared.timings.stop_grace, Duration::from_millis);
         // Files must not be erased, nor their receipts be sent, before the workload's copies are gone.
         let exit =

@@ -1,12 +1,12 @@
 //! Simulates a worker's files in a map, and fails on request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::io::Errno;
 use wardroom_agent::TaskId;
-use wardroom_agent::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target, Written};
+use wardroom_agent::files::{FileState, Files, FilesError, Leftover, NewFile, Reach, SetName, Target, Written};
 use wardroom_keys::SecretBytes;
 
 type Set = BTreeMap<Target, Content>;
@@ -21,6 +21,7 @@ enum Content {
 struct Kept {
     sets: BTreeMap<(TaskId, SetName), Set>,
     current: BTreeMap<TaskId, SetName>,
+    records: BTreeMap<TaskId, Vec<u8>>,
     /// The last number given to a file or set.
     sequence: u64,
     refuse_publish: u32,
@@ -197,6 +198,7 @@ impl Files for SimulatedFiles {
         self.erase(|kept| {
             kept.sets.retain(|(owner, _), _| owner != task);
             kept.current.remove(task);
+            kept.records.remove(task);
         })
     }
 
@@ -204,10 +206,43 @@ impl Files for SimulatedFiles {
         self.wipe()
     }
 
-    fn wipe(&self) -> Result<(), FilesError> {
+    fn keeps_records(&self) -> bool {
+        true
+    }
+
+    fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError> {
+        self.kept().records.insert(task.clone(), record.to_vec());
+        Ok(())
+    }
+
+    fn remove_record(&self, task: &TaskId) -> Result<(), FilesError> {
+        self.kept().records.remove(task);
+        Ok(())
+    }
+
+    fn leftovers(&self) -> Vec<Leftover> {
+        let kept = self.kept();
+        let with_bytes = |set: &Set| {
+            let files = set.iter().filter(|(_, content)| matches!(content, Content::Bytes(..)));
+            files.map(|(target, _)| target.as_str().to_owned()).collect()
+        };
+        let leftover = |(task, record): (&TaskId, &Vec<u8>)| {
+            let sets = kept.sets.iter().filter(|((owner, _), _)| owner == task);
+            Leftover {
+                task: task.clone(),
+                record: record.clone(),
+                visible_set: kept.current.get(task).cloned(),
+                sets: sets.map(|((_, name), set)| (name.clone(), with_bytes(set))).collect(),
+            }
+        };
+        kept.records.iter().map(leftover).collect()
+    }
+
+    fn wipe_except(&self, tasks: &BTreeSet<TaskId>) -> Result<(), FilesError> {
         self.erase(|kept| {
-            kept.sets.clear();
-            kept.current.clear();
+            kept.sets.retain(|(task, _), _| tasks.contains(task));
+            kept.current.retain(|task, _| tasks.contains(task));
+            kept.records.retain(|task, _| tasks.contains(task));
         })
     }
 }

@@ -21,6 +21,7 @@ pub enum Behaviour {
 /// Runs simulated workloads, which are only timers.
 pub struct Simulated {
     behaviour: Mutex<Behaviour>,
+    outlives_worker: bool,
     pids: AtomicU32,
     running: Arc<AtomicU32>,
     signals: Arc<AtomicU32>,
@@ -38,12 +39,19 @@ impl Simulated {
     pub fn new(behaviour: Behaviour) -> Self {
         Self {
             behaviour: Mutex::new(behaviour),
+            outlives_worker: false,
             pids: AtomicU32::new(100),
             running: Arc::default(),
             signals: Arc::default(),
             refused_signals: Arc::default(),
             signal_ms: Arc::default(),
         }
+    }
+
+    /// Lets the workloads be adopted, as containers are.
+    #[must_use]
+    pub fn adoptable(self) -> Self {
+        Self { outlives_worker: true, ..self }
     }
 
     /// Sets the behaviour of workloads that start from now on.
@@ -80,6 +88,14 @@ impl Executor for Simulated {
 
     async fn prepare(&self, _job: &Job) -> Result<(), ExecutorError> {
         Ok(())
+    }
+
+    fn can_adopt(&self) -> bool {
+        self.outlives_worker
+    }
+
+    async fn adopt(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        self.start(job, absolute).await
     }
 
     async fn start(&self, job: &Job, _absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {

@@ -39,6 +39,15 @@ const LAST: &str = "Removing the last manager erases all current state of the sw
 const CLOSING: &str = "The only way to restore a swarm that has lost consensus is to reinitialize it with \
                        `--force-new-cluster`. Use `--force` to suppress this message.";
 
+pub fn locked(kept_tasks: usize) -> String {
+    let (tasks, their) = match kept_tasks {
+        0 => return LOCKED.to_owned(),
+        1 => ("1 task".to_owned(), "its"),
+        count => (format!("{count} tasks"), "their"),
+    };
+    format!("{LOCKED} This manager keeps {tasks} running; {their} files cannot be revoked until it is unlocked.")
+}
+
 /// Returns the error for a cluster command on a node where no manager answers.
 pub fn no_manager(local: &NodeStatus) -> Refusal {
     match (&local.membership, local.role) {
@@ -47,7 +56,7 @@ pub fn no_manager(local: &NodeStatus) -> Refusal {
         }
         (MembershipState::Inactive, _) => Refusal::state(NOT_INITIALISED),
         (MembershipState::Error(why), _) => Refusal::state(why.clone()),
-        (MembershipState::Locked, _) => Refusal::state(LOCKED),
+        (MembershipState::Locked, _) => Refusal::state(locked(local.kept_tasks)),
         (MembershipState::Active | MembershipState::Pending, Some(NodeRole::Worker)) => Refusal::state(WORKER),
         (MembershipState::Active | MembershipState::Pending, _) => Refusal::state(NOT_READY),
     }

@@ -26,6 +26,8 @@ pub enum MembershipState {
 pub struct NodeStatus {
     pub membership: MembershipState,
     pub role: Option<NodeRole>,
+    /// The tasks that go on while this manager is locked.
+    pub kept_tasks: usize,
     /// The answer for clients, except for the state and its error.
     pub facts: v1::InfoResponse,
 }
@@ -55,7 +57,7 @@ impl NodeStatus {
             certificate_not_after_ms,
             ..self.facts
         };
-        Self { membership, role: Some(manifest.role), facts }
+        Self { membership, role: Some(manifest.role), kept_tasks: 0, facts }
     }
 
     /// Whether a manager may answer in a moment. Commands then wait instead of failing.
@@ -68,11 +70,12 @@ impl NodeStatus {
     }
 
     pub fn info(&self) -> v1::InfoResponse {
+        let locked = crate::messages::locked(self.kept_tasks);
         let (state, error) = match &self.membership {
             MembershipState::Inactive => (v1::LocalState::Inactive, ""),
             MembershipState::Changing(_) | MembershipState::Pending => (v1::LocalState::Pending, ""),
             MembershipState::Active => (v1::LocalState::Active, ""),
-            MembershipState::Locked => (v1::LocalState::Locked, crate::messages::LOCKED),
+            MembershipState::Locked => (v1::LocalState::Locked, locked.as_str()),
             MembershipState::Error(why) => (v1::LocalState::Error, why.as_str()),
         };
         v1::InfoResponse { state: state.into(), error: error.to_owned(), ..self.facts.clone() }

@@ -1,11 +1,12 @@
-//! Stops, kills, cuts off, drains and removes machines. One machine at a time has a fault.
+//! Restarts daemons. Stops, kills, cuts off, drains and removes machines. One machine at a time has a fault.
 
 use super::Action;
 use crate::random_choices::Dice;
 use crate::scenario::Sketch;
 use crate::step::{Disturbs, Step};
 
-pub(super) const ACTIONS: &[(usize, Action)] = &[(7, fail), (8, remove_by_force), (24, heal), (1, drain)];
+pub(super) const ACTIONS: &[(usize, Action)] =
+    &[(7, fail), (8, remove_by_force), (24, heal), (1, drain), (7, restart_daemon)];
 
 fn fail(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     if sketch.fault.is_some() || sketch.objects.services.is_empty() {
@@ -16,6 +17,17 @@ fn fail(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let fault = if can_be_cut && dice.one_in(2) { "cut_off" } else { dice.pick(&["stop", "crash"]) };
     sketch.fault = Some(node);
     Some(Step::shell(format!("{fault} {node}")).disturbing(Disturbs::Node(node)))
+}
+
+fn restart_daemon(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    if sketch.fault.is_some() || sketch.objects.services.is_empty() {
+        return None;
+    }
+    Some(restart_of(dice.pick::<&str>(&["n2", "n3", "n4"]), dice.pick::<&str>(&["HUP", "KILL"])))
+}
+
+pub(crate) fn restart_of(node: &'static str, signal: &str) -> Step {
+    Step::shell(format!("restart_daemon {node} {signal}")).disturbing(Disturbs::Daemon(node))
 }
 
 fn remove_by_force(_: &Dice, sketch: &mut Sketch) -> Option<Step> {

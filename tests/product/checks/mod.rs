@@ -13,6 +13,7 @@ mod records;
 mod refusals;
 mod restarts;
 mod status;
+mod survivors;
 
 use wardroom_api::v1::Secret;
 
@@ -87,6 +88,7 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
         ("erased", Box::<erased::Erased>::default()),
         ("kept files", Box::<kept_files::KeptFiles>::default()),
         ("restarts", Box::new(restarts::Restarts)),
+        ("survivors", Box::new(survivors::Survivors)),
         ("plans", Box::new(plans::Plans)),
         ("refusals", Box::new(refusals::Refusals)),
         ("status", Box::new(status::Status)),

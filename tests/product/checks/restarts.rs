@@ -29,7 +29,7 @@ pub(super) fn ended<'a>(turn: &Turn<'a>) -> impl Iterator<Item = RunningTask<'a>
 pub(super) fn may_have_other_causes(turn: &Turn<'_>) -> bool {
     let before = turn.before;
     let is_under_way = before.intent.specs().any(|(service, _)| !before.must_be_exact(service));
-    let is_expected = matches!(turn.step.disturbs, Disturbs::Node(_));
+    let is_expected = matches!(turn.step.disturbs, Disturbs::Node(_) | Disturbs::Daemon(_));
     // Without a leader, workers keep their tasks only for some heartbeats.
     let has_no_leader = !before.machines.works("n1") || !turn.now.machines.works("n1");
     is_under_way || has_no_leader || turn.has_node_changed() && !is_expected
@@ -38,7 +38,7 @@ pub(super) fn may_have_other_causes(turn: &Turn<'_>) -> bool {
 fn is_concerned(turn: &Turn<'_>, running: &RunningTask<'_>) -> bool {
     let is_disturbed = match turn.step.disturbs {
         Disturbs::Nobody => false,
-        Disturbs::Node(node) => turn.before.hostname(running.task) == node,
+        Disturbs::Node(node) | Disturbs::Daemon(node) => turn.before.hostname(running.task) == node,
         Disturbs::Everybody => true,
     };
     let restarts = |grant: &Grant| matches!(grant.on_change(), OnChange::Restart | OnChange::Auto);

@@ -1,12 +1,12 @@
 //! Simulates the files of a worker with a bug.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use harness::simulated::SimulatedFiles;
 use wardroom_agent::TaskId;
-use wardroom_agent::files::{FileState, Files, FilesError, NewFile, Reach, SetName, Target, Written};
+use wardroom_agent::files::{FileState, Files, FilesError, Leftover, NewFile, Reach, SetName, Target, Written};
 use wardroom_keys::SecretBytes;
 
 use super::PlantedBug;
@@ -93,8 +93,24 @@ impl Files for PlantedFiles {
         if self.bug == PlantedBug::KeepingWorker { Ok(()) } else { self.own.erase_task(task) }
     }
 
-    fn wipe(&self) -> Result<(), FilesError> {
-        self.own.wipe()
+    fn keeps_records(&self) -> bool {
+        self.own.keeps_records()
+    }
+
+    fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError> {
+        self.own.write_record(task, record)
+    }
+
+    fn remove_record(&self, task: &TaskId) -> Result<(), FilesError> {
+        self.own.remove_record(task)
+    }
+
+    fn leftovers(&self) -> Vec<Leftover> {
+        self.own.leftovers()
+    }
+
+    fn wipe_except(&self, kept: &BTreeSet<TaskId>) -> Result<(), FilesError> {
+        self.own.wipe_except(kept)
     }
 
     fn leave(&self) -> Result<(), FilesError> {

@@ -56,11 +56,13 @@ pub(crate) enum PlantedBug {
     RemovedWorkerKeeps,
     /// Answers leave out the copies on a node that was removed before it confirmed their erasure.
     FalseErasure,
+    /// A restarted worker sends its first inventory before it has adopted its tasks.
+    EarlyInventory,
 }
 
 impl PlantedBug {
     /// Every bug with its name, and the beginnings of the findings that it should cause.
-    pub(crate) const ALL: [(Self, &'static str, &'static [&'static str]); 20] = [
+    pub(crate) const ALL: [(Self, &'static str, &'static [&'static str]); 21] = [
         (Self::LyingDisk, "lying-disk", &["I1", "I2"]),
         (Self::UnsyncedNames, "unsynced-names", &["I1", "I2"]),
         (Self::ForgottenVote, "forgotten-vote", &["O"]),
@@ -82,6 +84,7 @@ impl PlantedBug {
         (Self::FutureCertificate, "future-certificate", &["C"]),
         (Self::RemovedWorkerKeeps, "removed-worker-keeps", &["C"]),
         (Self::FalseErasure, "false-erasure", &["E"]),
+        (Self::EarlyInventory, "early-inventory", &["I6", "E"]),
     ];
 
     /// Parses the bug's name. Returns `None` for an unknown one.
@@ -136,6 +139,7 @@ impl PlantedBug {
             Self::UnnoticedLoss => "raft.unnoticed-loss",
             Self::FutureCertificate => "issuer.only-expired",
             Self::RemovedWorkerKeeps => "agent.removed-keeps-files",
+            Self::EarlyInventory => "agent.reports-before-adoption",
             _ => return None,
         };
         Some(arm(point, || {}))

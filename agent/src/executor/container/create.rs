@@ -1,7 +1,7 @@
 //! Builds the engine's request that creates a task's container, with its options, mounts and labels. The request
 //! contains no secret value.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,9 +11,11 @@ use wardroom_api::v1::{Mount, MountKind, RunSpec};
 use wardroom_engine::escaped;
 use wardroom_engine::settings::{self, MOUNT, without_empty};
 
+use super::links::LINKS;
 use super::networks::endpoint;
 use crate::executor::Job;
 use crate::files::SEEN_AT;
+use crate::ids::TaskId;
 
 pub(super) const TASK: &str = "wardroom.task";
 pub(super) const SERVICE: &str = "wardroom.service";
@@ -28,6 +30,8 @@ pub(crate) struct Labels {
     cluster: String,
     pub(super) node: String,
     pub(super) life: String,
+    /// The tasks of an earlier run whose containers stay.
+    pub(super) adopted: BTreeSet<TaskId>,
 }
 
 impl Labels {
@@ -37,6 +41,7 @@ impl Labels {
             cluster: cluster.to_owned(),
             node: node.to_owned(),
             life: format!("{}-{}", std::process::id(), now.as_nanos()),
+            adopted: BTreeSet::new(),
         }
     }
 
@@ -60,7 +65,7 @@ impl Labels {
             ("com.docker.swarm.task.id", job.task.to_string()),
             ("com.docker.swarm.task.name", format!("{}.{}", job.name, job.task)),
         ];
-        let own = job.run.container_labels.clone().into_iter();
+        let own = job.run.container_labels.clone().into_iter().filter(|(name, _)| name != LINKS);
         // Our labels override the user's labels of the same name.
         let ours = ours.into_iter().chain(self.owner(job));
         own.chain(ours.map(|(name, value)| (name.to_owned(), value))).collect()

@@ -6,9 +6,9 @@
 //! ```
 //!
 //! By default the engine's log drivers get no output of containers, because they store it on disk. Instead, this worker
-//! attaches to a container before it starts. Containers that a killed worker left behind are found by their labels, and
-//! removed before any file is wiped. While the engine does not answer, a container may still use its files. So the
-//! worker keeps the files and retries until the engine answers.
+//! attaches to a container before it starts. Containers that an earlier run has left behind are found by their labels.
+//! Those that are not adopted are removed before any file is wiped. While the engine does not answer, a container may
+//! still use its files. So the worker keeps the files and retries until the engine answers.
 
 mod create;
 mod engine;
@@ -22,7 +22,7 @@ mod routes;
 mod running;
 mod self_test;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
@@ -37,11 +37,12 @@ pub use self::engine::{Engine, LocalEngineError};
 use self::error::SetUpError;
 pub use self::error::{ContainerError, PullError, RegistryError};
 pub(crate) use self::remove::{kill, remove_container};
-use self::running::Container;
 pub(crate) use self::running::inspect;
+use self::running::{Container, Phase};
 pub(crate) use self::self_test::read_in_container;
 use super::{Executor, ExecutorError, IdOffsets, Job, Running};
 use crate::files::Reach;
+use crate::ids::TaskId;
 
 /// How long the start of a worker waits for the removal of old containers.
 const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -63,24 +64,29 @@ impl Containers {
         Self { engine, labels: Labels::new(cluster, node), info: OnceCell::new() }
     }
 
+    /// Has the containers of these tasks of an earlier run stay.
+    #[must_use]
+    pub(crate) fn adopting(mut self, tasks: &BTreeSet<TaskId>) -> Self {
+        self.labels.adopted.clone_from(tasks);
+        self
+    }
+
     /// Removes containers that an earlier run of this node or a worker that no longer runs has left behind. Call this
     /// before the files of an earlier run are wiped, and only while no other agent of this node runs. If the engine
     /// does not answer, this is repeated before the first container starts.
-    pub fn sweep_now(&self) {
-        // A worker's start is synchronous, and must wait for this to finish.
-        std::thread::scope(|scope| {
-            scope.spawn(|| {
-                let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-                let Ok(runtime) = runtime else { return };
-                match runtime.block_on(async { timeout(SWEEP_TIMEOUT, self.connect()).await }) {
-                    Ok(Ok(_docker)) => {}
-                    Ok(Err(error)) => tracing::debug!(%error, "cannot search for old containers of this node"),
-                    Err(_elapsed) => {
-                        tracing::warn!("the engine is slow; old containers of this node will be removed later");
-                    }
-                }
-            });
-        });
+    pub async fn sweep(&self) {
+        match timeout(SWEEP_TIMEOUT, self.connect()).await {
+            Ok(Ok(_docker)) => {}
+            Ok(Err(error)) => tracing::debug!(%error, "cannot search for old containers of this node"),
+            Err(_elapsed) => tracing::warn!("the engine is slow; old containers of this node will be removed later"),
+        }
+    }
+
+    /// Asks the containers of this node to stop, and waits for their end. [`Self::sweep`] would kill them.
+    pub(crate) async fn stop_all(&self) {
+        let Some(docker) = self.engine.client() else { return };
+        // After an error or a timeout, they are killed.
+        let _ = timeout(SWEEP_TIMEOUT, remove::stop_all(&docker, &self.labels)).await;
     }
 
     async fn connect(&self) -> Result<Docker, LocalEngineError> {
@@ -133,6 +139,7 @@ impl Containers {
         }
         container.attach().await?;
         docker.post(&format!("/containers/{name}/start"), &Value::Null).await?;
+        container.phase = Phase::Started;
         Ok(container.read_settings().await?)
     }
 }
@@ -203,6 +210,21 @@ impl Executor for Containers {
                 Err(ContainerError::Start { image: job.run.image.clone(), source, lacks_files, lacks_network }.into())
             }
         }
+    }
+
+    fn can_adopt(&self) -> bool {
+        true
+    }
+
+    async fn adopt(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
+        let docker = self.engine.client().ok_or(ExecutorError::NoContainers)?;
+        // An engine that does not answer is asked again while the container is followed.
+        let _ = self.connect().await;
+        job.log.note("the worker was restarted; what the task has printed until now is lost");
+        let mut container = Container::new(docker, self.engine.clone(), job);
+        container.networks_in_use = networks::adopt_networks(job).await;
+        container.adopt(absolute).await;
+        Ok(Box::new(container))
     }
 
     async fn remove(&self, job: &Job) {

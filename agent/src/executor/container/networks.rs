@@ -37,11 +37,20 @@ pub(super) async fn create_networks(docker: &Docker, job: &Job, labels: &Labels)
     for (name, network) in &own {
         ensure(docker, name, &request(name, network, labels.owner(job))).await?;
     }
-    let names: Vec<String> = own.iter().map(|(name, _)| (*name).to_owned()).collect();
+    Ok(count_use(job, &mut used))
+}
+
+/// Does the same for a container that is in its networks already.
+pub(super) async fn adopt_networks(job: &Job) -> Vec<String> {
+    count_use(job, &mut *USED.lock().await)
+}
+
+fn count_use(job: &Job, used: &mut BTreeMap<String, usize>) -> Vec<String> {
+    let names: Vec<String> = own(job).iter().map(|(name, _)| (*name).to_owned()).collect();
     for name in &names {
         *used.entry(name.clone()).or_default() += 1;
     }
-    Ok(names)
+    names
 }
 
 /// Removes networks without containers. The engine refuses to remove a network that another worker's container uses.

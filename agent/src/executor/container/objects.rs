@@ -1,6 +1,8 @@
 //! The engine's answers about containers and images, as far as they are read. [`wardroom_engine::json`] has the rules
 //! of these structs.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 use wardroom_engine::json::{self, AnyObject};
 
@@ -9,6 +11,8 @@ use wardroom_engine::json::{self, AnyObject};
 pub(crate) struct InspectedContainer {
     pub(crate) state: State,
     pub(crate) config: Config,
+    /// The id of its image.
+    pub(crate) image: String,
     /// The running health checks and `exec` sessions.
     #[serde(rename = "ExecIDs")]
     pub(crate) exec_ids: Vec<String>,
@@ -60,6 +64,7 @@ pub(crate) struct Config {
     pub(crate) entrypoint: Vec<String>,
     pub(crate) stop_signal: String,
     pub(crate) healthcheck: Healthcheck,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 #[derive(Default, Deserialize)]

@@ -9,10 +9,11 @@ use tokio::time::sleep;
 use wardroom_engine::objects::Summary;
 use wardroom_engine::{Engine as Docker, EngineError, escaped, filters};
 
-use super::create::{LIFE, Labels, NODE, ROOT};
+use super::create::{LIFE, Labels, NODE, ROOT, TASK};
 use super::links::LINKS;
 use super::networks;
-use super::running::{Container, RETRY_BACKOFF};
+use super::running::{Container, Phase, RETRY_BACKOFF};
+use crate::ids::TaskId;
 
 /// Kills and removes a container with its anonymous volumes. Succeeds if it no longer exists.
 pub(crate) async fn remove_container(docker: &Docker, name: &str) -> Result<(), EngineError> {
@@ -31,10 +32,10 @@ impl Container {
     /// Kills and removes the container, and retries until the engine answers.
     pub(super) async fn remove_with_retries(&mut self) {
         let mut backoff = RETRY_BACKOFF;
-        while !self.is_gone {
+        while self.phase != Phase::Removed {
             match remove_container(&self.docker, &self.name).await {
                 Ok(()) => {
-                    self.is_gone = true;
+                    self.phase = Phase::Removed;
                     release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.own_image.take())
                         .await;
                 }
@@ -63,7 +64,7 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        if self.is_gone {
+        if matches!(self.phase, Phase::Removed | Phase::Detached) {
             return;
         }
         // Remove the container in the background. Without a runtime, the next start of this node removes it.
@@ -86,6 +87,17 @@ async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, own_im
     if let Some(image) = own_image {
         let _ = docker.delete(&format!("/images/{image}")).await;
     }
+}
+
+/// Stops the running containers of this node, each with its own signal and the engine's time limit.
+pub(super) async fn stop_all(docker: &Docker, own: &Labels) -> Result<(), EngineError> {
+    let of_node = filters(&[("label", &[&format!("{NODE}={}", own.node)])]);
+    let containers: Vec<Summary> = docker.read(&format!("/containers/json?{of_node}")).await?;
+    let stop = async |found: &Summary| docker.post(&format!("/containers/{}/stop", found.id), &Value::Null).await;
+    futures_util::future::join_all(containers.iter().map(stop))
+        .await
+        .into_iter()
+        .try_for_each(|answer| answer.map(drop))
 }
 
 /// Removes the containers, networks and images of an earlier run of this worker, or of a worker that is gone.
@@ -121,7 +133,7 @@ pub(super) async fn sweep(docker: &Docker, own: &Labels) -> Result<(), EngineErr
 fn is_left_behind(labels: &BTreeMap<String, String>, own: &Labels, is_abandoned: impl Fn(&Path) -> bool) -> bool {
     let label = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
     if label(NODE) == own.node {
-        return label(LIFE) != own.life;
+        return label(LIFE) != own.life && !own.adopted.contains(&TaskId::new(label(TASK)));
     }
     label(ROOT).starts_with('/') && is_abandoned(Path::new(label(ROOT)))
 }

@@ -25,6 +25,8 @@ use crate::reads::{Session, TaskReads};
 /// The pauses between requests to an engine that does not answer.
 pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
+const DEFAULT_STOP_SIGNAL: &str = "SIGTERM";
+
 type Events = BoxStream<'static, Result<Value, EngineError>>;
 
 /// One container of a task, from before its creation until its removal.
@@ -50,11 +52,20 @@ pub(super) struct Container {
     retry_at: Option<Instant>,
     backoff: Backoff,
     exit: Option<Exit>,
-    pub(super) is_gone: bool,
+    pub(super) phase: Phase,
     /// Networks that must be released.
     pub(super) networks_in_use: Vec<String>,
     /// An image that was created only for this container.
     pub(super) own_image: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Created,
+    Started,
+    /// Left to the next run of the worker.
+    Detached,
+    Removed,
 }
 
 /// The engine's event streams about one container.
@@ -74,7 +85,7 @@ impl Container {
             links: BTreeSet::new(),
             output: OutputReaders::default(),
             pid: 0,
-            stop_signal: String::new(),
+            stop_signal: DEFAULT_STOP_SIGNAL.to_owned(),
             is_checked: false,
             was_healthy: false,
             health: String::new(),
@@ -84,7 +95,7 @@ impl Container {
             retry_at: None,
             backoff: RETRY_BACKOFF,
             exit: None,
-            is_gone: false,
+            phase: Phase::Created,
             networks_in_use: Vec::new(),
             own_image: None,
         }
@@ -116,7 +127,7 @@ impl Container {
         let path = format!("/containers/{}/attach?stream=1&stdout=1&stderr=1", self.name);
         let is_terminal = self.run.options.as_ref().is_some_and(|options| options.tty);
         let output = ProgramOutput::new(self.docker.attach(&path).await?, is_terminal);
-        self.output.add(follow(output, Arc::clone(&self.log)));
+        self.output.add(follow(output, Arc::clone(&self.log), self.phase != Phase::Created));
         Ok(())
     }
 
@@ -223,11 +234,30 @@ impl Container {
     /// Reads the container's settings, some of which come from the image.
     pub(super) async fn read_settings(&mut self) -> Result<(), EngineError> {
         let found = inspect(&self.docker, &self.name).await?;
-        self.pid = found.state.pid;
-        let config = found.config;
-        self.stop_signal = if config.stop_signal.is_empty() { "SIGTERM".to_owned() } else { config.stop_signal };
-        self.is_checked = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
+        self.take_settings(&found);
         Ok(())
+    }
+
+    fn take_settings(&mut self, found: &InspectedContainer) {
+        let config = &found.config;
+        self.pid = found.state.pid;
+        if !config.stop_signal.is_empty() {
+            self.stop_signal.clone_from(&config.stop_signal);
+        }
+        self.is_checked = config.healthcheck.test.first().is_some_and(|kind| kind != "NONE");
+        // A container has the labels of its image.
+        if config.labels.contains_key(links::LINKS) {
+            self.own_image = Some(found.image.clone());
+        }
+    }
+
+    /// Takes over the container of an earlier run, which has links at the `absolute` paths.
+    pub(super) async fn adopt(&mut self, absolute: &[String]) {
+        self.links.extend(absolute.iter().cloned());
+        self.phase = Phase::Started;
+        // Both are repeated while the container is followed, which also reports their errors.
+        let _ = self.read_settings().await;
+        let _ = self.attach().await;
     }
 
     /// Finds out whether the container runs or how it has ended, and the result of its last health check.
@@ -239,6 +269,7 @@ impl Container {
             }
             found => found?,
         };
+        self.take_settings(&found);
         let state = found.state;
         if state.running {
             self.set_sessions(&found.exec_ids);
@@ -274,9 +305,10 @@ pub(crate) async fn inspect(docker: &Docker, name: &str) -> Result<InspectedCont
 }
 
 /// Reads output line by line into the task's log, until the container has ended or the engine has disconnected.
-async fn follow(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc<Log>) {
-    let mut out = Lines::default();
-    let mut err = Lines::default();
+async fn follow(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc<Log>, has_started: bool) {
+    let new = || if has_started { Lines::resumed() } else { Lines::default() };
+    let mut out = new();
+    let mut err = new();
     while let Some((is_error, piece)) = output.next().await {
         let (lines, stream) = if is_error { (&mut err, Stream::Error) } else { (&mut out, Stream::Output) };
         lines.feed(piece.expose(), |line| log.write(stream, line));
@@ -334,5 +366,9 @@ impl Running for Container {
         self.remove_with_retries().await;
         let killed = Exit { code: 137, error: "killed by signal 9".into() };
         self.exit.get_or_insert(killed).clone()
+    }
+
+    fn detach(&mut self) {
+        self.phase = Phase::Detached;
     }
 }

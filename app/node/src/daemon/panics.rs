@@ -8,7 +8,7 @@ use wardroom_report::Report;
 
 use super::supervisor::RunningNode;
 
-/// How long the node may take to end its tasks and erase their files. It may wait for the part that has panicked.
+/// How long the node may take to stop. It may wait for the part that has panicked.
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Watches for panics from now on, and returns the place of the first one.
@@ -31,7 +31,7 @@ pub fn first() -> impl Future<Output = String> {
 /// Stops the node, and returns the error with which the daemon ends.
 pub async fn stop_after(place: &str, node: RunningNode) -> Report {
     // Ignore the result: the panic is the cause.
-    let _ = tokio::time::timeout(STOP_DEADLINE, node.stop()).await;
+    let _ = tokio::time::timeout(STOP_DEADLINE, node.stop_for_restart()).await;
     Report::failure(format!("the daemon has stopped after a panic at {place}"))
         .hint("start it again; this is a bug, please report it with the daemon's log")
 }

@@ -18,6 +18,10 @@ use crate::server::local_server::{self, LocalServer};
 use crate::server::socket;
 use crate::{logging, unlocking};
 
+/// The exit code after a request to restart. The unit counts it as a success, and starts the daemon again even if the
+/// signal was not its own.
+const EXIT_RESTART: u8 = 75;
+
 #[derive(Debug)]
 pub struct DaemonOptions {
     pub state_dir: PathBuf,
@@ -45,11 +49,10 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
         tokio::runtime::Builder::new_multi_thread().thread_name("wardroom").enable_all().build().map_err(|error| {
             Report::failure(format!("cannot start: {error}")).hint("check the limits of threads and open files")
         })?;
-    runtime.block_on(serve(options))?;
-    Ok(Exit::Ok as u8)
+    runtime.block_on(serve(options))
 }
 
-async fn serve(options: DaemonOptions) -> Result<(), Report> {
+async fn serve(options: DaemonOptions) -> Result<u8, Report> {
     let asked = asked_to_end()?;
     let panicked = panics::first();
     let mut environment = DaemonEnvironment::real()?;
@@ -58,6 +61,7 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
     }
     environment.hooks = options.hooks_dir.as_deref().map(absolute).transpose()?;
     let home = StateDir::open(&options.state_dir)?;
+    environment.state_dir = Some(absolute(&options.state_dir)?);
     let guests = socket::guests(options.group.as_deref())?;
     let path = absolute(&options.socket)?;
     let socket = socket::bind_unused(&path, guests.clone()).await?;
@@ -83,10 +87,15 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
     let mut status = node.status.clone();
     let outcome = tokio::select! {
         biased;
-        () = asked => {
-            tracing::info!("received a signal, stopping the daemon");
+        signal = asked => {
             notify_systemd(NotifyState::Stopping);
-            node.stop().await
+            if is_restart(signal) {
+                tracing::info!("received a signal, stopping the daemon for a restart; its tasks go on");
+                node.stop_for_restart().await.map(|()| EXIT_RESTART)
+            } else {
+                tracing::info!("received a signal, stopping the daemon");
+                node.stop().await.map(|()| Exit::Ok as u8)
+            }
         }
         place = panicked => Err(panics::stop_after(&place, node).await),
         begun = async {
@@ -104,6 +113,12 @@ async fn serve(options: DaemonOptions) -> Result<(), Report> {
     outcome
 }
 
+/// SIGHUP is the unit's `RestartKillSignal=`, because daemons of earlier releases end cleanly on it. Without systemd it
+/// means that the terminal has closed, and nobody will start the daemon again.
+fn is_restart(signal: SignalKind) -> bool {
+    signal == SignalKind::hangup() && std::env::var_os("NOTIFY_SOCKET").is_some()
+}
+
 /// Does nothing without systemd.
 fn notify_systemd(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
@@ -118,16 +133,16 @@ fn absolute(path: &Path) -> Result<PathBuf, Report> {
 }
 
 /// Listens from now on for the signals that ask this process to end, and waits for the first one.
-pub fn asked_to_end() -> Result<impl Future<Output = ()> + Send, Report> {
+pub fn asked_to_end() -> Result<impl Future<Output = SignalKind> + Send, Report> {
     let listen = |kind| signal(kind).map_err(|error| Report::failure(format!("cannot listen for signals: {error}")));
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut hangup = listen(SignalKind::hangup())?;
     Ok(async move {
         tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-            _ = hangup.recv() => {}
+            _ = terminate.recv() => SignalKind::terminate(),
+            _ = interrupt.recv() => SignalKind::interrupt(),
+            _ = hangup.recv() => SignalKind::hangup(),
         }
     })
 }

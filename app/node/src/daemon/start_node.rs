@@ -5,7 +5,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use wardroom_agent::{Agent, AgentConfig, AgentSeams, TaskTimings as AgentPace};
+use wardroom_agent::{Agent, AgentConfig, AgentSeams, Host, TaskTimings as AgentPace};
 use wardroom_api::{Net, TcpNet};
 use wardroom_ca::{Clock, NodeFiles, NodeTls, SystemClock};
 use wardroom_keys::{Keyring, OsRandom, Random};
@@ -39,6 +39,8 @@ pub struct DaemonEnvironment {
     pub hooks: Option<PathBuf>,
     /// The folder in which services of the files executor get a path that stays. Nodes that share a machine have none.
     pub service_paths: Option<PathBuf>,
+    /// The state directory of a daemon, whose next run adopts its tasks. Embedded nodes have none.
+    pub state_dir: Option<PathBuf>,
     /// What the daemon has found out about this machine, for the managers.
     pub facts: BTreeMap<String, String>,
     pub timing: Timing,
@@ -63,6 +65,7 @@ impl DaemonEnvironment {
             hostname,
             hooks: None,
             service_paths: None,
+            state_dir: None,
             facts: BTreeMap::new(),
             timing: Timing::fast(),
             faults: Faults::default(),
@@ -138,7 +141,25 @@ impl DaemonEnvironment {
         })
     }
 
-    /// Starts the agent, which erases the secrets that an earlier process has left in memory and connects to a manager.
+    pub fn host(&self, manifest: &Manifest) -> Host {
+        Host {
+            cluster_id: manifest.cluster_id.clone(),
+            node_id: manifest.node_id.clone(),
+            service_paths: self.service_paths.clone(),
+            state_dir: self.state_dir.clone(),
+        }
+    }
+
+    /// Ends the tasks of an earlier process that could not be adopted, for a node whose agent cannot run yet. Returns
+    /// how many others there are.
+    pub fn keep_tasks(&self, manifest: &Manifest) -> usize {
+        self.host(manifest).keep_tasks().unwrap_or_else(|error| {
+            tracing::error!(%error, "secrets that an earlier process left in memory could not be erased");
+            0
+        })
+    }
+
+    /// Starts the agent, which adopts or ends the tasks that an earlier process has left, and connects to a manager.
     pub fn start_agent(&self, manifest: &Manifest, tls: &NodeTls) -> Result<Agent, Report> {
         let about = |error: &dyn Error| explain_with("the agent does not start", error);
         let config = AgentConfig {
@@ -151,7 +172,7 @@ impl DaemonEnvironment {
             pace: AgentPace::default(),
             facts: self.facts.clone(),
         };
-        let mut seams = AgentSeams::real(&config, self.service_paths.clone()).map_err(|error| about(&error))?;
+        let mut seams = AgentSeams::real(&config, &self.host(manifest)).map_err(|error| about(&error))?;
         seams.net = Arc::new(LoopbackNet::new(Arc::clone(&self.net), manifest));
         Agent::start(config, tls.clone(), seams).map_err(|error| about(&error))
     }

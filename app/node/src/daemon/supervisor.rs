@@ -36,6 +36,8 @@ pub enum Node {
     Locked {
         manifest: Manifest,
         certificate_ends_ms: i64,
+        /// The tasks of the last run, which go on until an agent adopts them.
+        kept_tasks: usize,
         _listed: Listed,
     },
     /// The node was removed from its cluster or cannot run. `why` includes what to do.
@@ -58,6 +60,8 @@ pub struct Supervisor {
     pub unlocked: Option<LockEvent>,
     /// Cancelled when the node has to stop. Every wait inside a change ends then.
     pub stop: CancellationToken,
+    /// Cancelled before `stop` if the daemon is going to start again.
+    restart: CancellationToken,
     local: watch::Sender<NodeStatus>,
     /// `None` unless the node runs, because it contains the node's key.
     connections: watch::Sender<Option<Connections>>,
@@ -84,6 +88,7 @@ impl Supervisor {
             advertise: None,
             unlocked: None,
             stop: CancellationToken::new(),
+            restart: CancellationToken::new(),
             local,
             connections: watch::Sender::new(None),
             orders,
@@ -116,16 +121,46 @@ impl Supervisor {
         let status = self.local.subscribe();
         let orders = self.requests();
         let stop = self.stop.clone();
-        RunningNode { status, orders, stop, running: tokio::spawn(self.run()) }
+        let restart = self.restart.clone();
+        RunningNode { status, orders, stop, restart, running: tokio::spawn(self.run()) }
     }
 
-    /// Runs until `stop` or a fatal error. Stops the manager and the agent in both cases.
+    /// Runs until `stop` or a fatal error. Stops the manager and the agent in both cases. An error is followed by a
+    /// restart, so it leaves the tasks running.
     async fn run(mut self) -> Result<(), Report> {
         self.begin().await?;
         let outcome = Box::pin(self.serve()).await;
+        self.router.stopped();
+        if outcome.is_err() || self.restart.is_cancelled() {
+            self.leave_tasks().await;
+        } else {
+            self.end_tasks().await;
+        }
         self.stop_node().await;
         tracing::info!(node = self.environment.hostname, "the node has stopped");
         outcome
+    }
+
+    async fn leave_tasks(&mut self) {
+        if let Node::Member(member) = &mut self.node
+            && let Some(agent) = member.agent.take()
+        {
+            log_failed_erasure(agent.shutdown_for_restart().await);
+        }
+    }
+
+    /// Also ends the tasks of the last run that no agent has adopted yet.
+    pub async fn end_tasks(&mut self) {
+        let host = match &self.node {
+            Node::None => return,
+            Node::Member(member) => self.environment.host(&member.manifest),
+            Node::Locked { manifest, .. } | Node::Broken { manifest, .. } => self.environment.host(manifest),
+        };
+        host.stop_units().await;
+        match &mut self.node {
+            Node::Member(member) if member.agent.is_some() => stop_agent(member).await,
+            _ => log_failed_erasure(host.end_tasks()),
+        }
     }
 
     async fn serve(&mut self) -> Result<(), Report> {
@@ -238,9 +273,10 @@ impl Supervisor {
                 let ends = member.tls.facts().not_after_ms;
                 machine.of(&member.manifest, member.membership(now_ms), ends)
             }
-            Node::Locked { manifest, certificate_ends_ms, .. } => {
-                machine.of(manifest, MembershipState::Locked, *certificate_ends_ms)
-            }
+            Node::Locked { manifest, certificate_ends_ms, kept_tasks, .. } => NodeStatus {
+                kept_tasks: *kept_tasks,
+                ..machine.of(manifest, MembershipState::Locked, *certificate_ends_ms)
+            },
             Node::Broken { manifest, why } => machine.of(manifest, MembershipState::Error(why.clone()), 0),
         };
         self.connections.send_replace(self.joined().ok().map(|member| Connections {
@@ -305,9 +341,13 @@ impl Supervisor {
 
 /// Stops the agent, which ends its tasks and erases their files.
 pub async fn stop_agent(member: &mut Member) {
-    if let Some(agent) = member.agent.take()
-        && let Err(error) = agent.shutdown().await
-    {
+    if let Some(agent) = member.agent.take() {
+        log_failed_erasure(agent.shutdown().await);
+    }
+}
+
+fn log_failed_erasure(erased: Result<(), impl std::error::Error>) {
+    if let Err(error) = erased {
         let error = chain(&error);
         tracing::error!(error, "the agent could not erase all its files; it retries at its next start");
     }
@@ -329,6 +369,7 @@ pub struct RunningNode {
     pub status: watch::Receiver<NodeStatus>,
     orders: mpsc::Sender<DaemonRequest>,
     stop: CancellationToken,
+    restart: CancellationToken,
     running: JoinHandle<Result<(), Report>>,
 }
 
@@ -350,6 +391,12 @@ impl RunningNode {
             Ok(Ok(())) => Report::failure("the node was stopped"),
             Err(panic) => Report::failure(format!("the node has stopped: {panic}")),
         }
+    }
+
+    /// Stops the node, and leaves the tasks that its next run can adopt.
+    pub async fn stop_for_restart(self) -> Result<(), Report> {
+        self.restart.cancel();
+        self.stop().await
     }
 
     /// Stops the node as SIGTERM stops a daemon.

@@ -54,6 +54,7 @@ impl ClusterNode {
                 hostname: hostname.to_owned(),
                 hooks: Some(cluster.dir.join(hooks::FOLDER)),
                 service_paths: None,
+                state_dir: None,
                 facts: [].into(),
                 timing: Timing::default(),
                 faults,

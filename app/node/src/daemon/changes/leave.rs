@@ -11,7 +11,7 @@ use wardroom_report::Report;
 
 use crate::daemon::member::Member;
 use crate::daemon::reconcile::addresses;
-use crate::daemon::supervisor::{Node, Supervisor, stop_agent};
+use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::messages::{self, Managers};
 use crate::refusal::Refusal;
@@ -40,7 +40,7 @@ impl Supervisor {
             self.home.save(&manifest)?;
         }
         self.announce_and_stop().await;
-        if let Err(report) = self.wipe(&manifest.node_id) {
+        if let Err(report) = self.wipe(&manifest) {
             let refusal = Refusal::from(report);
             let why = format!("{}. Then run `wardroom swarm leave` again", refusal.text);
             self.node = Node::Broken { manifest, why };
@@ -54,9 +54,9 @@ impl Supervisor {
 
     /// Stops the agent before the managers remove the node, so that they get its last receipts.
     async fn announce_and_stop(&mut self) {
-        let Node::Member(member) = &mut self.node else { return };
         self.router.stopped();
-        stop_agent(member).await;
+        self.end_tasks().await;
+        let Node::Member(member) = &mut self.node else { return };
         if !is_alone(member) {
             let last_managers = addresses(member);
             let call = manager_client::call(&*self.environment.net, &member.tls, &last_managers, &v1::DepartRequest {});
@@ -73,18 +73,17 @@ impl Supervisor {
 
     /// Erases everything of this node, whose manager and agent must have stopped. The manifest is deleted last, so that
     /// the next start can finish an interrupted attempt.
-    pub fn wipe(&self, node_id: &str) -> Result<(), Report> {
-        self.erase(node_id)?;
+    pub fn wipe(&self, manifest: &Manifest) -> Result<(), Report> {
+        self.erase(manifest)?;
         self.home.wipe().map_err(|error| self.cannot_use(&error))
     }
 
     /// Erases everything of a removed node except the reason. Failures are reported and retried.
     pub fn erase_removed(&mut self) {
-        let node_id = match &self.node {
-            Node::Broken { manifest, .. } if manifest.phase == Phase::Removed => manifest.node_id.clone(),
+        let erased = match &self.node {
+            Node::Broken { manifest, .. } if manifest.phase == Phase::Removed => self.erase(manifest),
             _ => return self.erasing.succeeded(),
         };
-        let erased = self.erase(&node_id);
         let Node::Broken { manifest, why } = &mut self.node else {
             return;
         };
@@ -100,9 +99,9 @@ impl Supervisor {
     }
 
     /// Erases keys and secrets. If one of them fails, the other is still erased.
-    fn erase(&self, node_id: &str) -> Result<(), Report> {
+    fn erase(&self, manifest: &Manifest) -> Result<(), Report> {
         let keys = self.home.wipe_keys().map_err(|error| self.cannot_use(&error));
-        let memory = wardroom_agent::files::erase_node_files(node_id).map_err(|error| explain(&error));
+        let memory = self.environment.host(manifest).end_tasks().map_err(|error| explain(&error));
         keys.and(memory)
     }
 }

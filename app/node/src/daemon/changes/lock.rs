@@ -15,17 +15,14 @@ use crate::unlocking::{LockedKeyring, note_lock};
 
 impl Supervisor {
     pub fn wait_for_key(&mut self, manifest: Manifest, certificate_ends_ms: i64, file: KeyringFile) {
-        // No agent runs that would erase the secrets that an earlier process has left in memory, so do it here.
-        if let Err(error) = wardroom_agent::files::erase_node_files(&manifest.node_id) {
-            tracing::error!(%error, "secrets that an earlier process left in memory could not be erased");
-        }
+        let kept_tasks = self.environment.keep_tasks(&manifest);
         tracing::warn!(
             epoch = file.kek_epoch,
             "this manager is locked: run `wardroom swarm unlock` with the unlock key of that epoch"
         );
         let keyring = LockedKeyring { hostname: self.environment.hostname.clone(), file, node: self.requests() };
         let listed = self.environment.locks.add(keyring);
-        self.node = Node::Locked { manifest, certificate_ends_ms, _listed: listed };
+        self.node = Node::Locked { manifest, certificate_ends_ms, kept_tasks, _listed: listed };
     }
 
     /// Opens the keyring with the right key and starts the node, whose manager then writes the audit record. After an

@@ -18,7 +18,7 @@ impl Supervisor {
             match manifest.phase {
                 Phase::Founding | Phase::Leaving => {
                     tracing::warn!("undoing a change that the last run did not finish");
-                    self.wipe(&manifest.node_id)?;
+                    self.wipe(&manifest)?;
                 }
                 // The cluster has admitted the node, but its certificate was not saved. The key stays, so that the next
                 // join request is for the same node.
@@ -61,6 +61,7 @@ impl Supervisor {
         if let Err(report) = self.try_to_run(&mut manifest, keys).await {
             let why = format!("{}. Then start the daemon again", Refusal::from(report).text.trim_end_matches('.'));
             tracing::error!(why, "this node cannot run");
+            self.environment.keep_tasks(&manifest);
             self.node = Node::Broken { manifest, why };
         }
     }

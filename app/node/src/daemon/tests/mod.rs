@@ -71,6 +71,7 @@ impl Machine {
             hostname: dir.file_name().unwrap().to_string_lossy().into_owned(),
             hooks: None,
             service_paths: None,
+            state_dir: None,
             facts: [].into(),
             timing: Timing::fast(),
             faults: Faults::default(),

@@ -1,0 +1,108 @@
+//! Cleans up what an earlier run of a worker has left on this machine: containers, units, paths of services and files.
+//! Workloads end before their files are erased. Tasks that can be adopted stay, unless they are to end too.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::executor::{Containers, stop_bound_units};
+use crate::files::service_paths::ServicePaths;
+use crate::files::{Files, FilesError, RootError, TmpfsFiles, erase_node_files, lock_root, wipe_other_roots};
+use crate::ids::TaskId;
+use crate::task::Leftovers;
+
+/// Where a worker has its tasks on this machine.
+#[derive(Clone, Debug)]
+pub struct Host {
+    pub cluster_id: String,
+    pub node_id: String,
+    /// The folder in which services of the files executor get their paths.
+    pub service_paths: Option<PathBuf>,
+    /// The state directory of a daemon. The tasks of a worker without one end with it.
+    pub state_dir: Option<PathBuf>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum HostError {
+    #[error(transparent)]
+    Root(#[from] RootError),
+    #[error(transparent)]
+    Files(#[from] FilesError),
+}
+
+/// What a worker needs of its machine. It has only the workloads of adoptable tasks, but may have other files.
+pub(crate) struct Prepared {
+    pub(crate) files: TmpfsFiles,
+    pub(crate) containers: Containers,
+    pub(crate) service_paths: Option<Arc<ServicePaths>>,
+}
+
+impl Host {
+    /// Fails while an agent of the node runs.
+    pub(crate) fn prepare(&self) -> Result<Prepared, RootError> {
+        let files = TmpfsFiles::new(lock_root(&self.node_id)?).owned_by(self.state_dir.clone());
+        let kept = Leftovers::of(&files).ids();
+        self.remove_workloads(files, &kept)
+    }
+
+    /// For a node whose agent cannot run yet: ends the tasks that it could not adopt. Returns how many others there are.
+    pub fn keep_tasks(&self) -> Result<usize, HostError> {
+        let Prepared { files, .. } = self.prepare()?;
+        let leftovers = Leftovers::of(&files);
+        leftovers.erase_others(&files)?;
+        if leftovers.adoptable.is_empty() {
+            files.leave()?;
+        }
+        Ok(leftovers.adoptable.len())
+    }
+
+    /// Ends all tasks that an earlier run has left, and erases their files. Fails while an agent of the node runs.
+    pub fn end_tasks(&self) -> Result<(), RootError> {
+        match lock_root(&self.node_id) {
+            Ok(root) => {
+                block_on(Containers::new(&self.cluster_id, &self.node_id).stop_all());
+                self.remove_workloads(TmpfsFiles::new(root), &BTreeSet::new())?;
+            }
+            // No task can have run here.
+            Err(RootError::Nothing { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        erase_node_files(&self.node_id)
+    }
+
+    /// Stops the units that are bound to the path of any service, before a daemon stops for good.
+    pub async fn stop_units(&self) {
+        if let Some(folder) = &self.service_paths {
+            stop_bound_units(folder, &["*".to_owned()]).await;
+        }
+    }
+
+    fn remove_workloads(&self, files: TmpfsFiles, kept: &BTreeSet<TaskId>) -> Result<Prepared, RootError> {
+        let containers = Containers::new(&self.cluster_id, &self.node_id).adopting(kept);
+        let service_paths = self.service_paths.clone().map(|folder| Arc::new(ServicePaths::new(folder)));
+        let directories: Vec<PathBuf> = kept.iter().map(|task| files.directory(task)).collect();
+        block_on(async {
+            containers.sweep().await;
+            if let Some(paths) = &service_paths {
+                let lost = paths.services_without(&directories);
+                // A unit has copies of the files, which the managers are about to count as erased.
+                stop_bound_units(paths.folder(), &lost).await;
+                for service in &lost {
+                    paths.unlink(service);
+                }
+            }
+        });
+        wipe_other_roots(&self.node_id, files.root())?;
+        Ok(Prepared { files, containers, service_paths })
+    }
+}
+
+/// The start of a worker is synchronous, and may happen inside a runtime.
+fn block_on(work: impl Future<Output = ()> + Send) {
+    std::thread::scope(|scope| {
+        scope.spawn(|| match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(work),
+            Err(error) => tracing::error!(%error, "containers and units of an earlier run may still be running"),
+        });
+    });
+}

@@ -1,0 +1,191 @@
+//! Defines the record with which the next run of the worker adopts a task, and checks one against the task's files.
+//!
+//! A record contains no value. It is in memory beside the files, so a reboot leaves neither. Later releases read it
+//! after an upgrade: a field that is added needs a default, and any other change a new [`FORMAT`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use wardroom_api::v1::{RunSpec, TaskReport};
+use wardroom_keys::{hex, receipt_digest};
+
+use super::contents::Withheld;
+use crate::assignments::{AssignedFile, AssignedTask, Desired, ServiceInfo};
+use crate::files::{FileState, Files, FilesError, Leftover, SetName, Target};
+use crate::ids::TaskId;
+use crate::output::SavedFingerprints;
+use crate::reads::SavedReads;
+
+/// The first line of a record is `wardroom-task FORMAT CHECKSUM`. JSON follows.
+const MAGIC: &str = "wardroom-task";
+const FORMAT: &str = "1";
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) task: TaskId,
+    pub(super) name: String,
+    pub(super) service: ServiceInfo,
+    pub(super) slot: u32,
+    #[serde(with = "protobuf")]
+    pub(super) run: RunSpec,
+    #[serde(with = "protobuf")]
+    pub(super) report: TaskReport,
+    pub(super) sets: SavedSets,
+    /// The digest in the receipt of each file and of each inserted value.
+    pub(super) proofs: Vec<(AssignedFile, [u8; 32])>,
+    /// The targets whose files have changed while their grants had no signal.
+    pub(super) unsignalled: BTreeSet<String>,
+    pub(super) mask: SavedFingerprints,
+    pub(super) reads: BTreeMap<String, SavedReads>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct SavedSets {
+    pub(super) assigned: Vec<AssignedFile>,
+    pub(super) visible_set: Option<SetName>,
+    pub(super) files: Vec<SavedFile>,
+    pub(super) withheld: Vec<Withheld>,
+    pub(super) known_inputs: BTreeSet<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct SavedFile {
+    pub(super) file: AssignedFile,
+    pub(super) home: SetName,
+    pub(super) state: FileState,
+    pub(super) content: [u8; 32],
+    pub(super) inputs: Vec<AssignedFile>,
+    pub(super) is_visible: bool,
+}
+
+/// Why a task with a record is not adopted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RecordError {
+    #[error("the record of the task is damaged")]
+    Damaged,
+    #[error("the record of the task has a format that this version does not know")]
+    UnknownFormat,
+    #[error("the files of the task do not match its record")]
+    Mismatch,
+}
+
+/// A record that matches the files of its task.
+pub(crate) struct Adoptable {
+    pub(super) record: Record,
+    /// All sets that exist, also those without files.
+    pub(super) sets: Vec<SetName>,
+}
+
+/// The tasks with records that an earlier run has left.
+#[derive(Default)]
+pub(crate) struct Leftovers {
+    pub(crate) adoptable: Vec<Adoptable>,
+    pub(crate) refused: BTreeMap<TaskId, RecordError>,
+}
+
+impl Leftovers {
+    pub(crate) fn of(files: &dyn Files) -> Self {
+        let mut found = Self::default();
+        for leftover in files.leftovers().into_iter().filter(|_| files.keeps_records()) {
+            match check(&leftover, files) {
+                Ok(record) => found.adoptable.push(Adoptable { record, sets: leftover.sets.into_keys().collect() }),
+                Err(error) => _ = found.refused.insert(leftover.task, error),
+            }
+        }
+        found
+    }
+
+    /// The ids of the adoptable tasks.
+    pub(crate) fn ids(&self) -> BTreeSet<TaskId> {
+        self.adoptable.iter().map(|task| task.record.task.clone()).collect()
+    }
+
+    /// Erases the files of all other tasks.
+    pub(crate) fn erase_others(&self, files: &dyn Files) -> Result<(), FilesError> {
+        for (task, reason) in &self.refused {
+            tracing::warn!(%task, %reason, "a task is not adopted; its files are erased, and a new task replaces it");
+        }
+        files.wipe_except(&self.ids())
+    }
+}
+
+/// Every file that exists must be in the record, because the managers count all others as erased.
+fn check(leftover: &Leftover, files: &dyn Files) -> Result<Record, RecordError> {
+    let mut record = Record::decode(&leftover.record)?;
+    if record.task != leftover.task || record.sets.visible_set != leftover.visible_set {
+        return Err(RecordError::Mismatch);
+    }
+    let mut unknown = leftover.sets.clone();
+    let mut existing = Vec::new();
+    for saved in std::mem::take(&mut record.sets.files) {
+        let target = Target::parse(&saved.file.target).map_err(|_| RecordError::Damaged)?;
+        let exists = unknown.get_mut(&saved.home).is_some_and(|paths| paths.remove(target.as_str()));
+        if saved.is_visible && !(exists && files.check_visible(&record.task, &target, saved.state).is_ok()) {
+            return Err(RecordError::Mismatch);
+        }
+        // A replaced file may have been erased since the record was written.
+        if exists {
+            existing.push(saved);
+        }
+    }
+    record.sets.files = existing;
+    if unknown.values().all(BTreeSet::is_empty) { Ok(record) } else { Err(RecordError::Mismatch) }
+}
+
+impl Record {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let json = serde_json::to_string(self).expect("all maps of a record have texts as keys");
+        format!("{MAGIC} {FORMAT} {}\n{json}", checksum(&json)).into_bytes()
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let header = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let json = String::from_utf8_lossy(bytes.get(header.len() + 1..).unwrap_or_default());
+        match String::from_utf8_lossy(header).split(' ').collect::<Vec<_>>()[..] {
+            [MAGIC, FORMAT, sum] if sum == checksum(&json) => {
+                serde_json::from_str(&json).map_err(|_| RecordError::Damaged)
+            }
+            [MAGIC, format, ..] if format != FORMAT => Err(RecordError::UnknownFormat),
+            _ => Err(RecordError::Damaged),
+        }
+    }
+
+    /// The assignment that the task had reached. It holds until the leader sends another.
+    pub(super) fn assignment(&self) -> AssignedTask {
+        AssignedTask {
+            id: self.task.clone(),
+            name: self.name.clone(),
+            service: Arc::new(self.service.clone()),
+            slot: self.slot,
+            run: Arc::new(self.run.clone()),
+            desired: Desired::Running,
+            files: self.sets.assigned.clone(),
+            expired: Vec::new(),
+            withdrawn: Vec::new(),
+            login: None,
+        }
+    }
+}
+
+fn checksum(json: &str) -> String {
+    hex(&receipt_digest(MAGIC.as_bytes(), json.as_bytes()))
+}
+
+/// Stores a message of the API in its own encoding, which every release reads.
+mod protobuf {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use prost::Message;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(message: &impl Message, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(message.encode_to_vec()))
+    }
+
+    pub(super) fn deserialize<'de, M: Message + Default, D: Deserializer<'de>>(deserializer: D) -> Result<M, D::Error> {
+        let bytes = STANDARD.decode(String::deserialize(deserializer)?).map_err(D::Error::custom)?;
+        M::decode(&*bytes).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,106 @@
+//! Restarts, kills and cuts off daemons, and checks which programs go on. `m1` has the unit and the Compose project of
+//! the manual, and `w1` a container and a process.
+
+use harness::netns::Host;
+
+use crate::machine::Machine;
+use crate::readers::all_have_the_current_value;
+
+const RECORD_OF_APP: &str = "$(readlink -f /run/wardroom/files/app)/../record";
+
+/// The process ids of the unit and of all containers.
+fn programs(machines: [&Machine; 2]) -> [String; 2] {
+    let list = "systemctl show -P MainPID app; docker ps --quiet | xargs docker inspect -f '{{.Name}} {{.State.Pid}}'";
+    machines.map(|machine| machine.ok(list))
+}
+
+/// Runs a line that ends the daemon, and waits until the next one has started.
+fn replace_daemon(machine: &Machine, line: &str) {
+    let before = machine.ok("systemctl show -P MainPID wardroom");
+    machine.ok(line);
+    machine
+        .wait_until(&format!("systemctl is-active wardroom && test $(systemctl show -P MainPID wardroom) != {before}"));
+}
+
+fn crash(machine: &Machine) {
+    replace_daemon(machine, "systemctl kill --kill-whom=main --signal=KILL wardroom");
+}
+
+/// Waits until `m1` has a session again: `run` needs its worker.
+fn wait_for_session(m1: &Machine) {
+    m1.wait_until("wardroom run --secret db_password -- true");
+}
+
+pub(crate) fn programs_go_on(m1: &Machine, w1: &Machine) {
+    let before = programs([m1, w1]);
+    for machine in [m1, w1] {
+        replace_daemon(machine, "systemctl restart wardroom");
+        crash(machine);
+    }
+    wait_for_session(m1);
+    m1.wait_until("wardroom service logs container | grep 'the worker was restarted'");
+    cut_until_down(w1.host(), m1, "w1");
+    cut_until_down(m1.host(), w1, "m1");
+    wait_for_session(m1);
+    m1.wait_until("wardroom status");
+    assert_eq!(programs([m1, w1]), before);
+
+    let cache = "docker inspect -f '{{.State.Pid}}' $(docker ps --quiet --filter name=cache)";
+    let before = m1.ok(cache);
+    m1.ok("for name in db app shop; do wardroom secret rotate ${name}_password --generate 32 --yes; done");
+    all_have_the_current_value(m1, w1);
+    assert_eq!(m1.ok(cache), before, "a container without the secret stays");
+}
+
+fn cut_until_down(cut: &Host, other: &Machine, name: &str) {
+    let is =
+        |state: &str| format!("wardroom node ls --format '{{{{.Hostname}}}} {{{{.Status}}}}' | grep '{name} {state}'");
+    cut.unplug();
+    other.wait_until(&is("Down"));
+    other.wait_until("wardroom status | grep 'cannot be revoked'");
+    cut.plug_in();
+    other.wait_until(&is("Ready"));
+}
+
+/// The unit's copy must be gone whenever its task is not adopted.
+pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
+    let unit = || m1.ok("systemctl show -P InvocationID app");
+    let before = unit();
+    m1.ok(&format!("echo damaged > {RECORD_OF_APP}"));
+    crash(m1);
+    assert_ne!(unit(), before, "the daemon has stopped the unit before it was ready");
+    m1.wait_until("wardroom service ps --no-trunc app | grep 'record of the task is damaged'");
+
+    m1.wait_until(&format!("test -e {RECORD_OF_APP}"));
+    m1.ok("wardroom secret update --lease 1h app_password");
+    m1.wait_until(&format!("test ! -e {RECORD_OF_APP}"));
+    let before = unit();
+    crash(m1);
+    assert_ne!(unit(), before, "a task with a lease is not adopted");
+    m1.wait_until("wardroom secret update --lease 0 app_password");
+
+    for machine in [m1, w1] {
+        machine.ok("systemctl stop wardroom");
+        nothing_is_left(machine);
+        machine.ok("systemctl start wardroom");
+    }
+    all_have_the_current_value(m1, w1);
+}
+
+/// Needs autolock. Ends with the daemon of `w1` stopped.
+pub(crate) fn a_locked_manager_keeps_its_tasks_until_it_stops(m1: &Machine, w1: &Machine) {
+    let before = programs([m1, w1]);
+    replace_daemon(w1, "systemctl restart wardroom");
+    w1.wait_until(
+        "wardroom status 2>&1 | grep 'keeps 1 task running; its files cannot be revoked until it is unlocked'",
+    );
+    assert_eq!(programs([m1, w1]), before);
+    w1.ok("systemctl stop wardroom");
+    nothing_is_left(w1);
+}
+
+fn nothing_is_left(machine: &Machine) {
+    let left = "find /run/wardroom/secrets /run/wardroom/files -type f -o -type l
+        docker ps --all --quiet --filter label=wardroom.node; systemctl is-active app | grep -x active || true";
+    assert_eq!(machine.ok(left), "", "on {}", machine.name);
+}

@@ -1,0 +1,35 @@
+//! Containers and services of the files executor go on through a restart of their daemon, unless they have a lease.
+
+use wardroom_api::v1::{Executor, TaskState};
+
+use super::restarts::ended;
+use super::{Check, Turn, Verdict};
+use crate::step::Disturbs;
+use crate::world::RunningTask;
+
+pub(super) struct Survivors;
+
+impl Check for Survivors {
+    fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
+        let Disturbs::Daemon(node) = turn.step.disturbs else { return Ok(()) };
+        // On a busy machine the node may have been down for long enough to lose its tasks.
+        if !turn.before.is_calm() || turn.has_node_changed() {
+            return Ok(());
+        }
+        let here = turn.before.running().filter(|running| turn.before.hostname(running.task) == node);
+        for RunningTask { task, .. } in here.filter(|running| survives(turn, running)) {
+            let now = turn.now.intent.view.tasks.get(&task.id);
+            let runs = now.is_some_and(|now| now.state() == TaskState::Running && now.pid == task.pid);
+            if !runs || ended(turn).any(|ended| ended.task.id == task.id) {
+                return Err(format!("{} has not survived the restart of its daemon", task.name));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn survives(turn: &Turn<'_>, running: &RunningTask<'_>) -> bool {
+    let secrets = &turn.before.intent.view.secrets;
+    let mut granted = running.spec.grants.iter().filter_map(|grant| secrets.get(&grant.secret_id));
+    running.spec.executor() != Executor::Process && granted.all(|secret| secret.lease_ms == 0)
+}
