@@ -6,6 +6,7 @@ use wardroom_state::model::service::UpdateState;
 use crate::checks::describe;
 use crate::faults::Faults;
 use crate::history::ClientRequest;
+use crate::hosts::ADOPTING_WORKER;
 use crate::ordered_calls::OrderedCall;
 use crate::run::Run;
 use crate::schedule::SYNC_MS_MAX;
@@ -29,14 +30,17 @@ pub(crate) enum Drill {
     WrongClock,
     /// Only one manager has a quick disk, which is not the leader's, and the power fails right after a change.
     PowerCut,
+    /// A worker that adopts its tasks is killed, and one of its values is revoked before it starts again.
+    RevokeInGap,
 }
 
 impl Drill {
-    pub(crate) const ALL: [(Self, &'static str); 4] = [
+    pub(crate) const ALL: [(Self, &'static str); 5] = [
         (Self::SlowDisks, "slow-disks"),
         (Self::FullLeader, "full-leader"),
         (Self::WrongClock, "wrong-clock"),
         (Self::PowerCut, "power-cut"),
+        (Self::RevokeInGap, "revoke-in-gap"),
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -94,6 +98,13 @@ impl Run {
                 }
                 self.world.work_until_ms.set(self.now_ms);
                 return Some(()); // each run ends with a power cut and a look at the disks
+            }
+            Drill::RevokeInGap => {
+                faults.kill_worker(self, ADOPTING_WORKER);
+                let revoke = OrderedCall::RevokeOn(ADOPTING_WORKER);
+                self.world.order(revoke);
+                let is_made = |run: &Self| run.world.confirmed_calls.borrow().contains(&revoke);
+                self.expect("no revoke was made", faults, is_made)?;
             }
         }
         self.expect_change(faults)?;

@@ -175,11 +175,7 @@ impl Faults {
             }
             Fault::CrashWorker { worker, down_ms } => {
                 self.later(run, down_ms, Event::StartWorker(worker));
-                let name = Host::Worker(worker).name();
-                self.down.insert(name.clone()) && {
-                    run.sim.crash(name);
-                    true
-                }
+                self.kill_worker(run, worker)
             }
             Fault::FailedSync { manager, down_ms } => {
                 self.fail_sync(run, manager, down_ms);
@@ -275,6 +271,16 @@ impl Faults {
         change_disk(run.world.cluster.plant, machine, seed);
         run.note(&name, "down");
         true
+    }
+
+    /// Kills a worker's process, which leaves its files. Returns `false` if it was not running.
+    pub(crate) fn kill_worker(&mut self, run: &mut Run, place: usize) -> bool {
+        let name = Host::Worker(place).name();
+        let was_running = self.down.insert(name.clone());
+        if was_running {
+            run.sim.crash(name);
+        }
+        was_running
     }
 
     /// Starts a manager's machine if it is off, unless the node was removed.

@@ -99,6 +99,9 @@ async fn begin(manager: &Manager, world: &World) {
     }
 }
 
+/// The worker whose programs outlive it, as containers do. Those of the other one end with it.
+pub(crate) const ADOPTING_WORKER: usize = 1;
+
 /// Runs a worker's process until its host crashes.
 pub(crate) async fn worker(place: usize, world: Rc<World>) -> turmoil::Result {
     let machine = Rc::clone(&world.cluster.workers[place]);
@@ -106,7 +109,7 @@ pub(crate) async fn worker(place: usize, world: Rc<World>) -> turmoil::Result {
     for _ in 0..STARTS_MAX {
         let random = SeededRandom::new(world.seed).derive(&life);
         let mut seams = simulated(Arc::new(random), Arc::new(SimNet), files(place, &world));
-        seams.executors.process = Arc::new(Programs::new(place > 0));
+        seams.executors.process = Arc::new(Programs::new(place == ADOPTING_WORKER));
         let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
         match Agent::start(config(&machine, &world), tls, seams) {
             Ok(running) => {

@@ -18,6 +18,8 @@ pub(crate) enum OrderedCall {
     RemoveManager(usize),
     /// Removes the worker by force. Before or after that, revokes a secret whose value it has.
     RemoveWorker(usize),
+    /// Revokes a secret whose value the worker has.
+    RevokeOn(usize),
 }
 
 impl OrderedCall {
@@ -40,6 +42,10 @@ impl OrderedCall {
                     revoke_on(place, life, client, dice, world).await;
                 }
                 removed
+            }
+            Self::RevokeOn(place) => {
+                revoke_on(place, life, client, dice, world).await;
+                Ok(())
             }
         };
         match made {

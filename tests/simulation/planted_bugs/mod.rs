@@ -121,6 +121,7 @@ impl PlantedBug {
             Self::FixedTimeouts => Some(Drill::SlowDisks),
             Self::FullLeaderStays => Some(Drill::FullLeader),
             Self::UnsyncedLeader => Some(Drill::PowerCut),
+            Self::EarlyInventory => Some(Drill::RevokeInGap),
             _ => None,
         }
     }
