@@ -45,7 +45,7 @@ impl Host {
         self.remove_workloads(files, &kept)
     }
 
-    /// For a node whose agent cannot run yet: ends the tasks that it could not adopt. Returns how many others there are.
+    /// For a node whose agent cannot run yet: ends the tasks that it could not adopt, and counts the others.
     pub fn keep_tasks(&self) -> Result<usize, HostError> {
         let Prepared { files, .. } = self.prepare()?;
         let leftovers = Leftovers::of(&files);

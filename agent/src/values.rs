@@ -189,11 +189,12 @@ mod tests {
     async fn a_value_that_is_received_again_is_no_longer_missing() {
         let values = Values::default();
         for name in ["a", "b", "c"] {
-            assert!(!values.keep(version(name), leased(Some(SECOND))));
+            values.keep(version(name), leased(Some(SECOND)));
             values.expire(&version(name));
         }
         assert!(values.keep(version("a"), leased(Some(SECOND))) && values.keep(version("b"), leased(None)));
-        assert!(!values.keep(version("a"), leased(None)), "a changed lease applies at once");
+        assert!(!values.keep(version("a"), leased(Some(SECOND * 2))), "a changed lease applies at once");
+        assert!(values.keep(version("a"), leased(None)), "a task without a lease can be adopted");
         values.retain(|kept| *kept != version("c"));
         assert_eq!(values.leases(), Leases::default());
     }

@@ -18,8 +18,8 @@ fn programs(machines: [&Machine; 2]) -> [String; 2] {
 fn replace_daemon(machine: &Machine, line: &str) {
     let before = machine.ok("systemctl show -P MainPID wardroom");
     machine.ok(line);
-    machine
-        .wait_until(&format!("systemctl is-active wardroom && test $(systemctl show -P MainPID wardroom) != {before}"));
+    machine.wait_until(&format!("systemctl show -P MainPID wardroom | grep -vx -e 0 -e {before}"));
+    machine.wait_until("systemctl is-active wardroom");
 }
 
 fn crash(machine: &Machine) {
@@ -38,7 +38,7 @@ pub(crate) fn programs_go_on(m1: &Machine, w1: &Machine) {
         crash(machine);
     }
     wait_for_session(m1);
-    m1.wait_until("wardroom service logs container | grep 'the worker was restarted'");
+    m1.wait_until("wardroom service logs container 2>&1 | grep 'the worker was restarted'");
     cut_until_down(w1.host(), m1, "w1");
     cut_until_down(m1.host(), w1, "m1");
     wait_for_session(m1);
@@ -64,7 +64,7 @@ fn cut_until_down(cut: &Host, other: &Machine, name: &str) {
 
 /// The unit's copy must be gone whenever its task is not adopted.
 pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
-    let unit = || m1.ok("systemctl show -P InvocationID app");
+    let unit = || m1.ok("systemctl show -P MainPID app");
     let before = unit();
     m1.ok(&format!("echo damaged > {RECORD_OF_APP}"));
     crash(m1);

@@ -156,7 +156,7 @@ crash() {
   end_programs "MACHINE=$MEMORY/$1"
 }
 
-has_session() { on $1 swarm info --format json | grep -q '"state": *"active"'; }
+has_session() { on $1 swarm info | grep -q '^Swarm: *active'; }
 
 # restart_daemon NODE SIGNAL: what systemd does for a restart (HUP), or after a crash (KILL).
 restart_daemon() {

@@ -14,7 +14,9 @@ fn without_w1(workers: u32, mode: Mode, on_change: OnChange) -> TestCluster {
     let mut cluster = TestCluster::with_workers(workers);
     cluster.secret("db");
     cluster.service("web", mode, vec![TestCluster::grant("db", on_change)]);
-    cluster.update("web", |spec| spec.max_per_node = 1);
+    if mode != Mode::Global {
+        cluster.update("web", |spec| spec.max_per_node = 1);
+    }
     cluster.settle_in_time();
     cluster.wait_ms(60_000);
     cluster.node_state("w1", NodeState::Down);
