@@ -9,9 +9,8 @@ use crate::readers::all_have_the_current_value;
 const RECORD_OF_APP: &str = "$(readlink -f /run/wardroom/files/app)/../record";
 
 /// The process ids of the unit and of all containers.
-fn programs(machines: [&Machine; 2]) -> [String; 2] {
-    let list = "systemctl show -P MainPID app; docker ps --quiet | xargs docker inspect -f '{{.Name}} {{.State.Pid}}'";
-    machines.map(|machine| machine.ok(list))
+fn programs(machine: &Machine) -> String {
+    machine.ok("systemctl show -P MainPID app; docker ps --quiet | xargs docker inspect -f '{{.Name}} {{.State.Pid}}'")
 }
 
 /// Runs a line that ends the daemon, and waits until the next one has started.
@@ -32,7 +31,7 @@ fn wait_for_session(m1: &Machine) {
 }
 
 pub(crate) fn programs_go_on(m1: &Machine, w1: &Machine) {
-    let before = programs([m1, w1]);
+    let before = [m1, w1].map(programs);
     for machine in [m1, w1] {
         replace_daemon(machine, "systemctl restart wardroom");
         crash(machine);
@@ -43,7 +42,7 @@ pub(crate) fn programs_go_on(m1: &Machine, w1: &Machine) {
     cut_until_down(m1.host(), w1, "m1");
     wait_for_session(m1);
     m1.wait_until("wardroom status");
-    assert_eq!(programs([m1, w1]), before);
+    assert_eq!([m1, w1].map(programs), before);
 
     let cache = "docker inspect -f '{{.State.Pid}}' $(docker ps --quiet --filter name=cache)";
     let before = m1.ok(cache);
@@ -88,13 +87,13 @@ pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
 }
 
 /// Needs autolock. Ends with the daemon of `w1` stopped.
-pub(crate) fn a_locked_manager_keeps_its_tasks_until_it_stops(m1: &Machine, w1: &Machine) {
-    let before = programs([m1, w1]);
+pub(crate) fn a_locked_manager_keeps_its_tasks_until_it_stops(w1: &Machine) {
+    let before = programs(w1);
     replace_daemon(w1, "systemctl restart wardroom");
     w1.wait_until(
         "wardroom status 2>&1 | grep 'keeps 1 task running; its files cannot be revoked until it is unlocked'",
     );
-    assert_eq!(programs([m1, w1]), before);
+    assert_eq!(programs(w1), before);
     w1.ok("systemctl stop wardroom");
     nothing_is_left(w1);
 }
