@@ -18,6 +18,8 @@ pub(super) struct Fingerprints {
     by_length: BTreeMap<usize, Prints>,
     /// Length and fingerprint of each text, the oldest first.
     kept: VecDeque<(usize, u64)>,
+    /// Whether any of the texts has contained a space.
+    pub(super) has_spaces: bool,
 }
 
 #[derive(Clone)]
@@ -33,6 +35,8 @@ struct Prints {
 pub(crate) struct SavedFingerprints {
     key: u64,
     kept: VecDeque<(usize, u64)>,
+    #[serde(default)]
+    has_spaces: bool,
 }
 
 impl Fingerprints {
@@ -43,15 +47,19 @@ impl Fingerprints {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.kept.is_empty()
+    }
+
     /// These fingerprints and those of `texts`, however many they are.
     pub(super) fn save_with(&self, texts: &[SecretBytes]) -> SavedFingerprints {
         let mut all = self.clone();
         all.add(texts);
-        SavedFingerprints { key: all.key, kept: all.kept }
+        SavedFingerprints { key: all.key, kept: all.kept, has_spaces: all.has_spaces }
     }
 
     pub(super) fn restore(saved: SavedFingerprints) -> Self {
-        let mut restored = Self { key: saved.key, ..Self::default() };
+        let mut restored = Self { key: saved.key, has_spaces: saved.has_spaces, ..Self::default() };
         for (length, print) in saved.kept {
             restored.insert(length, print);
         }
@@ -63,6 +71,7 @@ impl Fingerprints {
             self.key = OsRandom.next_u64() % (MODULUS - 256) + 256;
         }
         for text in texts.iter().map(SecretBytes::expose) {
+            self.has_spaces |= text.contains(&b' ');
             self.insert(text.len(), text.iter().fold(0, |print, byte| self.take(print, *byte)));
         }
     }

@@ -91,41 +91,13 @@ pub(crate) struct Lines {
     begun: Vec<u8>,
     /// Whether the beginning of the line was passed on already.
     continues: bool,
-    position: Position,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Position {
-    #[default]
-    Known,
-    /// Nothing was read yet of a stream that has begun earlier.
-    Unknown,
-    /// Inside a line whose beginning is lost.
-    InCutLine,
 }
 
 impl Lines {
-    /// For a stream whose beginning is lost. Its first line may begin with the end of a value, which no mask would
-    /// recognize. So that line is dropped, unless the program writes whole lines.
-    pub(crate) fn resumed() -> Self {
-        Self { begun: Vec::new(), continues: false, position: Position::Unknown }
-    }
-
     /// Passes every line that `bytes` completes to `take`, and the beginnings of lines that are too long. `take`
     /// returns how many bytes it has stored, and is called again with the rest.
     pub(crate) fn feed(&mut self, bytes: &[u8], mut take: impl FnMut(&[u8]) -> usize) {
-        if self.position == Position::Unknown && !bytes.is_empty() {
-            // A full buffer may end with a line by chance.
-            let is_whole_lines = bytes.ends_with(b"\n") && !bytes.len().is_multiple_of(1024);
-            self.position = if is_whole_lines { Position::Known } else { Position::InCutLine };
-        }
         for piece in bytes.split_inclusive(|&byte| byte == b'\n') {
-            if self.position == Position::InCutLine {
-                if piece.ends_with(b"\n") {
-                    self.position = Position::Known;
-                }
-                continue;
-            }
             let (mut text, whole) = match piece.strip_suffix(b"\n") {
                 Some(text) => (text, true),
                 None => (piece, false),
@@ -188,11 +160,8 @@ mod tests {
     use super::*;
 
     fn lines(reads: &[&[u8]]) -> Vec<Vec<u8>> {
-        lines_of(Lines::default(), reads)
-    }
-
-    fn lines_of(mut lines: Lines, reads: &[&[u8]]) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
+        let mut lines = Lines::default();
         // Stores no more of a line than fits, as a log does.
         let mut store = |line: &[u8]| {
             let stored = line.len().min(LINE_BYTES_MAX);
@@ -209,13 +178,6 @@ mod tests {
     #[test]
     fn lines_are_found_however_reads_are_split() {
         assert_eq!(lines(&[b"on", b"e\ntw", b"o\r\n\nthr", b"ee"]), [&b"one"[..], b"two", b"", b"three"]);
-    }
-
-    #[test]
-    fn a_resumed_stream_drops_a_first_line_that_may_be_cut() {
-        let first_lines = |reads: &[&[u8]]| lines_of(Lines::resumed(), reads);
-        assert_eq!(first_lines(&[b"rd", b"123\nnext\nla", b"st"]), [b"next", b"last"]);
-        assert_eq!(first_lines(&[b"one\n", b"two\n"]), [b"one", b"two"]);
     }
 
     #[test]

@@ -74,6 +74,22 @@ impl Mask {
         self.hide_before(line, end.min(line.len()))
     }
 
+    /// Like [`Self::hide_line`], for a line whose beginning may be lost. It may begin with the end of a value, which no
+    /// search finds. So its first word is masked too, or all of it if a value has several words.
+    pub(super) fn hide_cut_line(&mut self, line: &[u8]) -> (SecretBytes, usize) {
+        let (masked, length) = self.hide_line(line);
+        if self.values.is_empty() && self.former.is_empty() {
+            return (masked, length);
+        }
+        let has_spaces =
+            self.former.has_spaces || self.values.values().any(|value| value.bytes.expose().contains(&b' '));
+        let rest = match masked.expose().iter().position(|byte| *byte == b' ') {
+            Some(space) if !has_spaces => &masked.expose()[space..],
+            _ => &[],
+        };
+        (SecretBytes::new([BULLETS.as_bytes(), rest].concat()), length)
+    }
+
     /// Masks the values that begin before `to`. Returns the text up to there, or up to the end of the last value, and
     /// its length before it was masked.
     fn hide_before(&mut self, line: &[u8], to: usize) -> (SecretBytes, usize) {
@@ -191,6 +207,19 @@ mod tests {
 
     fn hidden(values: &[&[u8]], line: &[u8]) -> String {
         String::from_utf8_lossy(mask(values).hide(line).expose()).into_owned()
+    }
+
+    #[test]
+    fn the_end_of_a_value_is_masked_in_a_line_whose_beginning_is_lost() {
+        for (values, line, expected) in [
+            (&[&b"c4n4ry"[..]][..], "n4ry is not c4n4ry", "••••• is not •••••"),
+            (&[b"correct horse battery"], "ect horse battery", "•••••"),
+            (&[], "nothing to hide", "nothing to hide"),
+        ] {
+            for mut mask in [mask(values), Mask::restore(mask(values).save())] {
+                assert_eq!(mask.hide_cut_line(line.as_bytes()).0.expose(), expected.as_bytes(), "{line}");
+            }
+        }
     }
 
     #[test]

@@ -98,6 +98,15 @@ impl Log {
 
     /// Writes one line. Returns how much of it was stored; the rest of a long line belongs into a further one.
     pub fn write(&self, stream: Stream, text: &[u8]) -> usize {
+        self.store(stream, text, Mask::hide_line)
+    }
+
+    /// Does the same for a line whose beginning may be lost.
+    pub(crate) fn write_cut(&self, stream: Stream, text: &[u8]) -> usize {
+        self.store(stream, text, Mask::hide_cut_line)
+    }
+
+    fn store(&self, stream: Stream, text: &[u8], hide: fn(&mut Mask, &[u8]) -> (SecretBytes, usize)) -> usize {
         let at_ms = SystemClock.now_ms();
         let mut stored = text.len();
         self.0.send_if_modified(|kept| {
@@ -105,7 +114,7 @@ impl Log {
             if kept.ending.is_some() {
                 return false;
             }
-            let (masked, length) = kept.mask.hide_line(text);
+            let (masked, length) = hide(&mut kept.mask, text);
             kept.ring.push(at_ms, stream, masked);
             stored = length;
             true

@@ -134,7 +134,10 @@ impl Container {
     /// Subscribes to the container's end and its events, including those since `since`.
     fn watch(&self, since: u64) -> Watched {
         let end = format!("/containers/{}/wait?condition=not-running", self.name);
-        let filters = filters(&[("container", &[&self.name]), ("event", &["health_status", "exec_start", "exec_die"])]);
+        let filters = filters(&[
+            ("container", &[&self.name]),
+            ("event", &["health_status", "exec_start", "exec_die", "unpause"]),
+        ]);
         Watched {
             ended: self.docker.objects(Method::POST, end, Vec::new()),
             events: self.docker.objects(Method::GET, format!("/events?since={since}&{filters}"), Vec::new()),
@@ -199,6 +202,10 @@ impl Container {
                 let Event { action, actor } = json::read(&event);
                 if action.starts_with("exec_") {
                     return self.track_session(&action, actor.attributes.exec_id.as_deref());
+                }
+                if action == "unpause" && self.output.have_finished() {
+                    // The engine refuses to attach to a paused container.
+                    self.watched = None;
                 }
                 action.strip_prefix("health_status: ").unwrap_or_default().clone_into(&mut self.health);
             } else {
@@ -306,15 +313,21 @@ pub(crate) async fn inspect(docker: &Docker, name: &str) -> Result<InspectedCont
 
 /// Reads output line by line into the task's log, until the container has ended or the engine has disconnected.
 async fn follow(mut output: ProgramOutput<impl AsyncRead + Unpin>, log: Arc<Log>, has_started: bool) {
-    let new = || if has_started { Lines::resumed() } else { Lines::default() };
-    let mut out = new();
-    let mut err = new();
+    let mut out = Lines::default();
+    let mut err = Lines::default();
+    let mut write_out = line_writer(&log, Stream::Output, has_started);
+    let mut write_err = line_writer(&log, Stream::Error, has_started);
     while let Some((is_error, piece)) = output.next().await {
-        let (lines, stream) = if is_error { (&mut err, Stream::Error) } else { (&mut out, Stream::Output) };
-        lines.feed(piece.expose(), |line| log.write(stream, line));
+        let (lines, write) = if is_error { (&mut err, &mut write_err) } else { (&mut out, &mut write_out) };
+        lines.feed(piece.expose(), write);
     }
-    out.end(|line| log.write(Stream::Output, line));
-    err.end(|line| log.write(Stream::Error, line));
+    out.end(write_out);
+    err.end(write_err);
+}
+
+/// A container that has started earlier may be in the middle of a line.
+fn line_writer(log: &Log, stream: Stream, mut is_cut: bool) -> impl FnMut(&[u8]) -> usize {
+    move |line| if std::mem::take(&mut is_cut) { log.write_cut(stream, line) } else { log.write(stream, line) }
 }
 
 #[tonic::async_trait]
