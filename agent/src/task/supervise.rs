@@ -88,11 +88,7 @@ impl TaskRunner {
         loop {
             // An order may have arrived while the workload started.
             let Some(wanted) = self.wanted() else {
-                if self.has_record && self.shared.restart.is_cancelled() {
-                    running.detach();
-                    return None;
-                }
-                return Some(End::shutdown(self.stop(&mut *running).await));
+                return self.detach_or_stop(executor, &mut *running).await;
             };
             if !self.file_sets.shows(&wanted.files) {
                 self.remove_record();
@@ -175,6 +171,21 @@ impl TaskRunner {
             report(id, TaskState::Running, "started")
         };
         TaskReport { pid: running.pid(), secrets_dir: job.secrets_dir.display().to_string(), ..first }
+    }
+
+    /// Returns `None` if the workload is left to the next run of the worker.
+    async fn detach_or_stop(&mut self, executor: &dyn Executor, running: &mut dyn Running) -> Option<End> {
+        let error = if !self.shared.restart.is_cancelled() {
+            ""
+        } else if self.has_record {
+            running.detach();
+            return None;
+        } else if executor.can_adopt() {
+            "the worker was restarted, and cannot adopt a task with a lease or an unfinished change"
+        } else {
+            "the worker was restarted"
+        };
+        Some(End { error: error.to_owned(), ..End::shutdown(self.stop(running).await) })
     }
 
     async fn stop(&mut self, running: &mut dyn Running) -> i32 {
