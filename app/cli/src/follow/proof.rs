@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::HoldingState;
+use wardroom_api::v1::{Holding, HoldingState};
 use wardroom_spec::enum_names;
-use wardroom_view::{copies, secrets};
+use wardroom_view::{copies, members, secrets};
 
 /// The tasks that should have a version, such as `web.1 on worker-1`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Proof {
     pub proven: Vec<String>,
     pub waiting: Vec<String>,
+    /// The tasks on nodes that are down, for which a rotation does not wait.
+    pub unreachable: Vec<String>,
     hosts: BTreeSet<String>,
     /// Whether the facts come from a Docker Swarm, which sends no receipts.
     is_unverified: bool,
@@ -34,13 +36,20 @@ impl Proof {
                 _ => proof.waiting.push(place),
             }
         }
+        let is_behind = |holding: &&Holding| {
+            let has_version = holding.version == version && secrets::is_proof(holding);
+            let is_wanted = !holding.owed && holding.state() != HoldingState::Erased;
+            is_wanted && !has_version && view.nodes.get(&holding.node_id).is_some_and(members::is_down)
+        };
+        proof.unreachable = copies::places(view, view.holdings_of_secret(secret_id).filter(is_behind));
         proof
     }
 
     /// `proven in 4 tasks on worker-1, worker-2`.
     pub fn proven_text(&self) -> String {
-        if self.proven.is_empty() && self.waiting.is_empty() {
-            return "no task uses it".to_owned();
+        if self.proven.is_empty() {
+            let is_used = !self.waiting.is_empty() || !self.unreachable.is_empty();
+            return if is_used { "no task has it yet" } else { "no task uses it" }.to_owned();
         }
         let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
         format!(

@@ -269,4 +269,15 @@ mod tests {
         assert_eq!(proof.waiting_text(), "waiting for web.2 on worker-2, web.3 on worker-2");
         assert_eq!(Proof::of_version(&view, "other", 2).proven_text(), "no task uses it");
     }
+
+    #[test]
+    fn a_task_on_a_node_that_is_down_still_uses_its_secret() {
+        let mut view = workers();
+        view.nodes.get_mut("n1").unwrap().set_state(v1::NodeState::Down);
+        let holding = holding("n1", "web.1", 1, v1::HoldingState::Present);
+        view.holdings.insert(holding.id(), holding);
+        let proof = Proof::of_version(&view, "s1", 2);
+        assert_eq!(proof.unreachable, ["web.1 on worker-1"]);
+        assert_eq!(proof.proven_text(), "no task has it yet");
+    }
 }

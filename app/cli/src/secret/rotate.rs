@@ -179,6 +179,13 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
         session.output.json(&document)?;
     } else if ended.is_ok() {
         session.output.line(&format!("{done}, {}{erased}", proof.proven_text()))?;
+        if !proof.unreachable.is_empty() {
+            session.output.note(&format!(
+                "note: the rotation did not wait for {}; a node that is down catches up when it is back, and a failure \
+                 then is not rolled back",
+                copies::list(&proof.unreachable)
+            ));
+        }
     }
     ended
 }
@@ -191,5 +198,6 @@ fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, proof:
     document["index"] = json!(response.index);
     document["proven"] = json!(proof.proven);
     document["waiting"] = json!(proof.waiting);
+    document["unreachable"] = json!(proof.unreachable);
     document
 }
