@@ -189,6 +189,9 @@ fn code(ended: &wardroom_console::Exit) -> u8 {
 
 #[cfg(feature = "embedded")]
 fn run_daemon(daemon: &arguments::Daemon) -> Result<u8, Report> {
+    if daemon.end_tasks {
+        return wardroom_node::daemon::end_tasks(&daemon.state_dir, &daemon.socket).map(|()| Exit::Ok as u8);
+    }
     #[cfg(target_env = "gnu")]
     c_library::keep_little_freed_memory();
     wardroom_node::daemon::run(wardroom_node::daemon::DaemonOptions {

@@ -42,12 +42,13 @@ fn the_package_works_as_the_manual_says() {
     restart_daemon(m1, w1);
     restarts::programs_go_on(m1, w1);
     restarts::other_tasks_are_replaced(m1, w1);
+    restarts::a_daemon_that_cannot_start_keeps_its_tasks_until_it_stops(m1, w1);
 
     let keys = Manual::open("keys");
     keys.follow(m1, "wardroom swarm update --autolock=true");
     keys.close();
     m1.ok("wardroom swarm update --autolock=true; wardroom swarm unlock-key -q > unlock.key");
-    restarts::a_locked_manager_keeps_its_tasks_until_it_stops(w1);
+    restarts::a_locked_manager_keeps_its_tasks_until_it_is_told_to_lock(w1);
     site.reboot();
     let [m1, w1, m2] = &site.machines;
     unlock_after_reboot(&site.machines);

@@ -86,16 +86,33 @@ pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
     all_have_the_current_value(m1, w1);
 }
 
-/// Needs autolock. Ends with the daemon of `w1` stopped.
-pub(crate) fn a_locked_manager_keeps_its_tasks_until_it_stops(w1: &Machine) {
+pub(crate) fn a_daemon_that_cannot_start_keeps_its_tasks_until_it_stops(m1: &Machine, w1: &Machine) {
+    const TYPO: &str = "/etc/systemd/system/wardroom.service.d/typo.conf";
+    for machine in [m1, w1] {
+        let before = programs(machine);
+        machine.write(TYPO, "[Service]\nExecStart=\nExecStart=/usr/bin/wardroom demon\n");
+        machine.ok("systemctl daemon-reload; ! systemctl restart wardroom");
+        machine.wait_until("test $(systemctl show -P NRestarts wardroom) -ge 2");
+        assert_eq!(programs(machine), before);
+        machine.ok("systemctl stop wardroom");
+        machine.wait_until("systemctl is-active wardroom-tasks | grep -x inactive");
+        nothing_is_left(machine);
+        machine.ok("systemctl revert wardroom; systemctl start wardroom");
+    }
+    all_have_the_current_value(m1, w1);
+}
+
+/// Needs autolock. Ends with `w1` locked.
+pub(crate) fn a_locked_manager_keeps_its_tasks_until_it_is_told_to_lock(w1: &Machine) {
     let before = programs(w1);
     replace_daemon(w1, "systemctl restart wardroom");
     w1.wait_until(
         "wardroom status 2>&1 | grep 'keeps 1 task running; its files cannot be revoked until it is unlocked'",
     );
     assert_eq!(programs(w1), before);
-    w1.ok("systemctl stop wardroom");
+    w1.ok("wardroom swarm lock --yes");
     nothing_is_left(w1);
+    assert!(!w1.run("wardroom status").err.contains("keeps"));
 }
 
 fn nothing_is_left(machine: &Machine) {

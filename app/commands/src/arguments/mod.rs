@@ -298,6 +298,9 @@ pub struct Daemon {
     /// Change the address that other nodes connect to
     #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
     pub advertise_addr: Option<String>,
+    /// End the tasks that a crashed daemon has left running, erase their files, and exit
+    #[arg(long)]
+    pub end_tasks: bool,
 }
 
 #[derive(Debug, Args)]

@@ -14,6 +14,8 @@ use super::self_test;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::Supervisor;
+use crate::files::manifest::Manifest;
+use crate::reports::explain;
 use crate::server::local_server::{self, LocalServer};
 use crate::server::socket;
 use crate::{logging, unlocking};
@@ -52,6 +54,23 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
     runtime.block_on(serve(options))
 }
 
+/// Implements `wardroom daemon --end-tasks`. Fails while a daemon uses the state directory.
+pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
+    logging::to_journal();
+    if !state_dir.exists() {
+        return Ok(());
+    }
+    let home = StateDir::open(state_dir)?;
+    let Some(manifest) = Manifest::read(home.dir())? else { return Ok(()) };
+    let mut environment = DaemonEnvironment::real()?;
+    environment.service_paths = Some(service_paths(&absolute(socket)?));
+    environment.host(&manifest).end_tasks().map_err(|error| explain(&error))
+}
+
+fn service_paths(socket: &Path) -> PathBuf {
+    local_server::sibling_path(socket, "files")
+}
+
 async fn serve(options: DaemonOptions) -> Result<u8, Report> {
     let asked = asked_to_end()?;
     let panicked = panics::first();
@@ -73,7 +92,7 @@ async fn serve(options: DaemonOptions) -> Result<u8, Report> {
         let read_only = socket::bind_unused(&local_server::read_only_socket(&path), readers).await?;
         docker_sockets.extend([(full, Access::Full), (read_only, Access::ReadOnly)]);
     }
-    let service_paths = local_server::sibling_path(&path, "files");
+    let service_paths = service_paths(&path);
     environment.facts = self_test::at_start(service_paths.clone()).await;
     environment.facts.insert(SERVICE_PATHS_FACT.to_owned(), service_paths.display().to_string());
     environment.service_paths = Some(service_paths);

@@ -159,6 +159,7 @@ impl Supervisor {
         host.stop_units().await;
         match &mut self.node {
             Node::Member(member) if member.agent.is_some() => stop_agent(member).await,
+            Node::Locked { kept_tasks, .. } => log_failed_erasure(host.end_tasks().map(|()| *kept_tasks = 0)),
             _ => log_failed_erasure(host.end_tasks()),
         }
     }

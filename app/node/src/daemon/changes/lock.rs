@@ -46,7 +46,11 @@ impl Supervisor {
     pub async fn close(&mut self, by: Option<Actor>) -> Result<(), Refusal> {
         let member = match &self.node {
             Node::Member(member) => member,
-            Node::Locked { .. } => return Ok(()),
+            Node::Locked { .. } => {
+                // It may have kept tasks through a restart.
+                self.end_tasks().await;
+                return Ok(());
+            }
             Node::None => return Err(Refusal::state(messages::NOT_PART)),
             Node::Broken { why, .. } => return Err(Refusal::state(why.clone())),
         };
