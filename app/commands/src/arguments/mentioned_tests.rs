@@ -80,7 +80,9 @@ fn mentioned(text: &str) -> Vec<String> {
         };
         let (line, after) = line.split_at(end.unwrap_or(line.len()));
         // A quoted argument in the line stands for any text.
-        let line = if quote.is_none() && after.starts_with('\'') { format!("{line}{{}}") } else { line.to_owned() };
+        let has_quoted =
+            after.starts_with('\'') || line.contains(" --") && line.ends_with(' ') && after.starts_with('"');
+        let line = if quote.is_none() && has_quoted { format!("{line}{{}}") } else { line.to_owned() };
         let line = [": ", "  ", ", ", " #", "\\n"]
             .iter()
             .fold(line.as_str(), |line, end| line.split(end).next().unwrap_or(line));
