@@ -175,17 +175,16 @@ impl TaskRunner {
 
     /// Returns `None` if the workload is left to the next run of the worker.
     async fn detach_or_stop(&mut self, executor: &dyn Executor, running: &mut dyn Running) -> Option<End> {
-        let error = if !self.shared.restart.is_cancelled() {
-            ""
-        } else if self.has_record {
+        let is_restart = self.shared.restart.is_cancelled();
+        if is_restart && self.has_record {
             running.detach();
             return None;
-        } else if executor.can_adopt() {
-            "the worker was restarted, and cannot adopt a task with a lease or an unfinished change"
-        } else {
-            "the worker was restarted"
-        };
-        Some(End { error: error.to_owned(), ..End::shutdown(self.stop(running).await) })
+        }
+        let mut end = End::shutdown(self.stop(running).await);
+        if is_restart && executor.can_adopt() {
+            end.error = "the worker was restarted, and cannot adopt a task with a lease or an unfinished change".into();
+        }
+        Some(end)
     }
 
     async fn stop(&mut self, running: &mut dyn Running) -> i32 {
