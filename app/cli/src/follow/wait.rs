@@ -121,6 +121,8 @@ impl LiveView {
             if !*is_current {
                 continue;
             }
+            // Decided first: the time may run out while `observe` judges by an earlier one.
+            let is_overdue = Instant::now() >= stalled_at;
             match observe(view) {
                 Observation::Done(result) => return Some(result),
                 Observation::Pending { progress, timeout } if last.as_ref() != Some(&progress) => {
@@ -128,7 +130,7 @@ impl LiveView {
                     stalled_at = Instant::now() + timeout;
                     last = Some(progress);
                 }
-                Observation::Pending { .. } if Instant::now() >= stalled_at => return None,
+                Observation::Pending { .. } if is_overdue => return None,
                 Observation::Pending { .. } => {}
             }
             wake_at = stalled_at;
