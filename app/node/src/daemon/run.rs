@@ -58,7 +58,8 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
 pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     logging::to_journal();
     if !state_dir.exists() {
-        return Ok(());
+        return Err(Report::failure(format!("no task was ended, because {} does not exist", state_dir.display()))
+            .hint("give the --state-dir with which the daemon was started"));
     }
     let home = StateDir::open(state_dir)?;
     let Some(manifest) = Manifest::read(home.dir())? else { return Ok(()) };
