@@ -189,7 +189,7 @@ mod tests {
     async fn a_value_that_is_received_again_is_no_longer_missing() {
         let values = Values::default();
         for name in ["a", "b", "c"] {
-            values.keep(version(name), leased(Some(SECOND)));
+            assert!(values.keep(version(name), leased(Some(SECOND))), "an adopted task has to learn of its lease");
             values.expire(&version(name));
         }
         assert!(values.keep(version("a"), leased(Some(SECOND))) && values.keep(version("b"), leased(None)));

@@ -48,7 +48,7 @@ fn the_package_works_as_the_manual_says() {
     keys.follow(m1, "wardroom swarm update --autolock=true");
     keys.close();
     m1.ok("wardroom swarm update --autolock=true; wardroom swarm unlock-key -q > unlock.key");
-    restarts::a_locked_manager_keeps_its_tasks_until_it_is_told_to_lock(w1);
+    restarts::a_locked_manager_keeps_its_tasks_until_a_lock_or_a_stop(m1, w1);
     site.reboot();
     let [m1, w1, m2] = &site.machines;
     unlock_after_reboot(&site.machines);

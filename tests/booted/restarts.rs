@@ -102,8 +102,10 @@ pub(crate) fn a_daemon_that_cannot_start_keeps_its_tasks_until_it_stops(m1: &Mac
     all_have_the_current_value(m1, w1);
 }
 
-/// Needs autolock. Ends with `w1` locked.
-pub(crate) fn a_locked_manager_keeps_its_tasks_until_it_is_told_to_lock(w1: &Machine) {
+/// Needs autolock. Ends with `w1` locked, and the daemon of `m1` stopped.
+pub(crate) fn a_locked_manager_keeps_its_tasks_until_a_lock_or_a_stop(m1: &Machine, w1: &Machine) {
+    all_have_the_current_value(m1, w1);
+    m1.wait_until(&format!("test -e {RECORD_OF_APP}"));
     let before = programs(w1);
     replace_daemon(w1, "systemctl restart wardroom");
     w1.wait_until(
@@ -113,6 +115,11 @@ pub(crate) fn a_locked_manager_keeps_its_tasks_until_it_is_told_to_lock(w1: &Mac
     w1.ok("wardroom swarm lock --yes");
     nothing_is_left(w1);
     assert!(!w1.run("wardroom status").err.contains("keeps"));
+
+    replace_daemon(m1, "systemctl restart wardroom");
+    m1.wait_until("wardroom status 2>&1 | grep 'This manager keeps'");
+    m1.ok("systemctl is-active app; systemctl stop wardroom");
+    nothing_is_left(m1);
 }
 
 fn nothing_is_left(machine: &Machine) {
