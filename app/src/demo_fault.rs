@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use wardroom_api::v1::{Fault, FaultRequest};
 use wardroom_api::{SOCKET, UNKNOWN_CALL};
-use wardroom_cli::standard_output;
 use wardroom_commands::arguments::{Arguments, DemoFault};
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
+use wardroom_commands::go_template::standard_output;
 use wardroom_report::{Exit, Report};
 
 use crate::one_thread;

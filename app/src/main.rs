@@ -24,9 +24,6 @@ use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 
 use wardroom_api::Client;
-#[cfg(feature = "embedded")]
-use wardroom_cli::backup::credential::OPEN_BACKUP;
-use wardroom_cli::standard_output;
 use wardroom_commands::advice;
 use wardroom_commands::arguments::{self, Arguments, Demo, DemoCommand, Noun, Selection};
 use wardroom_commands::command::Command;
@@ -34,6 +31,9 @@ use wardroom_commands::connection::context_store::{self, Contexts};
 #[cfg(feature = "embedded")]
 use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
+use wardroom_commands::go_template::standard_output;
+#[cfg(feature = "embedded")]
+use wardroom_commands::nouns::backup::credential::OPEN_BACKUP;
 use wardroom_commands::output::config_names;
 use wardroom_console::lesson::{OWN_EXECUTABLE, Opened};
 use wardroom_console::{OperatorIdentity, TuiOptions, settings};

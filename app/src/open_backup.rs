@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use wardroom_cli::backup::credential::{BackupContents, BackupCredential, TakeValue};
+use wardroom_commands::nouns::backup::credential::{BackupContents, BackupCredential, TakeValue};
 use wardroom_manager::backup::{self, BackupKey};
 use wardroom_report::{Report, sanitize};
 

@@ -36,7 +36,10 @@ fn crates_depend_only_on_the_allowed_crates() {
     let allowed: BTreeMap<&str, &[&str]> = BTreeMap::from([
         ("wardroom", &["api", "ca", "cli", "commands", "console", "keys", "report", "manager", "agent", "node"][..]),
         ("wardroom-console", &["api", "commands", "keys", "report", "spec", "view"][..]),
-        ("wardroom-commands", &["api", "ca", "docker", "engine", "keys", "report", "sources", "spec", "view"][..]),
+        (
+            "wardroom-commands",
+            &["agent", "api", "ca", "docker", "engine", "keys", "report", "scan", "sources", "spec", "view"][..],
+        ),
         ("wardroom-spec", &["api", "docker", "engine", "keys", "report", "view"][..]),
         (
             "wardroom-cli",
@@ -97,7 +100,7 @@ fn libraries_are_used_only_by_the_allowed_crates() {
         ("x509-parser", &["wardroom-ca", "wardroom-sources"]),
         // The cluster's own certificates and the trust in outside servers are handled separately.
         ("rustls", &["wardroom-ca", "wardroom-sources", "wardroom-docker", "wardroom-engine"]),
-        ("gotmpl", &["wardroom-agent", "wardroom-cli"]),
+        ("gotmpl", &["wardroom-agent", "wardroom-cli", "wardroom-commands"]),
         ("uzers", &["wardroom-agent", "wardroom-cli", "wardroom-manager"]),
     ];
     let direct = direct();

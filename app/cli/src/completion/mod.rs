@@ -19,7 +19,7 @@ use wardroom_commands::command::{COMMANDS, Command};
 use wardroom_commands::connection::context_store::{self, Contexts};
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
 
-use crate::session;
+use wardroom_commands::session;
 
 /// Set by the shell, to its own name.
 const VARIABLE: &str = "WARDROOM_COMPLETE";

@@ -21,7 +21,7 @@ use super::note;
 use super::rendered_copies::{self, RenderedCopies};
 use super::temporary_service::{self, TemporaryService};
 use super::user::User;
-use crate::session::Session;
+use wardroom_commands::session::Session;
 
 /// The variable with a runner's token. Programs do not inherit it.
 pub const TOKEN: &str = "WARDROOM_TOKEN";

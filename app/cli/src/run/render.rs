@@ -23,7 +23,7 @@ use super::signals::Signals;
 use super::template::{expanded, names};
 use super::user::{self, User};
 use super::watch_secrets::SecretWatcher;
-use crate::batch;
+use wardroom_commands::batch;
 
 /// The `statfs` types of file systems in memory: tmpfs and ramfs.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];

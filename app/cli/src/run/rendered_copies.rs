@@ -13,7 +13,7 @@ use wardroom_view::secrets;
 use zeroize::Zeroizing;
 
 use super::render;
-use crate::follow::wait::{LiveView, Observation};
+use wardroom_commands::follow::wait::{LiveView, Observation};
 
 const WATCHED: &[Kind] = &[Kind::Task, Kind::Holding];
 /// The pauses before the files are checked again. A revoke waits 10 seconds for the result.

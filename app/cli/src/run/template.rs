@@ -15,7 +15,7 @@ use wardroom_commands::limited_read;
 use wardroom_report::{lookalike, sanitize};
 use zeroize::Zeroizing;
 
-use crate::go_template;
+use wardroom_commands::go_template;
 
 /// The template function that returns a secret, and the suffix of its variant that returns the fields of a JSON value.
 const SECRET: &str = "secret";

@@ -14,8 +14,8 @@ use wardroom_commands::requests::service::create_spec;
 use wardroom_report::{Exit, Report};
 use wardroom_view::secrets;
 
-use crate::follow::wait::{self, Observation};
-use crate::session::{LONG_DEADLINE, Session};
+use wardroom_commands::follow::wait::{self, Observation};
+use wardroom_commands::session::{LONG_DEADLINE, Session};
 
 const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::Holding, Kind::Node];
 /// The variable with the id of this process. The worker ends the task when that process has ended.

@@ -3,7 +3,7 @@
 use wardroom_api::v1::value::Source::{Bytes, Earlier};
 use wardroom_api::v1::{self, CheckLevel, PlanCheck, Value};
 use wardroom_api::{Method, Outcome, Written};
-use wardroom_commands::backup::BackedUp;
+use wardroom_commands::backup_file::BackedUp;
 
 use super::{CommandJob, CommandOutput, batch};
 

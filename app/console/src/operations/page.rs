@@ -5,7 +5,7 @@ use std::fmt;
 use wardroom_api::v1::Secret;
 use wardroom_api::{ClusterView, PASSPHRASE_MIN};
 use wardroom_commands::advice::{complete, quoted};
-use wardroom_commands::backup::check_new_passphrase;
+use wardroom_commands::backup_file::check_new_passphrase;
 use wardroom_commands::command::{COMMANDS, Command};
 use zeroize::Zeroizing;
 

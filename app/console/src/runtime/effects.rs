@@ -12,7 +12,7 @@ use wardroom_api::v1::{
     CloseRequest, GetLockRequest, InfoRequest, KeepUnlockKeyRequest, LogLine, LogsRequest, StatusRequest,
 };
 use wardroom_api::{CallError, Client, LogFeed};
-use wardroom_commands::backup::{BackedUp, BackupFile};
+use wardroom_commands::backup_file::{BackedUp, BackupFile};
 use wardroom_report::{Exit, Report};
 use wardroom_view::format;
 

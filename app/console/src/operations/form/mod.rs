@@ -3,7 +3,7 @@
 mod field;
 mod search;
 
-use wardroom_commands::backup::has_private_key;
+use wardroom_commands::backup_file::has_private_key;
 
 use crate::input::LineInput;
 use crate::input::{Code, Key, SecretInputError};

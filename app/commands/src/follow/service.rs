@@ -1,0 +1,165 @@
+//! Waits until a changed service runs as it should, or reports why it does not. There is no fixed deadline: the wait
+//! ends when the status of the service is final.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::{Exit, Report};
+use wardroom_view::service_status::{self, ServiceStatus, Wait};
+
+use super::wait::{self, LiveView, Observation};
+use crate::output::Output;
+use crate::session::Session;
+use crate::time;
+
+const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::Holding, Kind::Node];
+
+/// A change of a service that was accepted.
+#[derive(Clone, Debug)]
+pub struct ServiceChange {
+    pub service_id: String,
+    /// Raft index of the change. 0 if nothing was changed; then the current state of the service is checked.
+    pub index: u64,
+    /// The status of the previous update, whose end must not be taken for the end of this one.
+    pub before: Option<v1::UpdateStatus>,
+}
+
+/// What the waits of one command share, so that the manager sends each object only once.
+#[derive(Default)]
+pub struct ServiceWatch {
+    clock: ClusterClock,
+    view: Option<LiveView>,
+}
+
+/// Waits for the result. Fails unless the service runs as it should, or is a job that is done.
+pub async fn wait(
+    change: &ServiceChange,
+    watch: &mut ServiceWatch,
+    quiet: bool,
+    session: &mut Session,
+) -> Result<(), Report> {
+    let ServiceWatch { clock, view } = watch;
+    let view = view.get_or_insert_with(|| LiveView::new(&session.client, WATCHED));
+    // Without a change there may be no event that tells the managers' time, so this machine's clock is used.
+    let mut local_clock = ClusterClock(Some((time::now_ms(), Instant::now())));
+    let clock = if change.index == 0 { &mut local_clock } else { clock };
+    let output = &mut session.output;
+    let on_progress = |wait: &Wait| {
+        if !quiet && Output::is_live() {
+            output.progress(&wait.what);
+        }
+    };
+    let command = format!("wardroom service ps {}", change.service_id);
+    let ended = wait::unless_interrupted(&command, follow(view, change, clock, on_progress)).await;
+    session.output.end_progress();
+    let (spec, verdict) = ended??;
+    let name = &spec.name;
+    let id = &change.service_id;
+    let condition = spec.restart_or_default().condition();
+    let may_end = matches!(condition, v1::RestartCondition::None | v1::RestartCondition::OnFailure);
+    let message = match verdict {
+        // Such a program may still fail, so this is not its result.
+        ServiceStatus::Settled if may_end && (spec.global || spec.replicas > 0) => {
+            format!("verify: Service {id} started and still runs; `wardroom service ps {name}` shows how it ends")
+        }
+        ServiceStatus::Settled | ServiceStatus::Waiting(_) => format!("verify: Service {id} converged"),
+        ServiceStatus::Done => format!("verify: Service {id} converged: its job is done"),
+        ServiceStatus::Failed(failure) => {
+            let exit = if failure.is_late { Exit::Timeout } else { Exit::Failure };
+            return Err(Report::new(exit, format!("service {name}: {}", failure.reason)).hint(failure.next));
+        }
+        ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {
+            return Err(Report::failure(format!("service {}", failure.reason)).hint(failure.next));
+        }
+    };
+    if !quiet {
+        session.output.note(&message);
+    }
+    Ok(())
+}
+
+/// Prints a note if the command does not wait for the result.
+pub fn accepted(session: &mut Session, command: &str, quiet: bool) {
+    if !quiet {
+        let text = format!("accepted; the change continues, and `{command}` shows its progress");
+        session.output.note(&text);
+    }
+}
+
+/// Adds to the JSON whether the service runs as it should (null if the command did not wait), and the error.
+pub fn document(mut document: Value, outcome: Option<&Result<(), Report>>) -> Value {
+    document["converged"] = outcome.map(Result::is_ok).into();
+    document["reason"] =
+        outcome.and_then(|outcome| outcome.as_ref().err()).map_or(Value::Null, |report| json!(report.message));
+    document
+}
+
+/// Returns the service's spec and its final status.
+async fn follow(
+    view: &mut LiveView,
+    change: &ServiceChange,
+    clock: &mut ClusterClock,
+    on_progress: impl FnMut(&Wait),
+) -> Result<(v1::ServiceSpec, ServiceStatus), Report> {
+    let observe = |view: &ClusterView| {
+        let Some(service) = view.services.get(&change.service_id) else {
+            return Observation::Done(Err(Report::new(Exit::Conflict, "the service was removed in the meantime")
+                .hint("`wardroom audit ls` shows who removed it")));
+        };
+        let tasks: Vec<&v1::Task> = view.tasks_of_service(&service.id).collect();
+        let now_ms = clock.now_ms(service_status::last_event_ms(service, &tasks));
+        match service_status::verdict(view, service, &tasks, change.before.as_ref(), now_ms) {
+            ServiceStatus::Waiting(wait) => {
+                // One millisecond more, because both times are rounded down.
+                let left = u64::try_from(wait.until_ms.saturating_sub(now_ms)).unwrap_or(0).saturating_add(1);
+                Observation::Pending { progress: wait, timeout: Duration::from_millis(left).min(CHECK_INTERVAL_MAX) }
+            }
+            ended => Observation::Done(Ok((service.spec.clone().unwrap_or_default(), ended))),
+        }
+    };
+    view.until_stalled(change.index, observe, on_progress).await.unwrap_or_else(|| {
+        Err(Report::new(Exit::Timeout, "the change was accepted, but the cluster no longer answers")
+            .hint(format!("the change continues; `wardroom service ps {}` shows its progress", change.service_id)))
+    })
+}
+
+/// The longest time between two checks of a service.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The managers' clock: the time of their newest event, plus the time that has passed since. This clock can be late but
+/// never early, so that no service counts as stable too soon, even if this machine's clock is wrong.
+#[derive(Default)]
+struct ClusterClock(Option<(i64, Instant)>);
+
+impl ClusterClock {
+    fn now_ms(&mut self, newest_ms: i64) -> i64 {
+        let passed = |(at_ms, received): (i64, Instant)| {
+            at_ms.saturating_add(i64::try_from(received.elapsed().as_millis()).unwrap_or(i64::MAX))
+        };
+        let known = self.0.map(passed).filter(|now_ms| *now_ms >= newest_ms);
+        known.unwrap_or_else(|| {
+            self.0 = Some((newest_ms, Instant::now()));
+            newest_ms
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_clusters_clock_is_never_early() {
+        let mut clock = ClusterClock(None);
+        assert_eq!(clock.now_ms(1_000), 1_000);
+        tokio::time::advance(Duration::from_secs(2)).await;
+        assert_eq!(clock.now_ms(1_000), 3_000);
+        assert_eq!(clock.now_ms(2_500), 3_000, "an older event");
+        assert_eq!(clock.now_ms(9_000), 9_000, "the clock was late");
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(clock.now_ms(9_000), 10_000);
+    }
+}

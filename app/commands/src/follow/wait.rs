@@ -1,0 +1,160 @@
+//! Waits until a condition holds in the cluster, or until there is no more progress. Views that are older than the
+//! change are ignored.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+use wardroom_api::v1::{Kind, WatchMessage, watch_message};
+use wardroom_api::{CallError, Client, ClusterView, FeedEvent, WatchFeed};
+use wardroom_report::{Exit, Report};
+
+use crate::output::Output;
+
+/// How long a command waits for the workers' answers.
+pub const DEADLINE: Duration = Duration::from_secs(10);
+/// How long a lost connection may take to return, for example while a manager restarts.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// After a lost connection is restored, missed events arrive within this time.
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+
+/// Waits until `done` returns a value, or returns the last view at the deadline.
+pub async fn until<T>(
+    client: &Client,
+    kinds: &[Kind],
+    index: u64,
+    mut done: impl FnMut(&ClusterView) -> Option<T>,
+) -> Result<T, Box<ClusterView>> {
+    let observe = |view: &ClusterView| match done(view) {
+        Some(result) => Observation::Done(result),
+        None => Observation::Pending { progress: (), timeout: DEADLINE },
+    };
+    until_stalled(client, kinds, index, observe, |()| {}).await
+}
+
+/// Returns the result of `waiting`. On Ctrl-C, the error says that the change continues, and which command shows its
+/// progress.
+pub async fn unless_interrupted<T>(command: &str, waiting: impl Future<Output = T>) -> Result<T, Report> {
+    tokio::select! {
+        biased;
+        ended = waiting => Ok(ended),
+        _ = tokio::signal::ctrl_c(), if wardroom_docker::active_rotations::is_busy() => {
+            Err(swarm_rotation_interrupted())
+        }
+        _ = tokio::signal::ctrl_c() => Err(
+            Report::new(Exit::Interrupted, "interrupted; the change was accepted and continues")
+                .hint(format!("`{command}` shows its progress")),
+        ),
+    }
+}
+
+pub enum Observation<P, T> {
+    Done(T),
+    /// The current progress, and how long to wait for more.
+    Pending {
+        progress: P,
+        timeout: Duration,
+    },
+}
+
+/// Checks each new view with `observe` until the change is over. Returns the last view if there is no more progress, or
+/// if the connection is lost. See [`LiveView::until_stalled`].
+pub async fn until_stalled<P: PartialEq, T>(
+    client: &Client,
+    kinds: &[Kind],
+    index: u64,
+    observe: impl FnMut(&ClusterView) -> Observation<P, T>,
+    on_progress: impl FnMut(&P),
+) -> Result<T, Box<ClusterView>> {
+    let mut live = LiveView::new(client, kinds);
+    live.until_stalled(index, observe, on_progress).await.ok_or(live.view)
+}
+
+/// A view that follows the cluster. Several waits can share one, so that the manager sends each object only once.
+pub struct LiveView {
+    feed: WatchFeed,
+    view: Box<ClusterView>,
+    has_objects: bool,
+    /// Whether the view contains all changes up to now, and at least that of the last wait.
+    is_current: bool,
+}
+
+impl LiveView {
+    pub fn new(client: &Client, kinds: &[Kind]) -> Self {
+        let feed = WatchFeed::new(client.clone(), kinds, true);
+        Self { feed, view: Box::default(), has_objects: false, is_current: false }
+    }
+
+    /// Checks each new view with `observe` until the change is over. Returns `None` if there is no more progress, or if
+    /// the connection is lost. `on_progress` receives each new progress.
+    ///
+    /// `index` is the Raft index of the change; older views are ignored. The view is checked again when the patience is
+    /// over, because a change can also be over because of the time that has passed.
+    pub async fn until_stalled<P: PartialEq, T>(
+        &mut self,
+        index: u64,
+        mut observe: impl FnMut(&ClusterView) -> Observation<P, T>,
+        mut on_progress: impl FnMut(&P),
+    ) -> Option<T> {
+        let Self { feed, view, has_objects, is_current } = self;
+        *is_current &= view.index >= index;
+        let mut last = None;
+        let mut stalled_at = Instant::now() + DEADLINE;
+        let mut wake_at = if *is_current { Instant::now() } else { stalled_at };
+        loop {
+            match timeout_at(wake_at, feed.event()).await {
+                Ok(FeedEvent::Message(message)) => {
+                    // Messages about managers can arrive first.
+                    *has_objects |= matches!(message.body, Some(watch_message::Body::Snapshot(_)));
+                    *is_current |= view.take(message) && *has_objects && view.index >= index;
+                }
+                Ok(FeedEvent::Connected) if !*is_current && view.index > 0 && view.index >= index => {
+                    *is_current = true;
+                    wake_at = Instant::now() + CATCH_UP_TIME;
+                    continue;
+                }
+                Ok(FeedEvent::Lost(_)) if *is_current => {
+                    *is_current = false;
+                    wake_at = Instant::now() + RECONNECT_TIMEOUT;
+                }
+                Err(_elapsed) if !*is_current => return None,
+                Ok(FeedEvent::Connected | FeedEvent::Lost(_)) | Err(_) => {}
+            }
+            if !*is_current {
+                continue;
+            }
+            // Decided first: the time may run out while `observe` judges by an earlier one.
+            let is_overdue = Instant::now() >= stalled_at;
+            match observe(view) {
+                Observation::Done(result) => return Some(result),
+                Observation::Pending { progress, timeout } if last.as_ref() != Some(&progress) => {
+                    on_progress(&progress);
+                    stalled_at = Instant::now() + timeout;
+                    last = Some(progress);
+                }
+                Observation::Pending { .. } if is_overdue => return None,
+                Observation::Pending { .. } => {}
+            }
+            wake_at = stalled_at;
+        }
+    }
+}
+
+/// The next message of a feed that is read for as long as it takes. A lost connection is restored, and reported in a
+/// note.
+pub async fn next_message(feed: &mut WatchFeed, output: &mut Output) -> Result<WatchMessage, Report> {
+    loop {
+        match feed.event().await {
+            FeedEvent::Message(message) => return Ok(message),
+            FeedEvent::Connected => {}
+            // The operator was removed, or has lost the role. Another attempt gets the same answer.
+            FeedEvent::Lost(refused @ CallError::PermissionDenied(_)) => return Err(refused.into()),
+            FeedEvent::Lost(reason) => output.note(&format!("note: {reason}; trying again")),
+        }
+    }
+}
+
+/// The error for a rotation on a Docker Swarm that was interrupted with Ctrl-C.
+pub fn swarm_rotation_interrupted() -> Report {
+    Report::new(Exit::Interrupted, "interrupted; the rotation is not finished")
+        .hint("continue with `wardroom rotation resume SECRET`, or undo it with `wardroom rotation cancel SECRET`")
+}

@@ -1,0 +1,208 @@
+//! Reads a secret's value from a file, standard input or a prompt, into memory that is wiped. The bytes are kept
+//! unchanged unless `--trim` is given. Values never come from arguments, because other users can read those.
+
+use std::io::{self, IsTerminal, Write};
+use std::path::Path;
+
+use wardroom_api::v1;
+use wardroom_ca::ForeignCertificate;
+use wardroom_keys::saved_text;
+use wardroom_report::{Report, sanitize};
+use wardroom_sources::trimmed;
+use zeroize::Zeroizing;
+
+use super::password_prompt;
+use crate::arguments::Source;
+use crate::output::Output;
+use crate::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, checked, date_note};
+use crate::{limited_read, time};
+
+const NO_ARGUMENT: &str = "values cannot be given on the command line: use a file, or pipe the value into -";
+
+pub fn read(source: &Source) -> Result<v1::Value, Report> {
+    if let Some(length) = source.generate {
+        return Ok(v1::Value::generated(length));
+    }
+    let Some(path) = &source.file else {
+        return Err(Report::usage("secret file is required").hint("give a file, - for standard input, or --generate N"));
+    };
+    if path.as_os_str() == "-" && io::stdin().is_terminal() {
+        const INSTEAD: &str = "pipe the value in, name a file, or use --generate N";
+        let typed = password_prompt::ask_twice("Value (hidden): ", INSTEAD)?;
+        return Ok(v1::Value::from_bytes(typed.expose().to_vec()));
+    }
+    let (bytes, origin) = open(path)?;
+    let value = checked(bytes, &origin)?;
+    note_additions(value.expose(), source.trim, &mut io::stderr());
+    let value = if source.trim { trimmed(&value) } else { value };
+    Ok(v1::Value::from_bytes(value.expose().to_vec()))
+}
+
+/// Warns of a certificate that programs will not accept, and says what becomes of its date.
+pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &mut Output) {
+    let Some(v1::value::Source::Bytes(bytes)) = &value.source else { return };
+    for warning in certificate_warnings(bytes, time::now_ms()) {
+        output.note(&format!("warning: {}", sanitize(&warning)));
+    }
+    if is_swarm && ForeignCertificate::of(bytes).is_some() {
+        output.note("note: a Docker Swarm keeps no expiry date, so nothing will warn of this certificate's");
+    } else if let Some(note) = date_note(bytes).filter(|_| !is_swarm) {
+        output.note(&format!("note: {}", sanitize(&note)));
+    }
+}
+
+/// Reads a file unchanged. Also returns what [`additions`] finds in it.
+pub fn of_file(path: &Path) -> Result<(v1::Value, Vec<Addition>), Report> {
+    let (bytes, shown) = open(path)?;
+    whole(bytes, &shown)
+}
+
+/// Reads an environment variable that a compose file names.
+pub fn of_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
+    let value = std::env::var_os(name).ok_or_else(|| {
+        Report::failure(format!("the variable {name} is not set")).hint("export it, or put the value into a file")
+    })?;
+    whole(Zeroizing::new(value.into_encoded_bytes()), name)
+}
+
+fn whole(bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
+    let value = checked(bytes, origin)?;
+    Ok((v1::Value::from_bytes(value.expose().to_vec()), additions(value.expose())))
+}
+
+fn open(path: &Path) -> Result<(Zeroizing<Vec<u8>>, String), Report> {
+    let shown = if path.as_os_str() == "-" { "STDIN".to_owned() } else { shown(path) };
+    match limited_read::read(path, TOO_LONG) {
+        Ok(bytes) => Ok((bytes, shown)),
+        Err(error) => Err(match error.kind() {
+            io::ErrorKind::NotFound => {
+                Report::failure(format!("open {shown}: no such file or directory")).hint(NO_ARGUMENT)
+            }
+            io::ErrorKind::IsADirectory => {
+                Report::failure(format!("read {shown}: is a directory")).hint("name a file that contains the value")
+            }
+            _ => Report::failure(format!("error reading from {shown}: {error}"))
+                .hint("check the file's permissions, then run the command again"),
+        }),
+    }
+}
+
+/// The path for error messages. A word that does not look like a path is hidden, because it may be a value that was
+/// typed in the wrong place.
+fn shown(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let is_path = path.exists() || text.contains('/') || path.extension().is_some_and(|extension| extension.len() <= 5);
+    if is_path { sanitize(&text).into_owned() } else { "the given file (name hidden, as it may be a value)".to_owned() }
+}
+
+fn note_additions(value: &[u8], trim: bool, notes: &mut dyn Write) {
+    let kept = format!("(kept: {} bytes); use --trim to", value.len());
+    for addition in additions(value) {
+        // An error while writing a note must not stop the command.
+        let _ = match addition {
+            Addition::Newline if trim => Ok(()),
+            Addition::Newline => writeln!(notes, "note: {addition} {kept} strip it"),
+            _ if trim && saved_text(value).is_some() => {
+                writeln!(notes, "note: {addition}; it was converted to plain UTF-8")
+            }
+            _ => writeln!(notes, "note: {addition} {kept} convert it to plain UTF-8"),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    fn source(path: &Path, trim: bool) -> Source {
+        Source { file: Some(path.to_owned()), generate: None, trim }
+    }
+
+    fn bytes_of(mut value: v1::Value) -> Vec<u8> {
+        match value.source.take() {
+            Some(v1::value::Source::Bytes(bytes)) => bytes,
+            _ => panic!("not bytes"),
+        }
+    }
+
+    fn file_with(bytes: &[u8]) -> tempfile::NamedTempFile {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(bytes).unwrap();
+        file
+    }
+
+    #[test]
+    fn values_are_kept_unchanged_by_default() {
+        let file = file_with(b"\xff\x00value\r\n");
+        assert_eq!(bytes_of(read(&source(file.path(), false)).unwrap()), b"\xff\x00value\r\n");
+        assert_eq!(bytes_of(read(&source(file.path(), true)).unwrap()), b"\xff\x00value");
+    }
+
+    #[test]
+    fn a_note_reports_a_trailing_newline_and_the_length() {
+        let mut notes = Vec::new();
+        note_additions(b"sixteen-letters.\n", false, &mut notes);
+        assert_eq!(
+            String::from_utf8(notes).unwrap(),
+            "note: the value ends with a newline (kept: 17 bytes); use --trim to strip it\n"
+        );
+        let mut silent = Vec::new();
+        note_additions(b"no newline", false, &mut silent);
+        assert!(silent.is_empty());
+    }
+
+    #[test]
+    fn byte_order_marks_and_utf_16_are_reported_and_trimmed() {
+        let wide: Vec<u8> = "\u{feff}pw\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (saved, word) in [(b"\xef\xbb\xbfpw\r\n".to_vec(), "byte order mark"), (wide, "UTF-16")] {
+            let mut notes = Vec::new();
+            note_additions(&saved, false, &mut notes);
+            assert!(String::from_utf8(notes).unwrap().contains(word));
+            let file = file_with(&saved);
+            assert_eq!(bytes_of(read(&source(file.path(), false)).unwrap()), saved);
+            assert_eq!(bytes_of(read(&source(file.path(), true)).unwrap()), b"pw");
+        }
+    }
+
+    #[test]
+    fn a_value_of_only_white_space_is_refused() {
+        let file = file_with(b"\n");
+        let report = read(&source(file.path(), false)).unwrap_err();
+        assert!(report.message.ends_with("contains only white space"), "{report}");
+    }
+
+    #[test]
+    fn empty_and_oversized_values_are_refused_with_dockers_messages() {
+        let empty = file_with(b"");
+        let report = read(&source(empty.path(), false)).unwrap_err();
+        assert_eq!(report.message, format!("error reading from {}: data is empty", empty.path().display()));
+        let only_a_newline = file_with(b"\n");
+        assert!(read(&source(only_a_newline.path(), true)).unwrap_err().message.ends_with("only white space"));
+        let large = file_with(&vec![7; 511_999]);
+        assert_eq!(bytes_of(read(&source(large.path(), false)).unwrap()).len(), 511_999);
+        let too_large = file_with(&vec![7; 512_000]);
+        assert_eq!(
+            read(&source(too_large.path(), false)).unwrap_err().message,
+            "secret data must be larger than 0 and less than 512000 bytes"
+        );
+    }
+
+    #[test]
+    fn errors_do_not_repeat_a_word_that_may_be_a_value() {
+        let report = read(&source(Path::new("hunter2"), false)).unwrap_err();
+        assert!(!report.to_string().contains("hunter2"));
+        assert_eq!(report.hint.as_deref(), Some(NO_ARGUMENT));
+        let report = read(&source(Path::new("/no/such/file"), false)).unwrap_err();
+        assert_eq!(report.message, "open /no/such/file: no such file or directory");
+        let directory = tempfile::tempdir().unwrap();
+        assert!(read(&source(directory.path(), false)).unwrap_err().message.ends_with("is a directory"));
+    }
+
+    #[test]
+    fn a_source_for_the_value_is_required() {
+        let report = read(&Source { file: None, generate: None, trim: false }).unwrap_err();
+        assert_eq!(report.message, "secret file is required");
+    }
+}

@@ -1,0 +1,28 @@
+//! Reads a small text file with a login or with certificates.
+
+use std::path::Path;
+
+use wardroom_keys::saved_text;
+use wardroom_report::Report;
+use zeroize::Zeroizing;
+
+use crate::limited_read;
+
+/// The size limit of a file with a login or with certificates.
+const FILE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Reads a text file in any encoding that editors use, without surrounding white space.
+pub fn read(path: &Path) -> Result<Zeroizing<String>, Report> {
+    let shown = path.display();
+    let failed = |reason: &str| Report::failure(format!("cannot read {shown}: {reason}")).hint("name a text file");
+    let bytes = limited_read::read(path, FILE_BYTES_MAX).map_err(|error| failed(&error.to_string()))?;
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(failed("it is larger than 1 MiB"));
+    }
+    let text = saved_text(&bytes).ok_or_else(|| failed("the file is not text"))?;
+    let text = std::str::from_utf8(text.expose()).map_err(|_| failed("save it as UTF-8"))?;
+    if text.trim().is_empty() {
+        return Err(failed("the file is empty"));
+    }
+    Ok(Zeroizing::new(text.trim().to_owned()))
+}

@@ -1,0 +1,214 @@
+//! `wardroom alert`: adds, tests, lists and removes the receivers of alerts, mutes findings, and changes the settings.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind, ReceiverKind};
+use wardroom_api::{ClusterView, Word};
+use wardroom_keys::SecretBytes;
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_spec::duration;
+use wardroom_view::alerts;
+
+use crate::arguments::{AlertAdd, AlertMute, AlertUpdate};
+use crate::batch;
+use crate::input::{password_prompt, text_file};
+use crate::nouns::status;
+use crate::object;
+use crate::output::Table;
+use crate::session::Session;
+use crate::time::{self, End};
+
+const FEATURE: &str = "alerts";
+/// Longer than every address and key.
+const LINE_BYTES_MAX: usize = 4 * 1024;
+
+pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
+    let receivers = session.monitoring(FEATURE).await?.receivers;
+    let known = receivers.iter().find(|receiver| receiver.name == add.name);
+    if known.is_some() && !add.replace {
+        let text = format!("receiver {} already exists", add.name);
+        return Err(Report::new(Exit::Conflict, text).hint("add --replace to change it, or choose another name"));
+    }
+    if add.key_file.is_some() && add.kind != ReceiverKind::Webhook {
+        return Err(Report::usage("only the messages of a webhook are signed").hint("leave out --key-file"));
+    }
+    let request = v1::AddReceiverRequest {
+        name: add.name.clone(),
+        kind: add.kind.into(),
+        address: if keeps_address(add, known) { None } else { Some(address(add)?) },
+        key: add.key_file.as_deref().map(line_of).transpose()?,
+        ca_pem: add.ca_file.as_deref().map(text_file::read).transpose()?.map(|pem| pem.to_string()).unwrap_or_default(),
+        heartbeat_ms: add.heartbeat.map(duration::millis),
+        replace: add.replace,
+    };
+    let kept = if request.address.is_none() { " at the same address" } else { "" };
+    let index = session.call(request).await?.index;
+    let text = format!("{} has accepted a test message{kept}, and gets alerts from now on", add.name);
+    session.output.line_or_json(&text, &json!({ "name": add.name, "index": index }))
+}
+
+/// Whether the command only changes other settings of a receiver. Without any, it is meant to give a new address.
+fn keeps_address(add: &AlertAdd, known: Option<&v1::Receiver>) -> bool {
+    let has_address = add.url.is_some() || add.url_file.is_some() || add.program.is_some();
+    let has_setting = add.heartbeat.is_some() || add.key_file.is_some() || add.ca_file.is_some();
+    known.is_some_and(|known| known.kind() == add.kind) && has_setting && !has_address
+}
+
+fn address(add: &AlertAdd) -> Result<v1::Confidential, Report> {
+    let given = |text: &str| Ok(v1::Confidential::new(text.trim().as_bytes().to_vec()));
+    match (add.kind, &add.program, &add.url, &add.url_file) {
+        (ReceiverKind::Hook, Some(program), ..) => given(program),
+        (ReceiverKind::Hook, None, ..) => {
+            Err(Report::usage("a hook needs the name of its program").hint("add --program NAME"))
+        }
+        (_, Some(_), ..) => Err(Report::usage("--program is only for a hook").hint("give --url-file FILE instead")),
+        (_, _, Some(url), _) => given(url),
+        (_, _, _, Some(file)) => line_of(file),
+        _ => Ok(bare(&password_prompt::ask("Address (not shown): ", "give --url-file FILE|- or --url URL")?)),
+    }
+}
+
+fn line_of(file: &Path) -> Result<v1::Confidential, Report> {
+    Ok(bare(&password_prompt::from_file(file, LINE_BYTES_MAX)?))
+}
+
+/// The line without the blanks and quotes around it.
+fn bare(line: &SecretBytes) -> v1::Confidential {
+    let line = match line.expose().trim_ascii() {
+        [b'"', inner @ .., b'"'] | [b'\'', inner @ .., b'\''] => inner,
+        line => line,
+    };
+    v1::Confidential::new(line.to_vec())
+}
+
+pub async fn test(names: &[String], session: &mut Session) -> Result<(), Report> {
+    let receivers = session.monitoring(FEATURE).await?.receivers;
+    let names = if names.is_empty() { receivers.into_iter().map(|it| it.name).collect() } else { names.to_vec() };
+    if names.is_empty() {
+        return Err(Report::failure("alerts have no receiver").hint("`wardroom alert add` adds one"));
+    }
+    batch::each(&names, session, async |session, name| {
+        session.call(v1::TestReceiverRequest { name: name.to_owned() }).await?;
+        session.output.line_or_json(&format!("{name} has accepted a test message"), &json!({ "name": name }))
+    })
+    .await
+}
+
+pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
+    session.monitoring(FEATURE).await?;
+    batch::change(names, session, async |session, name| {
+        session.call(v1::RemoveReceiverRequest { name: name.to_owned() }).await?;
+        Ok(name.to_owned())
+    })
+    .await
+}
+
+pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report> {
+    session.monitoring(FEATURE).await?;
+    if mute.until == End::Never {
+        return Err(
+            Report::usage("a mute needs an end, so that it is not forgotten").hint("give for example --until 90d")
+        );
+    }
+    let name = &mute.name;
+    let until_ms = mute.until.at_ms();
+    let index =
+        session.call(v1::MuteFindingRequest { name: name.clone(), reason: mute.reason.clone(), until_ms }).await?.index;
+    let is_covered = |it: &wardroom_view::attention::Attention| it.mute.as_ref().is_some_and(|mute| mute.name == *name);
+    if !status::read(session).await?.findings.iter().any(is_covered) {
+        session.output.note(&format!("note: no finding has the name {name} now; `wardroom status --all` lists them"));
+    }
+    let until = time::rfc3339(until_ms);
+    let text = format!("{name} is muted until {} UTC", wardroom_view::time::date(until_ms));
+    session.output.line_or_json(&text, &json!({ "name": name, "until": until, "index": index }))
+}
+
+pub async fn unmute(name: &str, session: &mut Session) -> Result<(), Report> {
+    session.monitoring(FEATURE).await?;
+    let index = session.call(v1::MuteFindingRequest { name: name.to_owned(), ..Default::default() }).await?.index;
+    session.output.line_or_json(&format!("{name} is no longer muted"), &json!({ "name": name, "index": index }))
+}
+
+pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), Report> {
+    let limit = |text: &String| if text == alerts::ANY { String::new() } else { text.clone() };
+    let request = v1::UpdateMonitoringRequest {
+        delay_ms: update.delay.map(duration::millis),
+        hours: update.hours.as_ref().map(limit),
+        networks: update.networks.as_ref().map(limit),
+        forwarders_gone: update.forwarders_gone.clone(),
+    };
+    if request == v1::UpdateMonitoringRequest::default() {
+        return Err(Report::usage("nothing to change").hint("give --delay, --hours, --networks or --forwarder-gone"));
+    }
+    session.monitoring(FEATURE).await?;
+    let index = session.call(request).await?.index;
+    session.output.line_or_json("the settings of alerts are changed", &json!({ "index": index }))
+}
+
+pub async fn list(session: &mut Session) -> Result<(), Report> {
+    let mut monitoring = session.monitoring(FEATURE).await?;
+    let now_ms = time::now_ms();
+    monitoring.mutes.retain(|mute| mute.until_ms > now_ms);
+    if session.output.is_json() {
+        return session.output.json(&document(&monitoring));
+    }
+    let mut table = Table::new(&["NAME", "KIND", "TO", "HEARTBEAT", "STATE", "LAST MESSAGE"]);
+    for receiver in &monitoring.receivers {
+        let state = alerts::delivery(receiver, now_ms);
+        table.row([
+            &receiver.name,
+            receiver.kind().word(),
+            &receiver.target,
+            &alerts::heartbeat(receiver),
+            &state,
+            &receiver.delivered,
+        ]);
+    }
+    session.output.table(&table)?;
+    for line in remarks(&session.view(&[Kind::Cluster]).await?, &monitoring) {
+        session.output.note(&sanitize(&line));
+    }
+    Ok(())
+}
+
+/// The errors of receivers, then the settings, forwarders and mutes.
+fn remarks(view: &ClusterView, monitoring: &v1::Monitoring) -> Vec<String> {
+    let failing = monitoring.receivers.iter().filter(|it| !it.error.is_empty());
+    let mut lines: Vec<String> = failing.map(|it| format!("warning: {}: {}", it.name, it.error)).collect();
+    let dropping = monitoring.receivers.iter().filter(|it| it.dropped > 0);
+    lines.extend(dropping.map(|it| {
+        format!(
+            "warning: {} messages for {} were dropped, because it refused them or too many waited",
+            it.dropped, it.name
+        )
+    }));
+    lines.push(format!(
+        "delay: {}; hours: {}; networks: {}",
+        duration::text(monitoring.delay_ms),
+        alerts::or_any(&monitoring.hours),
+        alerts::or_any(&monitoring.networks.join(","))
+    ));
+    lines.extend(
+        monitoring.forwarders.iter().map(|it| format!("audit forwarder: {} {}", it.name, alerts::progress(view, it))),
+    );
+    lines.extend(monitoring.mutes.iter().map(|mute| format!("muted: {} {}", mute.name, alerts::mute(view, mute))));
+    lines
+}
+
+fn document(monitoring: &v1::Monitoring) -> Value {
+    let receiver = |it: &v1::Receiver| {
+        object!(it =>
+            name, kind: it.kind().word(), target, signs, heartbeat_ms, waiting, dropped, delivered, error,
+            delivered_at: time::rfc3339(it.delivered_at_ms),
+            failing_since: time::rfc3339(it.failing_since_ms),
+        )
+    };
+    let forwarder = |it: &v1::Forwarder| object!(it => name, sequence, reported: time::rfc3339(it.at_ms),);
+    object!(monitoring =>
+        receivers: monitoring.receivers.iter().map(receiver).collect::<Value>(),
+        delay_ms, hours, networks,
+        forwarders: monitoring.forwarders.iter().map(forwarder).collect::<Value>(),
+        mutes: monitoring.mutes.iter().map(status::findings::mute_json).collect::<Value>(),
+    )
+}

@@ -1,0 +1,229 @@
+//! `wardroom audit`: lists and verifies the records of the audit chain; [`forward`] sends them elsewhere.
+
+mod chain;
+pub mod forward;
+
+use chain::{Records, check_link};
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind};
+use wardroom_api::{ClusterView, WatchFeed};
+use wardroom_report::{Report, sanitize};
+
+use crate::arguments::{AuditLs, Format};
+use crate::follow::wait::next_message;
+use crate::output::Table;
+use crate::session::Session;
+use crate::{object, requests, time};
+
+/// The records that the user asks for.
+struct Selection {
+    filter: requests::audit::Terms,
+    /// For the hostnames of actors.
+    nodes: Vec<v1::Node>,
+}
+
+impl Selection {
+    async fn of(terms: &[String], session: &Session) -> Result<Self, Report> {
+        let mut filter = requests::audit::Terms::default();
+        for term in terms {
+            let added = filter.add(term, time::now_ms());
+            added.map_err(|error| Report::usage(sanitize(&error.to_string())))?;
+        }
+        let nodes = if filter.is_empty() { Vec::new() } else { session.nodes().await? };
+        Ok(Self { filter, nodes })
+    }
+
+    fn takes(&self, record: &v1::AuditRecord) -> bool {
+        self.filter.takes(record, |id| Some(self.nodes.iter().find(|node| node.id == id)?.hostname.as_str()))
+    }
+}
+
+pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Report> {
+    let selection = Selection::of(&arguments.filters, session).await?;
+    if arguments.follow {
+        let (index, records) = records(session).await?;
+        return follow(index, records, &selection, session).await;
+    }
+    if !selection.filter.is_empty() {
+        return list_selected(&selection, session).await;
+    }
+    let kept = kept(session).await?;
+    let chain = kept.check();
+    if session.output.format == Format::Jsonl {
+        let all = kept.earlier.iter().chain(&kept.newest);
+        all.map(record_json).try_for_each(|record| session.output.json_line(&record))?;
+    } else if session.output.is_json() {
+        let state = if chain.is_ok() { "unbroken" } else { "broken" };
+        session.output.json(&json!({
+            "chain": state,
+            "head": kept.cluster.audit_head,
+            "earlier_changes": kept.earlier.iter().map(record_json).collect::<Value>(),
+            "records": kept.newest.iter().map(record_json).collect::<Value>(),
+        }))?;
+    } else {
+        session.output.table(&table(kept.earlier.iter().chain(&kept.newest)))?;
+    }
+    chain?;
+    if !session.output.is_json() {
+        session.output.note(&kept.summary());
+        kept.reach().iter().for_each(|reach| session.output.note(reach));
+    }
+    Ok(())
+}
+
+/// Lists the records that the manager has selected. They have gaps, so their chain cannot be verified.
+async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(), Report> {
+    let (cluster, mut records) = session.audit_records(selection.filter.request()).await?;
+    // A manager of an earlier version ignores the filter.
+    records.retain(|record| selection.takes(record));
+    if session.output.format == Format::Jsonl {
+        return records.iter().try_for_each(|record| session.output.json_line(&record_json(record)));
+    }
+    if session.output.is_json() {
+        let records: Value = records.iter().map(record_json).collect();
+        return session.output.json(&json!({ "chain": "not checked", "head": cluster.audit_head, "records": records }));
+    }
+    session.output.table(&table(records.iter()))?;
+    let found = wardroom_view::format::count(records.len(), "record");
+    session.output.note(&format!("{found}; with a filter the chain is not checked, `wardroom audit verify` does that"));
+    Ok(())
+}
+
+pub async fn verify(session: &mut Session) -> Result<(), Report> {
+    let kept = kept(session).await?;
+    kept.check()?;
+    if session.output.is_json() {
+        let first = kept.newest.first();
+        let last = kept.newest.last();
+        return session.output.json(&json!({
+            "chain": "unbroken",
+            "records": kept.newest.len(),
+            "first_sequence": first.map_or(0, |record| record.sequence),
+            "last_sequence": last.map_or(0, |record| record.sequence),
+            "head": last.map_or("", |record| &record.hash),
+            "since": first.map(|record| time::rfc3339(record.at_ms)),
+            "earlier_changes": kept.earlier.len(),
+            "earlier_since": kept.earlier.first().map(|record| time::rfc3339(record.at_ms)),
+            "kept": kept.cluster.audit_kept,
+        }));
+    }
+    session.output.line(&kept.summary())?;
+    kept.reach().iter().try_for_each(|reach| session.output.line(reach))
+}
+
+async fn kept(session: &Session) -> Result<Records, Report> {
+    let (cluster, records) = session.audit_records(v1::AuditFilter::default()).await?;
+    Ok(Records::new(cluster, records))
+}
+
+/// The newest records, without gaps.
+pub async fn records(session: &Session) -> Result<(u64, Vec<v1::AuditRecord>), Report> {
+    let (index, mut records): (_, Vec<v1::AuditRecord>) = session.list(v1::ListRequest::default()).await?;
+    records.sort_by_key(|record| record.sequence);
+    Ok((index, records))
+}
+
+/// Prints the existing records, and then new ones until the command is interrupted.
+async fn follow(
+    index: u64,
+    records: Vec<v1::AuditRecord>,
+    selection: &Selection,
+    session: &mut Session,
+) -> Result<(), Report> {
+    let mut last: Option<v1::AuditRecord> = None;
+    for record in records {
+        print_next(&mut last, record, selection, session)?;
+    }
+    let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Audit], false).resume_from(index);
+    loop {
+        let mut view = ClusterView::default();
+        view.apply(&next_message(&mut feed, &mut session.output).await?);
+        for record in view.audit.into_values() {
+            print_next(&mut last, record, selection, session)?;
+        }
+    }
+}
+
+/// Prints a record that was not printed before, after checking that it continues the chain.
+fn print_next(
+    last: &mut Option<v1::AuditRecord>,
+    record: v1::AuditRecord,
+    selection: &Selection,
+    session: &mut Session,
+) -> Result<(), Report> {
+    if let Some(before) = last.as_ref() {
+        if record.sequence <= before.sequence {
+            return Ok(());
+        }
+        check_link(before, &record)?;
+    }
+    let record = last.insert(record);
+    if !selection.takes(record) {
+        return Ok(());
+    }
+    if session.output.is_json() {
+        return session.output.json_line(&record_json(record));
+    }
+    session.output.line(&line(record))?;
+    session.output.flush()
+}
+
+/// A single line. Without a table, because the width of later records is unknown.
+fn line(record: &v1::AuditRecord) -> String {
+    let text = format!(
+        "{:>6}  {}  {:<16}  {:<18}  {:<24}  {:<6}  {}",
+        record.sequence,
+        time::rfc3339(record.at_ms),
+        sanitize(&record.actor),
+        sanitize(&record.action),
+        sanitize(&record.object),
+        sanitize(&record.outcome),
+        sanitize(&record.detail),
+    );
+    text.trim_end().to_owned()
+}
+
+fn table<'a>(records: impl Iterator<Item = &'a v1::AuditRecord>) -> Table {
+    let mut table =
+        Table::new(&["SEQUENCE", "INDEX", "TIME", "ACTOR", "FROM", "ACTION", "OBJECT", "OUTCOME", "DETAIL"]);
+    for record in records {
+        table.row([
+            record.sequence.to_string(),
+            record.index.to_string(),
+            time::rfc3339(record.at_ms),
+            record.actor.clone(),
+            record.from.clone(),
+            record.action.clone(),
+            record.object.clone(),
+            record.outcome.clone(),
+            record.detail.clone(),
+        ]);
+    }
+    table
+}
+
+pub fn record_json(record: &v1::AuditRecord) -> Value {
+    object!(record =>
+        sequence, index,
+        time: time::rfc3339(record.at_ms),
+        actor, from, action, object, outcome, detail, previous, hash,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_has_no_control_characters_and_no_trailing_spaces() {
+        let record = v1::AuditRecord {
+            sequence: 7,
+            action: "secret.create".into(),
+            object: "x\u{1b}".into(),
+            ..Default::default()
+        };
+        let line = line(&record);
+        assert!(line.contains("x\u{fffd}"));
+        assert_eq!(line.trim_end(), line);
+    }
+}

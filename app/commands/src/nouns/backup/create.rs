@@ -1,0 +1,91 @@
+//! `wardroom backup create`: writes an encrypted backup of the cluster to a file or standard output. The manager
+//! encrypts the backup before sending it.
+
+use std::io::{self, IsTerminal};
+
+use serde_json::json;
+use wardroom_api::v1;
+use wardroom_report::Report;
+use wardroom_view::format::count;
+
+use super::credential::PASSPHRASE_BYTES_MAX;
+use crate::arguments::BackupCreate;
+use crate::backup_file::{BackupFile, copy, record, request_stream};
+use crate::input::password_prompt;
+use crate::session::Session;
+
+pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Report> {
+    if session.target.is_swarm() {
+        return Err(Session::not_on_docker_swarm("backup"));
+    }
+    let path = create.file.as_path();
+    let is_stdout = path.as_os_str() == "-";
+    if is_stdout && io::stdout().is_terminal() {
+        return Err(
+            Report::usage("standard output is a terminal, but a backup is binary").hint("name a file, or use a pipe")
+        );
+    }
+    crate::backup_file::refuse_private_keys(&create.recipients)?;
+    let file = if is_stdout { None } else { Some(BackupFile::create(path)?) };
+    let request = v1::BackupRequest { recipients: create.recipients.clone(), passphrase: passphrase(create)? };
+    let written = if let Some(file) = file {
+        file.write(&session.client, request, |_| {}).await?
+    } else {
+        let parts = request_stream(&session.client, request).await?;
+        let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
+        record(&session.client, &written, "").await;
+        written
+    };
+    let size = count(written.bytes, "byte");
+    let text = format!("backup as of index {}, {size}", written.index);
+    if is_stdout {
+        session.output.note(&format!("note: {text}"));
+        return Ok(());
+    }
+    let path = path.display().to_string();
+    if session.output.is_json() {
+        return session.output.json(&json!({ "file": path, "index": written.index, "bytes": written.bytes }));
+    }
+    session.output.line(&format!("{path}: {text}"))?;
+    session.output.note("note: store the key or passphrase separately; check the backup with `wardroom backup verify`");
+    Ok(())
+}
+
+/// The passphrase, unless the backup is encrypted for recipients.
+fn passphrase(create: &BackupCreate) -> Result<Option<v1::Confidential>, Report> {
+    if !create.recipients.is_empty() {
+        return Ok(None);
+    }
+    let passphrase = match &create.passphrase_file {
+        Some(file) => password_prompt::from_file(file, PASSPHRASE_BYTES_MAX)?,
+        None => password_prompt::ask_twice(
+            "Passphrase for the backup: ",
+            "choose the encryption with --recipient age1... or --passphrase-file FILE|-",
+        )?,
+    };
+    if passphrase.is_empty() {
+        return Err(Report::usage("the passphrase is empty").hint("write a long passphrase into the file"));
+    }
+    crate::backup_file::check_new_passphrase(passphrase.expose())?;
+    Ok(Some(v1::Confidential::new(passphrase.expose().to_vec())))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use std::fs;
+
+    use wardroom_report::Exit;
+
+    use super::*;
+
+    #[test]
+    fn an_empty_passphrase_is_refused() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), "\n").unwrap();
+        let create =
+            BackupCreate { recipients: vec![], passphrase_file: Some(file.path().to_owned()), file: "-".into() };
+        assert_eq!(passphrase(&create).unwrap_err().exit, Exit::Usage);
+    }
+}

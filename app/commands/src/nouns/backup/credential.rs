@@ -1,0 +1,197 @@
+//! Reads the passphrase or age identity that decrypts a backup. The header of the file tells which one is needed.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::OnceLock;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use wardroom_keys::{Encoding, SecretBytes, encoding};
+use wardroom_report::{Report, sanitize};
+
+use crate::arguments::Opening;
+use crate::input::password_prompt;
+
+/// Longer than every passphrase.
+pub const PASSPHRASE_BYTES_MAX: usize = 1024;
+/// The size limit of a file with identities.
+const IDENTITY_BYTES_MAX: usize = 16 * 1024;
+const FIRST_LINE: &[u8] = b"age-encryption.org/v1\n";
+const ARMOR: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
+/// The header of every backup is shorter than this.
+const HEADER_BYTES: u64 = 4096;
+
+pub enum BackupCredential {
+    Passphrase(SecretBytes),
+    /// `AGE-SECRET-KEY-1...`, as in the files of `age-keygen`.
+    Identity(SecretBytes),
+}
+
+/// Decrypts a backup without a cluster, checks all of it and counts its contents. Takes about a second with a
+/// passphrase. Then passes each current value to the last argument, if there is one.
+pub type OpenBackup = fn(&Path, BackupCredential, Option<TakeValue<'_>>) -> Result<BackupContents, Report>;
+
+/// Takes the name of a secret, and its value.
+pub type TakeValue<'a> = &'a mut dyn FnMut(&str, &SecretBytes) -> Result<(), Report>;
+
+/// Set by a program that has a manager, before it runs a command.
+pub static OPEN_BACKUP: OnceLock<OpenBackup> = OnceLock::new();
+
+pub struct BackupContents {
+    pub cluster_id: String,
+    pub cluster_name: String,
+    pub index: u64,
+    pub created_at_ms: i64,
+    pub secrets: usize,
+    pub services: usize,
+    pub nodes: usize,
+    pub operators: usize,
+    pub audit_records: u64,
+}
+
+/// Opens a backup with the credential that the options name.
+pub fn open(opening: &Opening, backup: &Path, take: Option<TakeValue<'_>>) -> Result<BackupContents, Report> {
+    let Some(open_backup) = OPEN_BACKUP.get() else {
+        return Err(Report::failure("this wardroom is an operator's client and cannot open a backup")
+            .hint("install a wardroom that was built with the feature `embedded`"));
+    };
+    open_backup(backup, read(opening, backup)?, take)
+}
+
+/// Reads the credential that the options name, or prompts for it. Refuses the wrong kind before decryption.
+pub fn read(opening: &Opening, backup: &Path) -> Result<BackupCredential, Report> {
+    if backup == Path::new("-") {
+        return Err(
+            Report::usage("a backup cannot be read from standard input").hint("save it to a file, and name that")
+        );
+    }
+    let by_passphrase = wants_passphrase(backup)?;
+    match (&opening.identity_file, &opening.passphrase_file) {
+        (Some(_), _) if by_passphrase => Err(Report::usage("this backup is encrypted with a passphrase")
+            .hint("use --passphrase-file FILE|-, or omit the option to get a prompt")),
+        (_, Some(_)) if !by_passphrase => Err(to_recipients()),
+        (Some(file), _) => identity(file).map(BackupCredential::Identity),
+        (None, Some(file)) => Ok(BackupCredential::Passphrase(password_prompt::from_file(file, PASSPHRASE_BYTES_MAX)?)),
+        (None, None) if by_passphrase => {
+            let instead = "use --passphrase-file FILE|-";
+            password_prompt::ask("Passphrase of the backup: ", instead).map(BackupCredential::Passphrase)
+        }
+        (None, None) => Err(to_recipients()),
+    }
+}
+
+fn identity(file: &Path) -> Result<SecretBytes, Report> {
+    let text = password_prompt::from_file(file, IDENTITY_BYTES_MAX)?;
+    if text.expose().starts_with(FIRST_LINE) || text.expose().starts_with(ARMOR) {
+        return Err(Report::usage("the identity file is encrypted itself, usually with a passphrase")
+            .hint("pipe the output of `age -d FILE` into --identity-file -"));
+    }
+    Ok(text)
+}
+
+fn to_recipients() -> Report {
+    Report::usage("this backup is encrypted for age recipients")
+        .hint("use the identity of a recipient with --identity-file FILE")
+}
+
+/// Whether the file's header requires a passphrase. A file that is not an age file is refused.
+fn wants_passphrase(backup: &Path) -> Result<bool, Report> {
+    let shown = backup.display().to_string();
+    let shown = sanitize(&shown);
+    let mut header = Vec::new();
+    let read = File::open(backup).and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut header));
+    read.map_err(|error: io::Error| Report::failure(format!("cannot read {shown}: {error}")).hint("check the path"))?;
+    let header = unarmored(header);
+    if let Some(change) = changed_as_text(&header) {
+        return Err(Report::failure(format!("{shown} is a backup that was changed as if it were text: {change}"))
+            .hint("copy the original again in binary mode; in git, mark it as binary in .gitattributes"));
+    }
+    if !header.starts_with(FIRST_LINE) {
+        return Err(Report::failure(format!("{shown} is not a backup: expected an age file"))
+            .hint("name a file from `wardroom backup create`"));
+    }
+    let mut stanzas = header[FIRST_LINE.len()..].split(|&byte| byte == b'\n');
+    Ok(stanzas.next().is_some_and(|stanza| stanza.starts_with(b"-> scrypt ")))
+}
+
+/// How a transfer or an editor has changed an age file.
+fn changed_as_text(header: &[u8]) -> Option<&'static str> {
+    let without_marks = header.iter().filter(|byte| byte.is_ascii() && ![0, b'\r'].contains(byte));
+    if !without_marks.take(FIRST_LINE.len()).eq(FIRST_LINE) || header.starts_with(FIRST_LINE) {
+        return None;
+    }
+    Some(match encoding(header) {
+        Encoding::Plain => "its line ends are CRLF",
+        Encoding::MarkedUtf8 => "it begins with a byte order mark",
+        Encoding::Utf16 => "it is encoded as UTF-16",
+    })
+}
+
+/// The binary header of a file that `age -a` has encoded as text.
+fn unarmored(header: Vec<u8>) -> Vec<u8> {
+    let mut lines = header.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
+    if lines.next() != Some(ARMOR) {
+        return header;
+    }
+    let whole = lines.filter(|line| line.len() == 64 || line.ends_with(b"="));
+    whole.filter_map(|line| STANDARD.decode(line).ok()).flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use std::io::Write;
+
+    use wardroom_report::Exit;
+
+    use super::*;
+
+    fn file(text: &str) -> tempfile::NamedTempFile {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        file
+    }
+
+    fn refused(opening: &Opening, backup: &Path) -> Report {
+        read(opening, backup).err().unwrap()
+    }
+
+    #[test]
+    fn the_header_tells_which_credential_is_needed() {
+        let scrypt = file("age-encryption.org/v1\n-> scrypt abc 18\nxyz\n--- mac\n");
+        let recipient = file("age-encryption.org/v1\n-> X25519 abc\nxyz\n--- mac\n");
+        assert!(wants_passphrase(scrypt.path()).unwrap());
+        assert!(!wants_passphrase(recipient.path()).unwrap());
+        let passphrase = file("correct horse\n");
+        let key = file("AGE-SECRET-KEY-1QQ\n");
+        let by = |identity: bool| Opening {
+            identity_file: identity.then(|| key.path().to_owned()),
+            passphrase_file: (!identity).then(|| passphrase.path().to_owned()),
+        };
+        let credential = read(&by(false), scrypt.path());
+        assert!(matches!(credential, Ok(BackupCredential::Passphrase(text)) if text.equals(b"correct horse")));
+        let credential = read(&by(true), recipient.path());
+        assert!(matches!(credential, Ok(BackupCredential::Identity(key)) if key.equals(b"AGE-SECRET-KEY-1QQ")));
+        assert!(refused(&by(true), scrypt.path()).hint.unwrap().contains("--passphrase-file"));
+        assert!(refused(&by(false), recipient.path()).hint.unwrap().contains("--identity-file"));
+        assert_eq!(refused(&Opening::default(), recipient.path()).exit, Exit::Usage);
+    }
+
+    #[test]
+    fn a_file_that_is_not_a_backup_is_refused() {
+        for text in ["", "PK\u{3}\u{4}", "-----BEGIN AGE ENCRYPTED FILE-----\n", "age-encryption.org/v2\n"] {
+            assert!(wants_passphrase(file(text).path()).unwrap_err().message.contains("is not a backup"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_changed_backup_and_an_encrypted_identity_are_named() {
+        let crlf = file("age-encryption.org/v1\r\n-> scrypt abc 18\r\n");
+        assert!(wants_passphrase(crlf.path()).unwrap_err().message.ends_with("its line ends are CRLF"));
+        for text in ["age-encryption.org/v1\n-> scrypt abc 18\n", "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n"] {
+            assert!(identity(file(text).path()).err().unwrap().message.contains("encrypted itself"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! `wardroom backup export`: writes the current values of a backup as plain files, without a cluster.
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+use wardroom_api::{CONFIG, SOURCE};
+use wardroom_keys::SecretBytes;
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_view::format::count;
+
+use super::credential;
+use crate::arguments::BackupExport;
+use crate::output::Output;
+use crate::plan;
+use crate::time;
+
+/// The prefix of the names of each kind, and its folder. Secrets have no prefix, so they come last.
+const KINDS: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("", "secrets")];
+
+pub fn run(export: &BackupExport, output: &mut Output) -> Result<(), Report> {
+    let shown = sanitize(&export.folder.display().to_string()).into_owned();
+    if export.folder.symlink_metadata().is_ok() {
+        return Err(Report::new(Exit::Conflict, format!("{shown} exists already")).hint("name a new folder"));
+    }
+    output.note(&format!(
+        "warning: every current value of the backup is written to {shown} in plain text. No audit chain records who \
+         reads these files, and no revocation erases them. Prefer a folder in memory, such as one below /dev/shm."
+    ));
+    if plan::may_ask(export.yes) {
+        plan::confirm("export", "confirm")?;
+    } else if !export.yes {
+        return Err(Report::usage("cannot ask for confirmation: standard input is not a terminal")
+            .hint("run the command with --yes"));
+    }
+    let failed = |error: io::Error| {
+        Report::failure(format!("cannot write {shown}: {error}"))
+            .hint("nothing was left there; check that the folder above it exists, and its permissions and free space")
+    };
+    let mut folder = NewFolder::create(&export.folder).map_err(failed)?;
+    let mut take = |name: &str, value: &SecretBytes| folder.write(name, value).map_err(failed);
+    let facts = credential::open(&export.opening, &export.file, Some(&mut take))?;
+    folder.is_complete = true;
+    let [configs, sources, secrets] = folder.files;
+    let made = time::rfc3339(facts.created_at_ms);
+    let files = [count(secrets, "secret"), count(configs, "config"), count(sources, "login")].join(", ");
+    let document =
+        json!({ "folder": shown, "created": made, "secrets": secrets, "configs": configs, "sources": sources });
+    output.line_or_json(&format!("{shown}: {files}, as of {made}"), &document)
+}
+
+/// A folder that only its owner can read. It is removed when it is dropped before it is complete.
+struct NewFolder {
+    path: PathBuf,
+    /// The number of files of each kind.
+    files: [usize; KINDS.len()],
+    is_complete: bool,
+}
+
+impl NewFolder {
+    fn create(path: &Path) -> io::Result<Self> {
+        DirBuilder::new().mode(0o700).create(path)?;
+        Ok(Self { path: path.to_owned(), files: [0; KINDS.len()], is_complete: false })
+    }
+
+    fn write(&mut self, name: &str, value: &SecretBytes) -> io::Result<()> {
+        let kind = KINDS.iter().position(|(prefix, _)| name.starts_with(prefix)).unwrap_or_default();
+        let (prefix, folder) = KINDS[kind];
+        let name = &name[prefix.len()..];
+        // Whoever knows the recipient can make a file that it opens, with any names in it.
+        if name.contains('/') || name.starts_with('.') {
+            return Err(io::Error::other("the backup has a name that no secret can have"));
+        }
+        let folder = self.path.join(folder);
+        DirBuilder::new().mode(0o700).recursive(true).create(&folder)?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(folder.join(name))?;
+        file.write_all(value.expose())?;
+        self.files[kind] += 1;
+        Ok(())
+    }
+}
+
+impl Drop for NewFolder {
+    fn drop(&mut self) {
+        if !self.is_complete {
+            // The error that has ended the export matters more.
+            let _ = fs::remove_dir_all(&self.path);
+        }
+    }
+}

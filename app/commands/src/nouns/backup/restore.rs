@@ -1,0 +1,208 @@
+//! `wardroom backup verify` and `restore`. To restore a backup, this machine's daemon creates a cluster from it.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Request;
+use wardroom_api::channel::within;
+use wardroom_api::v1;
+use wardroom_report::{Report, sanitize};
+use wardroom_spec::enum_names;
+
+use super::credential::{self, BackupContents, BackupCredential};
+use crate::arguments::{BackupRestore, BackupVerify};
+use crate::output::Output;
+use crate::session::Session;
+use crate::{object, time};
+
+/// Long, because the daemon decrypts, encrypts and writes everything before it answers.
+const DEADLINE: Duration = Duration::from_secs(600);
+/// The number of bytes of the file in one message.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// The number of pieces that can wait for the daemon.
+const QUEUED_CHUNKS: usize = 4;
+
+/// `wardroom backup verify`: decrypts a backup on this machine, without a cluster, and prints what it contains. The
+/// decrypted data is not stored.
+pub fn verify(verify: &BackupVerify, output: &mut Output) -> Result<(), Report> {
+    print_contents(verify, &credential::open(&verify.opening, &verify.file, None)?, output)
+}
+
+/// The same, and marks the backup as verified in its cluster's list.
+pub async fn verify_and_record(verify: &BackupVerify, session: &mut Session) -> Result<(), Report> {
+    let facts = credential::open(&verify.opening, &verify.file, None)?;
+    print_contents(verify, &facts, &mut session.output)?;
+    let backup = Some(v1::BackupRecord { index: facts.index, ..Default::default() });
+    if let Err(error) = session.call(v1::RecordBackupRequest { backup, verified_cluster: facts.cluster_id }).await {
+        session.output.note(&format!("warning: the backup is good, but was not marked as verified: {error}"));
+    }
+    Ok(())
+}
+
+fn print_contents(verify: &BackupVerify, facts: &BackupContents, output: &mut Output) -> Result<(), Report> {
+    let file = verify.file.display().to_string();
+    if output.is_json() {
+        return output.json(&object!(facts =>
+            file: file,
+            cluster_id,
+            cluster: facts.cluster_name,
+            index,
+            created: time::rfc3339(facts.created_at_ms),
+            secrets, services, nodes, operators, audit_records,
+        ));
+    }
+    let held: Vec<String> =
+        [(facts.secrets, "secret"), (facts.services, "service"), (facts.nodes, "node"), (facts.operators, "operator")]
+            .map(|(number, noun)| enum_names::count(number, noun))
+            .into();
+    output.line(&format!("{file}: complete, and all secrets can be decrypted"))?;
+    output.line(&format!("Cluster: {} ({})", facts.cluster_name, facts.cluster_id))?;
+    output.line(&format!("Made:    {}, as of index {}", time::rfc3339(facts.created_at_ms), facts.index))?;
+    output.line(&format!("Holds:   {}", held.join(", ")))?;
+    output.flush()
+}
+
+/// Sends the backup to the daemon.
+pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), Report> {
+    let credential = credential::read(&restore.opening, &restore.file)?;
+    let confidential = |secret: &wardroom_keys::SecretBytes| Some(v1::Confidential::new(secret.expose().to_vec()));
+    let mut head = v1::RestoreHead {
+        listen: restore.addresses.listen_addr.clone().unwrap_or_default(),
+        advertise: restore.addresses.advertise_addr.clone().unwrap_or_default(),
+        ..Default::default()
+    };
+    match &credential {
+        BackupCredential::Passphrase(passphrase) => head.passphrase = confidential(passphrase),
+        BackupCredential::Identity(identity) => head.identity = confidential(identity),
+    }
+    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
+    let reading = tokio::task::spawn_blocking({
+        let path = restore.file.clone();
+        move || send(&path, head, &sender)
+    });
+    let mut daemon = session.client.daemon();
+    let answer = within(DEADLINE, daemon.restore(Request::new(ReceiverStream::new(chunks)))).await;
+    let answer = answer.map_err(wardroom_api::CallError::of_change);
+    // If the file could not be read, that is the cause of the daemon's error, too.
+    if let Ok(Err(error)) = reading.await {
+        return Err(Report::failure(format!("cannot read {}: {error}", sanitize(&restore.file.display().to_string())))
+            .hint("nothing was restored; check the file, then try again"));
+    }
+    let answer = answer.map_err(|error| session.no_daemon(error))?;
+    print_result(&answer, session)
+}
+
+/// Sends the head and then the file in pieces. Ends early if the receiver is closed, because the daemon has then
+/// answered already.
+fn send(path: &PathBuf, head: v1::RestoreHead, sender: &mpsc::Sender<v1::RestoreRequest>) -> io::Result<()> {
+    let mut file = File::open(path)?;
+    let mut head = Some(head);
+    loop {
+        let mut data = Vec::with_capacity(CHUNK_BYTES);
+        let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
+        if read == 0 && head.is_none() {
+            return Ok(());
+        }
+        let chunk = v1::RestoreRequest { head: head.take(), data };
+        if sender.blocking_send(chunk).is_err() {
+            return Ok(());
+        }
+    }
+}
+
+fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(), Report> {
+    for warning in restore_warnings(answer, time::now_ms()) {
+        session.output.note(&format!("warning: {warning}"));
+    }
+    session.output.note(
+        "note: services that fit this machine start here, with their real secrets. Alerts, hooks and new database \
+         logins wait until the old cluster is gone: `wardroom swarm update --old-cluster-gone`",
+    );
+    if session.output.is_json() {
+        return session.output.json(&object!(answer =>
+            node_id, address, secrets, index, operators, autolock,
+            backup_created: time::rfc3339(answer.backup_at_ms),
+        ));
+    }
+    let secrets = usize::try_from(answer.secrets).unwrap_or(usize::MAX);
+    session.output.text(&format!(
+        "Swarm restored: current node ({}) is now its only manager, with {} as of index {}.\n\n\
+         To add other nodes to this swarm, run 'wardroom swarm join-token worker' or 'wardroom swarm join-token \
+         manager' \
+         and follow the instructions.\n",
+        sanitize(&answer.node_id),
+        enum_names::count(secrets, "secret"),
+        answer.index
+    ))
+}
+
+/// What the restore has undone, if it was changed after the backup. The backup cannot know whether it was.
+fn restore_warnings(answer: &v1::RestoreResponse, now_ms: i64) -> Vec<String> {
+    // A daemon of an earlier release does not report the time.
+    let made = match answer.backup_at_ms {
+        0 => "was made".to_owned(),
+        at_ms => format!("was made, {} ({})", time::ago(at_ms, now_ms).to_lowercase(), time::rfc3339(at_ms)),
+    };
+    let mut warnings = vec![format!(
+        "the cluster is as it was when the backup {made}: values and join tokens that were rotated or revoked since \
+         are valid again, so rotate or revoke them once more"
+    )];
+    if !answer.operators.is_empty() {
+        warnings.push(format!(
+            "these operators and runners have access, even if they were removed since: {}; `wardroom operator rm NAME` \
+             removes one",
+            answer.operators.join(", ")
+        ));
+    }
+    if answer.autolock {
+        warnings.push(
+            "this manager needs the unlock key of the backup's time at its next start, and no newer one; before that, \
+             get a new key with `wardroom swarm unlock-key --rotate`"
+                .to_owned(),
+        );
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn a_restore_names_what_it_may_have_brought_back() {
+        let plain = v1::RestoreResponse { backup_at_ms: 1_000, ..Default::default() };
+        let warnings = restore_warnings(&plain, 1_000 + 3 * 86_400_000);
+        assert!(warnings.len() == 1 && warnings[0].contains("was made, 3 days ago"), "{warnings:?}");
+        let locked = v1::RestoreResponse { operators: vec!["ada".into(), "ci".into()], autolock: true, ..plain };
+        let warnings = restore_warnings(&locked, 2_000);
+        assert!(warnings[1].contains("ada, ci") && warnings[2].contains("unlock key"), "{warnings:?}");
+    }
+
+    #[test]
+    fn the_head_is_sent_once_and_the_file_completely() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("b.age");
+        for length in [0, 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 7] {
+            let bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
+            std::fs::write(&path, &bytes).unwrap();
+            let (sender, mut chunks) = mpsc::channel(8);
+            send(&path, v1::RestoreHead::default(), &sender).unwrap();
+            drop(sender);
+            let mut sent = Vec::new();
+            let mut heads = 0;
+            while let Ok(chunk) = chunks.try_recv() {
+                heads += usize::from(chunk.head.is_some());
+                assert!(chunk.head.is_some() || !sent.is_empty(), "the head is sent first");
+                sent.extend(chunk.data);
+            }
+            assert_eq!((heads, sent == bytes), (1, true), "{length}");
+        }
+        assert!(send(&folder.path().join("none"), v1::RestoreHead::default(), &mpsc::channel(1).0).is_err());
+    }
+}

@@ -1,0 +1,166 @@
+//! `wardroom backup schedule` and `ls`: let the leader write backups, and list those that are on record.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+use wardroom_api::v1::{self, Kind};
+use wardroom_api::{ClusterView, WatchFeed};
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_spec::duration;
+use wardroom_view::{backups, format};
+
+use crate::arguments::{BACKUP_FOLDER, BackupSchedule};
+use crate::follow::wait::next_message;
+use crate::output::Table;
+use crate::session::Session;
+use crate::{object, time};
+
+const DAY_MS: u64 = 86_400_000;
+const KEEP: u32 = 7;
+const FIRST_BACKUP_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<(), Report> {
+    let monitoring = session.monitoring("scheduled backups").await?;
+    let before = monitoring.backup_schedule.clone();
+    if arguments.off {
+        session.call(v1::ScheduleBackupsRequest { schedule: None }).await?;
+        session.output.note("no more backups are written; the existing files stay");
+        return Ok(());
+    }
+    let BackupSchedule { recipients, every, folder, keep, off: _ } = arguments;
+    if before.is_some() && recipients.is_empty() && every.is_none() && folder.is_none() && keep.is_none() {
+        return list(session).await;
+    }
+    let schedule = changed(arguments, before.clone())?;
+    if before.is_some_and(|before| v1::BackupSchedule { since_ms: 0, ..before } == schedule)
+        && let Some(last) = monitoring.backups.iter().rfind(|backup| backup.scheduled)
+    {
+        session
+            .output
+            .note(&format!("note: nothing has changed; backups are written {}", backups::schedule(&schedule)));
+        return print(last, session);
+    }
+    let held_since_ms = session.cluster().await?.outside_held_since_ms;
+    let set = session.call(v1::ScheduleBackupsRequest { schedule: Some(schedule.clone()) }).await.map_err(Report::from);
+    // A folder that cannot be written has the same exit code, whenever that is found.
+    let index =
+        set.map_err(|it| if it.exit == Exit::Conflict { Report { exit: Exit::Failure, ..it } } else { it })?.index;
+    let late = |_elapsed| {
+        Report::new(Exit::Timeout, "the schedule is set, but its first backup is not finished")
+            .hint("`wardroom backup ls` shows it later")
+    };
+    let first = tokio::time::timeout(FIRST_BACKUP_TIMEOUT, first_backup(index, session)).await.map_err(late)??;
+    print(&first, session)?;
+    for note in consequences(&monitoring, &schedule, held_since_ms) {
+        session.output.note(&sanitize(&note));
+    }
+    session.output.note(&format!(
+        "note: backups are written {}. Whichever manager leads writes them, so each needs that folder; copy them to \
+         another machine, and keep the identity elsewhere",
+        backups::schedule(&schedule)
+    ));
+    Ok(())
+}
+
+fn print(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), Report> {
+    session
+        .output
+        .line_or_json(&format!("{}: {}", backups::place(backup), format::size(backup.bytes)), &document(backup))
+}
+
+/// What a new schedule means for those who could open backups, and for the files, once its first backup is written.
+fn consequences(before: &v1::Monitoring, new: &v1::BackupSchedule, held_since_ms: i64) -> Vec<String> {
+    let mut notes = vec![format!("recipients: {}", new.recipients.join(", "))];
+    if let Some(old) = &before.backup_schedule {
+        let former = old.recipients.iter().filter(|recipient| !new.recipients.contains(recipient));
+        notes
+            .extend(former.map(|it| format!("warning: {it} opens no new backup; --recipient replaces the whole list")));
+        if Path::new(&old.folder) != Path::new(&new.folder) {
+            notes.push(format!("note: the backups in {} stay until you delete them", old.folder));
+        }
+    }
+    let surplus = backups::surplus(&before.backups, &new.folder, new.keep.saturating_sub(1), held_since_ms);
+    notes
+        .extend(surplus.map(|backup| format!("beyond --keep, and removed by its manager: {}", backups::place(backup))));
+    notes
+}
+
+/// Omitted options stay as they are.
+fn changed(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>) -> Result<v1::BackupSchedule, Report> {
+    let default =
+        || v1::BackupSchedule { every_ms: DAY_MS, folder: BACKUP_FOLDER.to_owned(), keep: KEEP, ..Default::default() };
+    let before = before.unwrap_or_else(default);
+    crate::backup_file::refuse_private_keys(&arguments.recipients)?;
+    let recipients = if arguments.recipients.is_empty() { before.recipients } else { arguments.recipients.clone() };
+    if recipients.is_empty() {
+        return Err(Report::usage("a schedule needs somebody to encrypt for")
+            .hint("create a key with `age-keygen -o backup.key`, and give its public key with --recipient age1..."));
+    }
+    Ok(v1::BackupSchedule {
+        every_ms: arguments.every.map_or(before.every_ms, duration::millis),
+        recipients,
+        folder: arguments.folder.clone().unwrap_or(before.folder),
+        keep: arguments.keep.unwrap_or(before.keep),
+        ..Default::default()
+    })
+}
+
+/// Waits for the backup that the schedule of this index causes at once.
+async fn first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRecord, Report> {
+    let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], false);
+    let mut view = ClusterView::default();
+    loop {
+        view.take(next_message(&mut feed, &mut session.output).await?);
+        let Some(monitoring) = view.monitoring.as_ref().filter(|_| view.index >= index) else { continue };
+        if let Some(first) = monitoring.backups.iter().find(|backup| backup.scheduled && backup.index >= index) {
+            return Ok(first.clone());
+        }
+        if let Some(schedule) = monitoring.backup_schedule.as_ref().filter(|schedule| !schedule.error.is_empty()) {
+            return Err(Report::failure(format!(
+                "the schedule is set, but its first backup has failed: {}",
+                schedule.error
+            ))
+            .hint("the leader tries again in a few minutes, or at once if you repeat this command"));
+        }
+    }
+}
+
+pub async fn list(session: &mut Session) -> Result<(), Report> {
+    let monitoring = session.monitoring("record of backups").await?;
+    if session.output.is_json() {
+        return session.output.json(&monitoring.backups.iter().rev().map(document).collect());
+    }
+    let now_ms = time::now_ms();
+    let mut table = Table::new(&["CREATED", "BY", "HOST", "FILE", "SIZE", "VERIFIED"]);
+    for backup in monitoring.backups.iter().rev() {
+        table.row([
+            time::ago(backup.at_ms, now_ms).as_str(),
+            if backup.scheduled { "schedule" } else { &backup.by },
+            &backup.hostname,
+            backups::file(backup),
+            &format::size(backup.bytes),
+            &time::ago(backup.verified_at_ms, now_ms),
+        ]);
+    }
+    session.output.table(&table)?;
+    let Some(schedule) = &monitoring.backup_schedule else {
+        session.output.note("note: there is no schedule; `wardroom backup schedule` sets one");
+        return Ok(());
+    };
+    session.output.note(&format!("schedule: {}", backups::schedule(schedule)));
+    session.output.note(&format!("recipients: {}", schedule.recipients.join(", ")));
+    if !schedule.error.is_empty() {
+        let ago = time::ago(schedule.failed_at_ms, now_ms).to_lowercase();
+        session.output.note(&format!("warning: the last backup has failed ({ago}): {}", schedule.error));
+    }
+    Ok(())
+}
+
+fn document(backup: &v1::BackupRecord) -> Value {
+    object!(backup =>
+        index, hostname, file, bytes, scheduled, by,
+        created: time::rfc3339(backup.at_ms),
+        verified: time::rfc3339(backup.verified_at_ms),
+    )
+}

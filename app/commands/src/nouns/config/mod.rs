@@ -1,0 +1,180 @@
+//! `wardroom config`: manages configs; each is stored as a secret whose name begins with [`CONFIG`]. So configs have
+//! versions and rotations, too. Unlike secrets, their data can be read back.
+
+use std::fmt::Write as _;
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::sanitize::clean_lines;
+use wardroom_report::{Exit, Report};
+use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::labels;
+
+use crate::arguments::{ConfigCreate, ConfigRotate, Inspect, List, SecretRollback, SecretRotate, Source};
+use crate::batch;
+use crate::filter::{Filters, NAMED};
+use crate::input::config_data;
+use crate::nouns::secret;
+use crate::output::{Table, natural_order};
+use crate::session::Session;
+use crate::session::id_prefix::{ExplainedPrefixes, SelectedObject};
+use crate::{inspect, object, time};
+
+pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), Report> {
+    let message = v1::CreateSecretRequest {
+        name: format!("{CONFIG}{}", create.name),
+        value: Some(config_data::read(&create.file)?),
+        labels: labels::parse(&create.labels)?,
+        template_driver: create.template_driver.clone().unwrap_or_default(),
+        ..Default::default()
+    };
+    let response = session.call(message).await?;
+    let document = json!({ "id": response.id, "name": create.name, "version": 1, "index": response.index });
+    session.output.line_or_json(&response.id, &document)
+}
+
+/// All configs, sorted by name.
+async fn all(session: &Session) -> Result<Vec<v1::Secret>, Report> {
+    let mut configs = session.secrets_below(CONFIG).await?;
+    configs.sort_by(|a, b| natural_order(&a.name, &b.name));
+    Ok(configs)
+}
+
+/// The config with this name, id or unique id prefix.
+async fn one(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let configs = all(session).await?;
+    let mut found: Vec<&v1::Secret> =
+        configs.iter().filter(|it| shown(&it.name).eq_ignore_ascii_case(reference)).collect();
+    if found.is_empty() {
+        found = configs.iter().filter(|it| !reference.is_empty() && it.id.starts_with(reference)).collect();
+    }
+    match found.as_slice() {
+        [config] => Ok((*config).clone()),
+        [] => Err(Report::new(Exit::NotFound, format!("config {reference} not found"))
+            .hint("`wardroom config ls` lists all configs")),
+        _ => Err(Report::usage(format!("{reference} is the beginning of several ids"))
+            .hint("write more characters of the id")),
+    }
+}
+
+/// Like [`one`], for a change.
+async fn selected(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let config = one(reference, session).await?;
+    let selected = SelectedObject { noun: "config", reference, id: &config.id, name: shown(&config.name) };
+    selected.check_for_change()?;
+    ExplainedPrefixes::default().note(&selected);
+    Ok(config)
+}
+
+pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
+    let filters = Filters::parse(&list.filters, NAMED)?;
+    let mut configs = all(session).await?;
+    configs.retain(|it| filters.named(&it.id, shown(&it.name), &it.labels));
+    let document = |config: &v1::Secret| {
+        object!(config =>
+            id,
+            name: shown(&config.name),
+            version: config.current,
+            versions: config.versions.len(),
+            labels,
+            created: time::rfc3339(config.created_at_ms),
+            updated: time::rfc3339(config.updated_at_ms),
+        )
+    };
+    let table = || {
+        let now = time::now_ms();
+        let mut table = Table::new(&["ID", "NAME", "VERSION", "CREATED", "UPDATED"]);
+        for config in &configs {
+            table.row([
+                config.id.as_str(),
+                shown(&config.name),
+                &format!("v{}", config.current),
+                &time::ago(config.created_at_ms, now),
+                &time::ago(config.updated_at_ms, now),
+            ]);
+        }
+        table
+    };
+    session.output.list(&configs, list.quiet, |config| &config.id, document, table)
+}
+
+pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
+    let is_pretty = arguments.pretty;
+    let mut pages = String::new();
+    let mut documents = Vec::new();
+    let outcome = batch::each(&arguments.of.references, session, async |session, reference| {
+        let (config, data) = with_data(reference, session).await?;
+        if is_pretty {
+            page(&mut pages, &config, &data);
+        } else {
+            documents.push(document(&config, &data));
+        }
+        Ok(())
+    })
+    .await;
+    if is_pretty {
+        let end = if pages.is_empty() { "" } else { "\n" };
+        session.output.text(&(clean_lines(&pages) + end))?;
+    } else {
+        session.output.json(&Value::Array(documents))?;
+    }
+    outcome
+}
+
+async fn with_data(reference: &str, session: &Session) -> Result<(v1::Secret, Vec<u8>), Report> {
+    let config = one(reference, session).await?;
+    let message = v1::ReadConfigRequest { reference: config.id.clone(), version: 0 };
+    let answer = session.call(message).await?;
+    Ok((config, answer.data))
+}
+
+/// The JSON, with Docker's fields and the data in base64.
+fn document(config: &v1::Secret, data: &[u8]) -> Value {
+    use base64::Engine;
+    let mut document = inspect::secret(config);
+    document["Spec"]["Name"] = shown(&config.name).into();
+    document["Spec"]["Data"] = base64::engine::general_purpose::STANDARD.encode(data).into();
+    document
+}
+
+fn page(to: &mut String, config: &v1::Secret, data: &[u8]) {
+    // Writing to a string cannot fail.
+    let _ = writeln!(to, "ID:          {}\nName:        {}", config.id, shown(&config.name));
+    for (key, value) in &config.labels {
+        let _ = writeln!(to, " - {key}={value}");
+    }
+    let _ = writeln!(
+        to,
+        "Version:     {}\nCreated at:  {}\nUpdated at:  {}\nData:\n{}",
+        config.current,
+        time::rfc3339(config.created_at_ms),
+        time::rfc3339(config.updated_at_ms),
+        String::from_utf8_lossy(data).replace('\t', "    ")
+    );
+}
+
+pub async fn rotate(rotate: &ConfigRotate, session: &mut Session) -> Result<(), Report> {
+    let config = selected(&rotate.name, session).await?;
+    let arguments = SecretRotate {
+        name: config.name,
+        source: Source { file: Some(rotate.file.clone()), ..Source::default() },
+        erase_old: false,
+        expires: None,
+        change: rotate.change.clone(),
+    };
+    secret::rotate::run(&arguments, session).await
+}
+
+pub async fn roll_back(arguments: &SecretRollback, session: &mut Session) -> Result<(), Report> {
+    let config = selected(&arguments.name, session).await?;
+    secret::rotate::roll_back(&config.name, arguments, session).await
+}
+
+pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
+    batch::change(references, session, async |session, reference| {
+        let config = selected(reference, session).await?;
+        let message = v1::RemoveSecretRequest { reference: config.id };
+        session.explained(session.call(message).await, Kind::Secret, reference).await.map(|answer| answer.id)
+    })
+    .await
+}

@@ -1,0 +1,207 @@
+//! Decides about each fact of this machine: it is right, it is wrong and this helps, or it is not known.
+
+use std::io;
+
+use serde::Deserialize;
+use serde_json::Value;
+use wardroom_agent::executor::LocalEngineError;
+use wardroom_keys::KeyMemory;
+use wardroom_view::attention::SLOW_WRITE_MS;
+use wardroom_view::attention::certificates::is_expiring;
+
+use crate::time;
+
+/// The difference from which the managers report a clock, too.
+const CLOCK_TOLERANCE_MS: u64 = 10_000;
+/// A manager's disk needs room for the log, and for a snapshot beside the previous one.
+const FREE_BYTES_MIN: u64 = 512 << 20;
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Finding {
+    Ok(String),
+    Problem { what: String, next: String },
+    NotChecked(String),
+}
+
+impl Finding {
+    pub fn problem(what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self::Problem { what: what.into(), next: next.into() }
+    }
+}
+
+pub fn clock(ahead_ms: i64) -> Finding {
+    let seconds = format!("{}.{}", ahead_ms.unsigned_abs() / 1000, ahead_ms.unsigned_abs() % 1000 / 100);
+    let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
+    let what = format!("{seconds} s {direction} the managers' clocks");
+    if ahead_ms.unsigned_abs() <= CLOCK_TOLERANCE_MS {
+        return Finding::Ok(what);
+    }
+    Finding::problem(what, "set the clock, for instance with chrony; certificates depend on it")
+}
+
+/// Who should listen at the managers' port of this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExpectedListener {
+    Nobody,
+    OwnManager,
+    DockerSwarm,
+}
+
+/// `attempt` is the result of listening at the address.
+pub fn port(address: &str, expected: ExpectedListener, attempt: Result<(), io::ErrorKind>) -> Finding {
+    match (attempt, expected) {
+        (Ok(()), ExpectedListener::Nobody | ExpectedListener::DockerSwarm) => {
+            Finding::Ok(format!("{address} is free here; firewalls were not tested"))
+        }
+        (Err(io::ErrorKind::AddrInUse), ExpectedListener::OwnManager) => {
+            Finding::Ok(format!("{address} is in use, as it should be by the daemon; firewalls were not tested"))
+        }
+        (Err(io::ErrorKind::AddrInUse), ExpectedListener::DockerSwarm) => Finding::problem(
+            format!("the Docker Swarm of this machine listens at {address}"),
+            "choose another port with --listen-addr when you create or join a cluster",
+        ),
+        (Err(io::ErrorKind::AddrInUse), ExpectedListener::Nobody) => Finding::problem(
+            format!("another program listens at {address}"),
+            "stop it (`ss -ltnp` names it), or choose another port with --listen-addr when you create or join a \
+             cluster",
+        ),
+        (Ok(()), ExpectedListener::OwnManager) => Finding::problem(
+            format!("the manager of this machine does not listen at {address}"),
+            "see `wardroom swarm info` and `journalctl -u wardroom`",
+        ),
+        (Err(error), _) => Finding::NotChecked(format!("cannot listen at {address}: {error}")),
+    }
+}
+
+pub fn disk_space(folder: &str, free: u64) -> Finding {
+    let what = format!("{} MB are free in {folder}", free / 1_000_000);
+    if free >= FREE_BYTES_MIN {
+        return Finding::Ok(what);
+    }
+    Finding::problem(what, format!("make room: a manager needs at least {} MB", FREE_BYTES_MIN / 1_000_000))
+}
+
+pub fn disk_speed(folder: &str, write_us: u64) -> Finding {
+    let what = format!("a write to {folder} takes {}.{} ms", write_us / 1000, write_us % 1000 / 100);
+    if write_us < SLOW_WRITE_MS * 1000 {
+        return Finding::Ok(what);
+    }
+    Finding::problem(what, "use an SSD that no other busy program uses: each change waits for the managers' disks")
+}
+
+/// `whose` is the process that was asked, as a genitive.
+pub fn key_memory(whose: &str, memory: KeyMemory) -> Finding {
+    match memory {
+        KeyMemory::Secret => Finding::Ok(format!("{whose} keys are in memory that no other process can read")),
+        KeyMemory::Locked => Finding::Ok(format!(
+            "{whose} keys are never swapped, but root can read them: the kernel or the unit does not allow memfd_secret"
+        )),
+        KeyMemory::Plain => Finding::problem(
+            format!("{whose} keys may be swapped to disk"),
+            "allow it to lock memory: `LimitMEMLOCK=infinity` in the unit, or `ulimit -l unlimited`",
+        ),
+    }
+}
+
+pub struct Certificate {
+    pub whose: String,
+    pub not_before_ms: i64,
+    pub not_after_ms: i64,
+    /// What to do if it has ended or will end soon.
+    pub next: &'static str,
+}
+
+pub fn certificate(certificate: &Certificate, now_ms: i64) -> Finding {
+    let Certificate { whose, not_before_ms, not_after_ms, next } = certificate;
+    if *not_before_ms > now_ms {
+        let what = format!("{whose}: it is not valid before {}", time::rfc3339(*not_before_ms));
+        return Finding::problem(what, "set the clock of this machine");
+    }
+    let what = format!("{whose}: {}", time::validity(*not_after_ms, now_ms));
+    if is_expiring(now_ms, *not_before_ms, *not_after_ms) { Finding::problem(what, *next) } else { Finding::Ok(what) }
+}
+
+/// What the checks read of an engine's `/info`. Other engines than Docker leave out some of the fields.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct EngineInfo {
+    server_version: Option<String>,
+    cgroup_version: Option<String>,
+    memory_limit: Option<bool>,
+    cpu_cfs_quota: Option<bool>,
+    swarm: Option<SwarmInfo>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SwarmInfo {
+    control_available: Option<bool>,
+}
+
+impl EngineInfo {
+    pub fn from_json(info: &Value) -> Self {
+        Self::deserialize(info).unwrap_or_default()
+    }
+
+    pub fn manages_swarm(&self) -> bool {
+        self.swarm.as_ref().is_some_and(|swarm| swarm.control_available == Some(true))
+    }
+}
+
+/// `answer` is `None` without an engine.
+pub fn engine_answer(answer: Result<Option<EngineInfo>, LocalEngineError>) -> Finding {
+    match answer {
+        Ok(Some(info)) => engine(&info),
+        Ok(None) => Finding::NotChecked("there is no container engine that this user may use".to_owned()),
+        Err(error) => Finding::problem(error.to_string(), "services with images need it"),
+    }
+}
+
+pub fn engine(info: &EngineInfo) -> Finding {
+    let mut missing = Vec::new();
+    if info.memory_limit == Some(false) {
+        missing.push("memory");
+    }
+    if info.cpu_cfs_quota == Some(false) {
+        missing.push("processor time");
+    }
+    if missing.is_empty() {
+        let version = info.server_version.as_deref().unwrap_or("unknown");
+        let cgroups = info.cgroup_version.as_deref().unwrap_or("unknown");
+        return Finding::Ok(format!("version {version}, with cgroups of version {cgroups}"));
+    }
+    Finding::problem(
+        format!("the engine cannot limit the {} of containers", missing.join(" and ")),
+        "enable these cgroup controllers in the kernel: `docker info` lists what is missing",
+    )
+}
+
+pub struct StateFile {
+    pub path: String,
+    pub owner: u32,
+    pub mode: u32,
+    /// Whether other users may read it, because the folder around it is closed.
+    pub is_public: bool,
+}
+
+/// The first of the files is the state directory itself. `user` is the one that the daemon runs as.
+pub fn state_dir(files: &[StateFile], user: u32) -> Finding {
+    for file in files {
+        let path = &file.path;
+        if file.owner != user {
+            let what = format!("{path} belongs to user {}, but the daemon runs as user {user}", file.owner);
+            return Finding::problem(what, format!("stop the daemon, then run `chown -R {user} {}`", files[0].path));
+        }
+        if file.mode & 0o077 != 0 && !file.is_public {
+            let mode = if file.mode & 0o100 == 0 { "600" } else { "700" };
+            return Finding::problem(format!("other users can access {path}"), format!("run `chmod {mode} {path}`"));
+        }
+    }
+    let inside = if files.len() > 1 { " with its keys" } else { "" };
+    let path = files.first().map_or("", |folder| &folder.path);
+    Finding::Ok(format!("{path}{inside} is closed to other users"))
+}
+
+#[cfg(test)]
+#[path = "decisions_tests.rs"]
+mod tests;

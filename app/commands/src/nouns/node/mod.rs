@@ -1,0 +1,246 @@
+//! `wardroom node`: lists and shows nodes and their tasks; [`update`] changes and removes them.
+
+pub mod update;
+
+use std::fmt::Write as _;
+
+use serde_json::Value;
+use wardroom_api::Word;
+use wardroom_api::v1::{self, Role};
+use wardroom_report::{Report, sanitize};
+use wardroom_spec::enum_names;
+
+use crate::arguments::{Format, List, NodeInspect, TaskListing};
+use crate::filter::Filters;
+use crate::output::{Table, natural_order};
+use crate::session::Session;
+use crate::{batch, tasks};
+use crate::{inspect, object, time};
+
+/// Docker's name for the node that the client is connected to.
+const SELF: &str = "self";
+
+/// The filter keys of Docker.
+const FILTERS: &[&str] = &["id", "name", "label", "node.label", "role", "membership"];
+
+fn is_selected(node: &v1::Node, filters: &Filters) -> bool {
+    filters.any("id", |id| node.id.starts_with(id))
+        && filters.any("name", |name| node.hostname.to_lowercase().contains(&name.to_lowercase()))
+        && filters.any("role", |role| node.role().word() == role)
+        // All listed nodes are accepted members.
+        && filters.any("membership", |membership| membership == "accepted")
+        && filters.labels("label", &node.labels)
+        && filters.labels("node.label", &node.labels)
+}
+
+pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
+    let filters = Filters::parse(&list.filters, FILTERS)?;
+    let mut nodes = session.nodes().await?;
+    nodes.retain(|node| is_selected(node, &filters));
+    nodes.sort_by(|a, b| natural_order(&a.hostname, &b.hostname));
+    let status = session.status().await?;
+    let document = |node: &v1::Node| list_json(node, &status);
+    let table = || list_table(&nodes, &status);
+    session.output.list(&nodes, list.quiet, |node| &node.id, document, table)
+}
+
+/// The table of nodes. As in Docker, the connected node has a mark.
+fn list_table(nodes: &[v1::Node], status: &v1::StatusResponse) -> Table {
+    let mut table = Table::new(&["ID", "HOSTNAME", "STATUS", "AVAILABILITY", "MANAGER STATUS", "VERSION"]);
+    for node in nodes {
+        let id = if node.id == status.answered_by { format!("{} *", node.id) } else { node.id.clone() };
+        table.row([
+            id.as_str(),
+            &node.hostname,
+            enum_names::node_state(node.state),
+            enum_names::availability(node.availability),
+            manager_status(node, status),
+            version(node, status),
+        ]);
+    }
+    table
+}
+
+/// The version that runs on a node. A manager's own status is newer than what it has reported to the cluster.
+fn version<'a>(node: &'a v1::Node, status: &'a v1::StatusResponse) -> &'a str {
+    let own = status.managers.iter().find(|manager| manager.node_id == node.id);
+    own.map(|own| own.version.as_str()).filter(|version| !version.is_empty()).unwrap_or(&node.version)
+}
+
+/// Docker's words. Workers have no status, and neither have nodes that are still being promoted.
+fn manager_status(node: &v1::Node, status: &v1::StatusResponse) -> &'static str {
+    if node.role() != Role::Manager {
+        ""
+    } else if node.id == status.leader {
+        "Leader"
+    } else if status.lost.iter().any(|lost| lost.node_id == node.id) {
+        "Unreachable"
+    } else {
+        "Reachable"
+    }
+}
+
+fn list_json(node: &v1::Node, status: &v1::StatusResponse) -> Value {
+    object!(node =>
+        id, hostname,
+        role: node.role().word(),
+        desired_role: inspect::desired_role(node).word(),
+        status: enum_names::node_state(node.state).to_lowercase(),
+        message,
+        availability: enum_names::availability(node.availability).to_lowercase(),
+        manager_status: manager_status(node, status).to_lowercase(),
+        address,
+        version: version(node, status),
+        labels, runs_tasks, runner,
+        certificate_not_after: time::rfc3339(node.certificate_not_after_ms),
+        certificate_issuer,
+        self: node.id == status.answered_by,
+    )
+}
+
+pub async fn inspect(arguments: &NodeInspect, session: &mut Session) -> Result<(), Report> {
+    if arguments.pretty && session.output.format != Format::Table {
+        return Err(Report::usage("cannot supply extra formatting options to the pretty template")
+            .hint("use only one of --pretty and --format"));
+    }
+    let status = session.status().await?;
+    if arguments.pretty {
+        return batch::each(&arguments.references, session, async |session, reference| {
+            let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?;
+            session.output.text(&page(&node, manager_status(&node, &status), time::now_ms()))
+        })
+        .await;
+    }
+    batch::inspect(&arguments.references, false, session, async |session, reference| {
+        let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?;
+        Ok(inspect::node(&node, &status.leader))
+    })
+    .await
+}
+
+fn resolve_self<'a>(reference: &'a str, status: &'a v1::StatusResponse) -> &'a str {
+    if reference == SELF { &status.answered_by } else { reference }
+}
+
+/// Docker's layout, plus further facts.
+fn page(node: &v1::Node, manager_status: &str, now_ms: i64) -> String {
+    let mut page = String::new();
+    let mut line = |label: &str, text: &str| {
+        // Writing to a string cannot fail.
+        let _ = match text {
+            "" => writeln!(page, "{label}"),
+            text => writeln!(page, "{label:<24}{}", sanitize(text)),
+        };
+    };
+    line("ID:", &node.id);
+    if !node.labels.is_empty() {
+        line("Labels:", "");
+        for (key, value) in &node.labels {
+            line(&format!(" - {}={}", sanitize(key), sanitize(value)), "");
+        }
+    }
+    line("Hostname:", &node.hostname);
+    line("Joined at:", &time::rfc3339(node.created_at_ms));
+    line("Status:", "");
+    line(" State:", enum_names::node_state(node.state));
+    if !node.message.is_empty() {
+        line(" Message:", &node.message);
+    }
+    line(" Availability:", enum_names::availability(node.availability));
+    if !manager_status.is_empty() {
+        line("Manager Status:", "");
+        line(" Address:", &node.address);
+        line(" Raft Status:", if manager_status == "Leader" { "Reachable" } else { manager_status });
+        line(" Leader:", if manager_status == "Leader" { "Yes" } else { "No" });
+    }
+    if node.desired_role != 0 && node.desired_role != node.role {
+        line("Becomes:", node.desired_role().word());
+    }
+    line("Certificate:", &time::validity(node.certificate_not_after_ms, now_ms));
+    if !node.version.is_empty() {
+        line("Version:", &node.version);
+    }
+    page
+}
+
+pub async fn tasks(references: &[String], listing: &TaskListing, session: &mut Session) -> Result<(), Report> {
+    let status = session.status().await?;
+    let own = [SELF.to_owned()];
+    let references = if references.is_empty() { &own[..] } else { references };
+    tasks::of_each(references, listing, session, async |session, reference| {
+        let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?.id;
+        Ok(v1::ListRequest { node, ..Default::default() })
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(id: &str, role: Role) -> v1::Node {
+        v1::Node {
+            id: id.into(),
+            hostname: format!("host-{id}"),
+            role: role.into(),
+            state: v1::NodeState::Ready.into(),
+            availability: v1::Availability::Active.into(),
+            version: "0.1.0".into(),
+            ..v1::Node::default()
+        }
+    }
+
+    fn status() -> v1::StatusResponse {
+        v1::StatusResponse {
+            answered_by: "b".into(),
+            leader: "a".into(),
+            managers: vec![v1::ManagerStatus { node_id: "a".into(), version: "0.2.0".into(), ..Default::default() }],
+            lost: vec![v1::ManagerLost { node_id: "c".into(), reason: "timeout".into() }],
+            ..v1::StatusResponse::default()
+        }
+    }
+
+    #[test]
+    fn the_leader_and_the_connected_manager_are_marked() {
+        let nodes =
+            [node("a", Role::Manager), node("b", Role::Manager), node("c", Role::Manager), node("w", Role::Worker)];
+        assert_eq!(
+            list_table(&nodes, &status()).render(),
+            "ID    HOSTNAME   STATUS   AVAILABILITY   MANAGER STATUS   VERSION\n\
+             a     host-a     Ready    Active         Leader           0.2.0\n\
+             b *   host-b     Ready    Active         Reachable        0.1.0\n\
+             c     host-c     Ready    Active         Unreachable      0.1.0\n\
+             w     host-w     Ready    Active                          0.1.0\n"
+        );
+    }
+
+    #[test]
+    fn the_page_has_dockers_layout() {
+        let node = v1::Node {
+            labels: [("zone".to_owned(), "eu\u{1b}".to_owned())].into(),
+            created_at_ms: 1_767_323_045_595,
+            certificate_not_after_ms: 1_767_323_045_595,
+            address: "10.0.0.1:2377".into(),
+            ..node("a", Role::Manager)
+        };
+        assert_eq!(
+            page(&node, manager_status(&node, &status()), 1_767_323_044_000),
+            "ID:                     a\n\
+             Labels:\n \
+             - zone=eu\u{fffd}\n\
+             Hostname:               host-a\n\
+             Joined at:              2026-01-02T03:04:05.595Z\n\
+             Status:\n \
+             State:                 Ready\n \
+             Availability:          Active\n\
+             Manager Status:\n \
+             Address:               10.0.0.1:2377\n \
+             Raft Status:           Reachable\n \
+             Leader:                Yes\n\
+             Certificate:            valid for 1 second (2026-01-02T03:04:05Z)\n\
+             Version:                0.1.0\n"
+        );
+        let promoted = v1::Node { desired_role: Role::Manager.into(), ..self::node("w", Role::Worker) };
+        assert!(page(&promoted, "", 0).contains("Becomes:                manager\n"));
+    }
+}

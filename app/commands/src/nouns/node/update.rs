@@ -1,0 +1,165 @@
+//! `wardroom node update`, `promote`, `demote` and `rm`: change or remove nodes. On a terminal, a change that removes a
+//! manager shows the plan and asks for confirmation. As in Docker, scripts are not asked.
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind, Role};
+use wardroom_api::{Method, Written};
+use wardroom_report::Report;
+use wardroom_spec::enum_names;
+
+use crate::arguments::{Confirmation, NodeChange, NodeRm, NodeUpdate};
+use crate::requests::node::{role_request, update_request};
+use crate::session::Session;
+use crate::{batch, plan};
+
+pub async fn update(update: &NodeUpdate, session: &mut Session) -> Result<(), Report> {
+    let request = update_request(update)?;
+    unambiguous(&update.reference, session).await?;
+    let Some(answer) = change(request, update.confirmation, session).await? else {
+        return Ok(());
+    };
+    let document = json!({ "id": answer.id, "hostname": answer.hostname, "index": answer.index });
+    session.output.line_or_json(&update.reference, &document)
+}
+
+/// Promotes or demotes nodes. Prints Docker's messages, also for a node that has the role already.
+pub async fn set_role(nodes: &NodeChange, role: Role, session: &mut Session) -> Result<(), Report> {
+    let mut changed = Vec::new();
+    let outcome = batch::each(&nodes.references, session, async |session, reference| {
+        let Some(document) = set_one(reference, role, nodes.confirmation, session).await? else { return Ok(()) };
+        let is_new = document["changed"] == true;
+        changed.push(document);
+        if session.output.is_json() { Ok(()) } else { session.output.line(&role_message(reference, role, is_new)) }
+    })
+    .await;
+    if session.output.is_json() && !nodes.confirmation.plan {
+        session.output.json(&Value::Array(changed))?;
+    }
+    outcome
+}
+
+/// Refuses a name that a living node shares with a dead manager. A message about the dead one may have used it, and the
+/// living one must not be changed in its place.
+async fn unambiguous(reference: &str, session: &Session) -> Result<(), Report> {
+    check_name(reference, &session.nodes().await?)
+}
+
+fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
+    // A worker that has left needs no further command, so its name is free.
+    let counts = |node: &&v1::Node| !node.has_left() || node.role() == Role::Manager;
+    let named = nodes.iter().filter(|node| node.hostname.eq_ignore_ascii_case(reference)).filter(counts);
+    let named: Vec<&v1::Node> = named.collect();
+    if named.len() < 2 || nodes.iter().any(|node| node.id == reference) {
+        return Ok(());
+    }
+    let each = named.iter().map(|node| format!("{} ({})", node.id, enum_names::node_state(node.state).to_lowercase()));
+    Err(Report::usage(format!("node {reference} is ambiguous ({} matches found)", named.len()))
+        .hint(format!("give the id: {}", each.collect::<Vec<_>>().join(" or "))))
+}
+
+async fn set_one(
+    reference: &str,
+    role: Role,
+    confirmation: Confirmation,
+    session: &mut Session,
+) -> Result<Option<Value>, Report> {
+    unambiguous(reference, session).await?;
+    let node = session.node(reference).await?;
+    let is_new = node.desired_role() != role;
+    if (is_new || confirmation.plan) && change(role_request(reference, role), confirmation, session).await?.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(json!({ "reference": reference, "id": node.id, "changed": is_new })))
+}
+
+fn role_message(reference: &str, role: Role, changed: bool) -> String {
+    match (role, changed) {
+        (Role::Manager, true) => format!("Node {reference} promoted to a manager in the swarm."),
+        (Role::Manager, false) => format!("Node {reference} is already a manager."),
+        (_, true) => format!("Manager {reference} demoted in the swarm."),
+        (_, false) => format!("Node {reference} is already a worker."),
+    }
+}
+
+/// Makes the change, or shows its plan and returns nothing.
+async fn change(
+    mut request: v1::UpdateNodeRequest,
+    confirmation: Confirmation,
+    session: &mut Session,
+) -> Result<Option<v1::UpdateNodeResponse>, Report> {
+    let reference = request.reference.clone();
+    let removes = request.role() == Role::Worker;
+    if !approve(&mut request, removes, "demote", confirmation, &reference, session).await? {
+        return Ok(None);
+    }
+    session.call_about(request, Kind::Node, &reference).await.map(Some)
+}
+
+/// Like [`plan::approve`], but asks only before a change that removes a manager.
+async fn approve<M: Method<Answer: Written>>(
+    request: &mut M,
+    removes: bool,
+    verb: &str,
+    mut confirmation: Confirmation,
+    reference: &str,
+    session: &mut Session,
+) -> Result<bool, Report> {
+    if !confirmation.plan && plan::may_ask(confirmation.yes) {
+        confirmation.yes = !removes || session.node(reference).await?.desired_role() != Role::Manager;
+    }
+    plan::approve(request, confirmation, verb, (Kind::Node, reference), session).await
+}
+
+pub async fn remove(remove: &NodeRm, session: &mut Session) -> Result<(), Report> {
+    let confirmation = remove.change.confirmation;
+    let remove_one = async |session: &mut Session, reference: &str| {
+        unambiguous(reference, session).await?;
+        let mut request =
+            v1::RemoveNodeRequest { reference: reference.to_owned(), force: remove.force, ..Default::default() };
+        if !approve(&mut request, true, "remove", confirmation, reference, session).await? {
+            return Ok(String::new());
+        }
+        session.call_about(request, Kind::Node, reference).await.map(|answer| answer.id)
+    };
+    if !confirmation.plan {
+        return batch::change(&remove.change.references, session, remove_one).await;
+    }
+    let show = async |session: &mut Session, reference: &str| remove_one(session, reference).await.map(drop);
+    batch::each(&remove.change.references, session, show).await
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use wardroom_report::Exit;
+
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_dead_node_is_not_taken_for_the_living_one() {
+        let node = |id: &str, hostname: &str, state: v1::NodeState| v1::Node {
+            id: id.into(),
+            hostname: hostname.into(),
+            state: state.into(),
+            ..v1::Node::default()
+        };
+        let nodes = [
+            node("old", "m3", v1::NodeState::Down),
+            node("new", "m3", v1::NodeState::Ready),
+            node("m1", "m1", v1::NodeState::Ready),
+        ];
+        let report = check_name("M3", &nodes).unwrap_err();
+        assert_eq!(report.exit, Exit::Usage);
+        assert_eq!(report.hint.unwrap(), "give the id: old (down) or new (ready)");
+        assert!(check_name("old", &nodes).is_ok() && check_name("m1", &nodes).is_ok());
+    }
+
+    #[test]
+    fn success_is_reported_with_dockers_messages() {
+        assert_eq!(role_message("w1", Role::Manager, true), "Node w1 promoted to a manager in the swarm.");
+        assert_eq!(role_message("w1", Role::Manager, false), "Node w1 is already a manager.");
+        assert_eq!(role_message("m1", Role::Worker, true), "Manager m1 demoted in the swarm.");
+        assert_eq!(role_message("m1", Role::Worker, false), "Node m1 is already a worker.");
+    }
+}

@@ -1,0 +1,91 @@
+//! `wardroom operator ls`, and the JSON of an operator.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use wardroom_api::{Word, v1};
+use wardroom_report::Report;
+
+use crate::arguments::List;
+use crate::filter::Filters;
+use crate::output::{Table, natural_order};
+use crate::session::Session;
+use crate::{object, time};
+
+pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
+    let filters = Filters::parse(&list.filters, &["id", "name"])?;
+    if session.target.is_swarm() {
+        session.output.note("note: a Docker Swarm has no operators; whoever reaches a manager's engine is an admin");
+    }
+    let mut operators = session.operators().await?;
+    operators.retain(|operator| filters.named(&operator.id, &operator.name, &BTreeMap::new()));
+    operators.sort_by(|a, b| natural_order(&a.name, &b.name));
+    let table = || table(&operators, time::now_ms());
+    session.output.list(&operators, list.quiet, |operator| &operator.id, document, table)
+}
+
+fn table(operators: &[v1::Operator], now_ms: i64) -> Table {
+    let mut table = Table::new(&["ID", "NAME", "ROLE", "CREATED", "BY", "CERTIFICATE", "TEAM"]);
+    for operator in operators {
+        table.row([
+            operator.id.as_str(),
+            &operator.name,
+            operator.role().word(),
+            &time::ago(operator.created_at_ms, now_ms),
+            &operator.created_by,
+            &match operator.role() {
+                v1::OperatorRole::Runner => {
+                    let limit = match &operator.identity {
+                        Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
+                        Some(identity) => format!("for jobs of every owner at {}; add it again", identity.issuer),
+                        None => time::validity(operator.ends_at_ms, now_ms),
+                    };
+                    format!("token for {}, {limit}", operator.secrets.join(" "))
+                }
+                _ if !operator.unix_user.is_empty() => format!("none: Unix user {}", operator.unix_user),
+                _ => time::validity(operator.certificate_not_after_ms, now_ms),
+            },
+            &operator.team,
+        ]);
+    }
+    table
+}
+
+pub(super) fn document(operator: &v1::Operator) -> Value {
+    object!(operator =>
+        id, name, team, unix_user,
+        role: operator.role().word(),
+        created: time::rfc3339(operator.created_at_ms),
+        created_by, certificate_fingerprint, certificate_issuer,
+        certificate_not_before: time::rfc3339(operator.certificate_not_before_ms),
+        certificate_not_after: time::rfc3339(operator.certificate_not_after_ms),
+        secrets, ends: time::rfc3339(operator.ends_at_ms),
+        issuer: operator.identity.as_ref().map_or("", |identity| identity.issuer.as_str()),
+        audience: operator.identity.as_ref().map_or("", |identity| identity.audience.as_str()),
+        claims: operator.identity.as_ref().map(|identity| &identity.claims),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_shows_roles_and_expiry() {
+        let operator = v1::Operator {
+            id: "n8kdc5".into(),
+            name: "ada".into(),
+            role: v1::OperatorRole::Viewer.into(),
+            created_at_ms: 1_000,
+            created_by: "admin:root".into(),
+            certificate_not_after_ms: 1_000 + 90 * 24 * 3_600_000,
+            ..v1::Operator::default()
+        };
+        assert_eq!(
+            table(std::slice::from_ref(&operator), 361_000).render(),
+            "ID       NAME   ROLE     CREATED         BY           CERTIFICATE                                 TEAM\n\
+             n8kdc5   ada    viewer   6 minutes ago   admin:root   valid for 3 months (1970-04-01T00:00:01Z)\n"
+        );
+        assert_eq!(document(&operator)["role"], "viewer");
+    }
+}

@@ -1,0 +1,103 @@
+//! `wardroom team`: creates, lists, changes and removes teams.
+
+use serde_json::{Value, json};
+use wardroom_api::ClusterView;
+use wardroom_api::teams::owns;
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::Report;
+use wardroom_view::format::{count, service_name};
+use wardroom_view::{access, copies};
+
+use crate::arguments::TeamUpdate;
+use crate::batch;
+use crate::output::Table;
+use crate::session::Session;
+
+const FEATURE: &str = "teams";
+
+pub async fn create(name: &str, patterns: &[String], session: &mut Session) -> Result<(), Report> {
+    session.view_with(FEATURE, &[Kind::Cluster]).await?;
+    let request = v1::CreateTeamRequest { name: name.to_owned(), patterns: patterns.to_vec() };
+    let index = session.call(request).await?.index;
+    print_result(name, index, session).await
+}
+
+pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Report> {
+    let TeamUpdate { name, add, remove } = update;
+    if add.is_empty() && remove.is_empty() {
+        return Err(Report::usage("nothing to change").hint("give --add PATTERN or --rm PATTERN"));
+    }
+    session.view_with(FEATURE, &[Kind::Cluster]).await?;
+    let request = v1::UpdateTeamRequest { name: name.clone(), add: add.clone(), remove: remove.clone() };
+    let index = session.call(request).await?.index;
+    print_result(name, index, session).await?;
+    if remove.is_empty() {
+        return Ok(());
+    }
+    let operators = session.operators().await?;
+    let members: Vec<&str> = operators.iter().filter(|it| it.team == *name).map(|it| it.name.as_str()).collect();
+    super::exposure::mention(&members, session).await
+}
+
+/// Says what the team owns now, because a pattern can take more than its author thought.
+async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(), Report> {
+    session.output.line_or_json(name, &json!({ "name": name, "index": index }))?;
+    session.output.flush()?;
+    let view = session.view(&[Kind::Cluster, Kind::Teams, Kind::Service, Kind::Secret]).await?;
+    let Some(team) = access::teams(&view).iter().find(|team| team.name == name) else { return Ok(()) };
+    let services = access::services(&view, team);
+    let own = view.secrets.values().filter(|secret| owns(&team.patterns, &secret.name)).count();
+    let owned = format!("{} and {}", count(own, "secret"), count(services.len(), "service"));
+    session.output.note(&format!("Team {name} ({}) owns {owned}.", team.patterns.join(" ")));
+    let granted = services.into_iter().flat_map(access::granted).filter_map(|id| view.secrets.get(id));
+    let mut shared: Vec<String> =
+        granted.filter(|secret| !owns(&team.patterns, &secret.name)).map(|secret| secret.name.clone()).collect();
+    shared.sort();
+    shared.dedup();
+    if !shared.is_empty() {
+        session
+            .output
+            .note(&format!("note: through its services, its members can also read {}", copies::list(&shared)));
+    }
+    Ok(())
+}
+
+pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
+    session.view_with(FEATURE, &[Kind::Cluster]).await?;
+    batch::change(names, session, async |session, name| {
+        session.call(v1::RemoveTeamRequest { name: name.to_owned() }).await?;
+        Ok(name.to_owned())
+    })
+    .await
+}
+
+pub async fn list(session: &mut Session) -> Result<(), Report> {
+    let kinds = [Kind::Cluster, Kind::Teams, Kind::Operator, Kind::Node, Kind::Service];
+    let view = session.view_with(FEATURE, &kinds).await?;
+    let teams = access::teams(&view);
+    session.output.list(teams, false, |team| &team.name, |team| document(&view, team), || table(&view))
+}
+
+fn table(view: &ClusterView) -> Table {
+    let mut table = Table::new(&["NAME", "PATTERNS", "MEMBERS", "SERVICES", "NODES"]);
+    for team in access::teams(view) {
+        table.row([
+            &team.name,
+            &team.patterns.join(" "),
+            &access::members(view, team).join(", "),
+            &access::services(view, team).len().to_string(),
+            &access::nodes(view, team).join(", "),
+        ]);
+    }
+    table
+}
+
+fn document(view: &ClusterView, team: &v1::Team) -> Value {
+    json!({
+        "name": team.name,
+        "patterns": team.patterns,
+        "members": access::members(view, team),
+        "services": access::services(view, team).into_iter().map(service_name).collect::<Vec<_>>(),
+        "nodes": access::nodes(view, team),
+    })
+}

@@ -1,0 +1,146 @@
+//! `wardroom rotation`: lists, shows, pauses, resumes and cancels rotations.
+
+use serde_json::{Value, json};
+use wardroom_api::Word;
+use wardroom_api::v1::{self, Kind, RotationAction};
+use wardroom_report::{Exit, Report};
+use wardroom_view::rotations::{self, Count};
+
+use crate::arguments::{Inspect, RotationLs};
+use crate::follow::rotation::ExpectedEnd;
+use crate::output::Table;
+use crate::session::Session;
+use crate::{batch, follow};
+use crate::{inspect, time};
+
+pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
+    let describe =
+        async |session: &Session, reference: &str| Ok(inspect::rotation::document(&one(reference, session).await?));
+    batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
+}
+
+/// All rotations, or those of one secret, with the newest first.
+async fn rotations(secret: Option<&str>, session: &Session) -> Result<Vec<v1::Rotation>, Report> {
+    let request = v1::ListRequest { secret: secret.unwrap_or_default().to_owned(), ..Default::default() };
+    let answer = session.list(request).await;
+    let (_, mut rotations): (_, Vec<v1::Rotation>) =
+        session.explained(answer, Kind::Secret, secret.unwrap_or_default()).await?;
+    rotations.sort_by(|a, b| b.started_at_ms.cmp(&a.started_at_ms).then_with(|| a.id.cmp(&b.id)));
+    Ok(rotations)
+}
+
+/// The rotation with this id or unique id prefix, or the newest one of a secret.
+async fn one(reference: &str, session: &Session) -> Result<v1::Rotation, Report> {
+    let mut by_id = rotations(None, session).await?;
+    // A name comes before the prefix of an id.
+    if let Some(at) = by_id.iter().position(|rotation| rotation.secret_name.eq_ignore_ascii_case(reference)) {
+        return Ok(by_id.remove(at));
+    }
+    by_id.retain(|rotation| rotation.id.starts_with(reference));
+    match by_id.len() {
+        0 => {}
+        1 => return Ok(by_id.remove(0)),
+        several => {
+            return Err(Report::usage(format!("rotation {reference} is ambiguous ({several} matches found)"))
+                .hint("`wardroom rotation ls` shows the ids"));
+        }
+    }
+    let of_secret = rotations(Some(reference), session).await?;
+    of_secret.into_iter().next().ok_or_else(|| {
+        Report::new(Exit::NotFound, format!("secret {reference} has no rotations"))
+            .hint("`wardroom rotation ls` lists all rotations")
+    })
+}
+
+pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report> {
+    let mut rotations = rotations(list.secret.as_deref(), session).await?;
+    rotations.retain(|rotation| !list.running || !inspect::rotation::is_over(rotation));
+    let is_swarm = session.target.is_swarm();
+    let table = || table(&rotations, time::now_ms(), is_swarm);
+    session.output.list(&rotations, list.quiet, |rotation| &rotation.id, inspect::rotation::document, table)
+}
+
+/// A Docker Swarm proves no versions. It lists the tasks that run with them.
+fn table(rotations: &[v1::Rotation], now_ms: i64, is_swarm: bool) -> Table {
+    let tasks = if is_swarm { "RUNNING" } else { "PROVEN" };
+    let mut table = Table::new(&["ID", "SECRET", "VERSIONS", "PHASE", tasks, "STARTED", "CAUSE", "BY", "MESSAGE"]);
+    for rotation in rotations {
+        let from = match rotation.from {
+            0 => "-".to_owned(),
+            from => format!("v{from}"),
+        };
+        let Count { tasks, proven, .. } = rotations::count(rotation);
+        table.row([
+            crate::tasks::short(&rotation.id),
+            &rotation.secret_name,
+            &format!("{from} -> v{}", rotation.to),
+            &follow::rotation::phase(rotation),
+            &format!("{proven}/{tasks}"),
+            &time::ago(rotation.started_at_ms, now_ms),
+            rotation.cause().word(),
+            &rotation.actor,
+            &rotation.message,
+        ]);
+    }
+    table
+}
+
+pub async fn steer(references: &[String], action: RotationAction, session: &mut Session) -> Result<(), Report> {
+    batch::change(references, session, async |session, reference| {
+        Ok(order(reference, action, session).await?.rotation_id)
+    })
+    .await
+}
+
+async fn order(
+    reference: &str,
+    action: RotationAction,
+    session: &Session,
+) -> Result<v1::SteerRotationResponse, Report> {
+    let message = v1::SteerRotationRequest { reference: reference.to_owned(), action: action.into() };
+    session.call_about(message, Kind::Secret, reference).await
+}
+
+pub async fn cancel(reference: &str, detach: bool, session: &mut Session) -> Result<(), Report> {
+    let ordered = order(reference, RotationAction::Cancel, session).await?;
+    if detach {
+        return session
+            .output
+            .line_or_json(reference, &json!({ "rotation_id": ordered.rotation_id, "index": ordered.index }));
+    }
+    let (followed, ended) =
+        follow::rotation::wait(&ordered.rotation_id, ordered.index, ExpectedEnd::Back, session).await;
+    let document = followed.map_or(Value::Null, |followed| inspect::rotation::document(&followed.rotation));
+    if session.output.is_json() {
+        session.output.json(&document)?;
+    } else if ended.is_ok() {
+        session.output.line(reference)?;
+    }
+    ended
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_shows_the_progress_of_the_rotation() {
+        let rotation = v1::Rotation {
+            id: "n8kdc5qz2w0x4v6".into(),
+            secret_name: "db".into(),
+            to: 3,
+            phase: v1::RotationPhase::Rolling.into(),
+            paused: true,
+            cause: v1::RotationCause::Age.into(),
+            actor: "leader".into(),
+            started_at_ms: 1_000,
+            services: vec![v1::RotationProgress { tasks: 4, proven: 1, ..v1::RotationProgress::default() }],
+            ..v1::Rotation::default()
+        };
+        assert_eq!(
+            table(&[rotation], 361_000, false).render(),
+            "ID             SECRET   VERSIONS   PHASE             PROVEN   STARTED         CAUSE   BY       MESSAGE\n\
+             n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4      6 minutes ago   age     leader\n"
+        );
+    }
+}

@@ -1,0 +1,150 @@
+//! `wardroom scan`: searches files, repositories and images for secret values; no value leaves the managers. The
+//! managers send marks, a few bits of each value. This process sends them the passages that match a mark, and the
+//! managers report which ones contain a value.
+
+use std::collections::{BTreeSet, HashMap};
+use std::io;
+
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use wardroom_api::{Word, v1};
+use wardroom_report::Report;
+use wardroom_scan::{Marks, PassagePlaces};
+
+use crate::object;
+use crate::output::Table;
+use crate::session::Session;
+
+/// A place with a value. Sorts as the table does.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Leak {
+    secret: String,
+    version: u32,
+    state: &'static str,
+    place: String,
+}
+
+pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report> {
+    let begun = check_passages(Vec::new(), session).await?;
+    if begun.marks.is_empty() {
+        return Err(Report::failure("the cluster has no value that can be searched for"));
+    }
+    let (sender, mut passages) = mpsc::channel(2);
+    let marks = Marks::new(&begun.marks, begun.key, begun.bits);
+    let places = places.to_vec();
+    let searching = tokio::task::spawn_blocking(move || {
+        // Nobody receives the passages after an error of the cluster, so the search ends.
+        let mut send = |some| sender.blocking_send(some).map_err(|_| io::ErrorKind::Interrupted.into());
+        wardroom_scan::find_passages(marks, &places, &mut send)
+    });
+    let mut leaks = Vec::new();
+    let mut sent = 0;
+    while let Some(some) = passages.recv().await {
+        let count = some.len();
+        let answer = check_passages(some, session).await?;
+        leaks.extend(answer.leaks.into_iter().map(|leak| (sent + leak.passage as usize, leak)));
+        sent += count;
+    }
+    let seen = searching.await.map_err(|error| Report::failure(error.to_string()))?;
+    let seen = seen.map_err(|error| Report::failure(format!("the search failed: {error}")))?;
+    let mut rows = BTreeSet::new();
+    let mut known = HashMap::new();
+    for (number, leak) in &leaks {
+        for place in seen.places.get(*number).into_iter().flatten() {
+            // Cached, because searching a long history takes time.
+            let in_history = known.entry(place).or_insert_with(|| wardroom_scan::in_history(place));
+            let place = in_history.as_ref().unwrap_or(place).clone();
+            let state = leak.state().word();
+            rows.insert(Leak { secret: leak.secret.clone(), version: leak.version, state, place });
+        }
+    }
+    show(&rows, &seen, &begun.too_plain, session)
+}
+
+async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1::ScanResponse, Report> {
+    Ok(session.call(v1::ScanRequest { passages }).await?)
+}
+
+fn show(
+    rows: &BTreeSet<Leak>,
+    seen: &PassagePlaces,
+    too_plain: &[String],
+    session: &mut Session,
+) -> Result<(), Report> {
+    if session.output.is_json() {
+        let leak = |leak: &Leak| object!(leak => secret, version, state, place);
+        session.output.json(&json!({
+            "leaks": rows.iter().map(leak).collect::<Value>(),
+            "bytes": seen.bytes,
+            "not_opened": seen.missed,
+            "left_out": seen.left_out,
+            "not_looked_for": too_plain,
+        }))?;
+    } else {
+        if !rows.is_empty() {
+            let mut table = Table::new(&["SECRET", "VERSION", "STATE", "PLACE"]);
+            for Leak { secret, version, state, place } in rows {
+                table.row([secret, &format!("v{version}"), *state, place]);
+            }
+            session.output.table(&table)?;
+        }
+        for missed in seen.missed.iter().chain(&seen.left_out) {
+            session.output.note(&format!("note: not searched: {missed}"));
+        }
+        if !too_plain.is_empty() {
+            let names = too_plain.join(", ");
+            session.output.note(&format!("note: public, too short or too simple to search for: {names}"));
+        }
+    }
+    verdict(rows, seen).map(|clean| session.output.note(&clean))
+}
+
+/// The result in words: an error if a value was found, or if a place was not searched completely.
+fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report> {
+    let secrets: BTreeSet<&str> = rows.iter().map(|leak| leak.secret.as_str()).collect();
+    if !secrets.is_empty() {
+        let names: Vec<&str> = secrets.into_iter().collect();
+        return Err(Report::failure(format!("found values of {}", names.join(", ")))
+            .hint("rotate each secret with `wardroom secret rotate`, then remove the old value from these places"));
+    }
+    let size = seen.bytes.div_ceil(1_000_000);
+    match seen.missed.as_slice() {
+        [] => Ok(format!("note: no secret value found in {size} MB: {}", seen.named.join(", "))),
+        [missed] if missed.contains(": no such file or folder") => {
+            Err(Report::failure(format!("cannot search {missed}")).hint("check the name"))
+        }
+        [missed] => Err(Report::failure(format!("cannot search {missed}"))
+            .hint("unpack the file or make it readable, then search again; the rest contains no value")),
+        missed => Err(Report::failure(format!("cannot search {} places completely", missed.len())).hint(
+            "the notes name them; unpack them or make them readable, then search again; the rest contains no value",
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn the_result_is_clean_only_if_every_place_was_searched() {
+        let verdict = |missed: &[&str]| {
+            let missed = missed.iter().map(|&missed| missed.to_owned()).collect();
+            let seen = PassagePlaces {
+                places: Vec::new(),
+                bytes: 1,
+                missed,
+                left_out: Vec::new(),
+                named: vec!["folder x".to_owned()],
+            };
+            super::verdict(&BTreeSet::new(), &seen).map_err(|report| report.message)
+        };
+        assert_eq!(verdict(&[]).unwrap(), "note: no secret value found in 1 MB: folder x");
+        assert_eq!(
+            verdict(&["a.zip: zip files are not searched"]).unwrap_err(),
+            "cannot search a.zip: zip files are not searched"
+        );
+        assert_eq!(verdict(&["a", "b"]).unwrap_err(), "cannot search 2 places completely");
+    }
+}

@@ -1,0 +1,172 @@
+//! `wardroom secret exposure`: prints who had a value that has leaked, and how far the leak is closed.
+
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::path::Path;
+
+use serde_json::{Value, json};
+use wardroom_api::Word;
+use wardroom_api::v1::{self, AuditFilter, AuditRecord, Kind};
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_view::access::history::Reader;
+use wardroom_view::backups::{self, Containing};
+use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
+use wardroom_view::members;
+
+use crate::arguments::SecretExposure;
+use crate::output::{Output, Table};
+use crate::requests::secret::{no_version, split_version};
+use crate::session::Session;
+use crate::time;
+
+pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
+    let (name, number) = split_version(&arguments.name)?;
+    let found = session.secret(name).await;
+    if let Err(report) = &found
+        && report.exit != Exit::NotFound
+    {
+        return found.map(drop);
+    }
+    let view = session.view(exposure::KINDS).await?;
+    let (_, records) = session.audit_records(AuditFilter::default()).await?;
+    let records: Vec<&AuditRecord> = records.iter().collect();
+    let versions = found.iter().flat_map(|secret| &secret.versions);
+    let mut named = versions.filter(|version| version.number > 1 && version.name.eq_ignore_ascii_case(name));
+    let number = named.next().filter(|_| number == 0).map_or(number, |version| version.number);
+    let name = found.as_ref().map_or(name, |secret| &secret.name);
+    // All facts are from the view, in which the secret may be newer.
+    let Some(leaked) = Leaked::find(&view, name, number, &records) else {
+        return Err(found.map_or_else(|missing| missing, |secret| no_version(&secret, number)));
+    };
+    let exposure = Exposure::of(&view, &leaked, &records, time::now_ms());
+    let markdown = || exposure.markdown(&members::cluster_name(&view), time::now_ms());
+    match &arguments.report {
+        Some(path) if path.as_os_str() == "-" => session.output.text(&markdown()),
+        Some(path) => {
+            write_new(path, &markdown())?;
+            session.output.line_or_json(&format!("the report is in {}", path.display()), &document(&exposure))
+        }
+        None if session.output.is_json() => session.output.json(&document(&exposure)),
+        None => print(&exposure, &mut session.output),
+    }
+}
+
+fn write_new(path: &Path, text: &str) -> Result<(), Report> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => Report::new(Exit::Conflict, format!("{} exists already", path.display()))
+            .hint("a report never replaces a file; choose another name"),
+        _ => Report::failure(format!("cannot write {}: {error}", path.display())).hint("check the folder"),
+    })
+}
+
+fn print(exposure: &Exposure, output: &mut Output) -> Result<(), Report> {
+    output.line(&format!("Who had {} {}, {} (UTC):", exposure.secret, exposure.version_names(), exposure.period()))?;
+    let mut holders = Table::new(&["WHO", "WHERE", "WHEN", "NOW"]);
+    for holder in &exposure.holders {
+        holders.row([holder.who(), holder.machines(), holder.period(), holder.state()]);
+    }
+    if exposure.holders.is_empty() {
+        output.line(exposure.without_holders())?;
+    } else {
+        output.text(&holders.render())?;
+    }
+    exposure.others.iter().try_for_each(|sentence| output.line(&sanitize(sentence)))?;
+    output.text(&format!("\nSteps that close the leak, {} of {}:\n", exposure.steps_done(), exposure.steps.len()))?;
+    let mut steps = Table::without_headings();
+    for step in &exposure.steps {
+        steps.row([if step.is_done { "done" } else { "open" }, &step.goal, &step.proof]);
+    }
+    output.text(&steps.render())?;
+    if let Some(command) = exposure.next_command() {
+        output.line(&format!("Next: {}", crate::advice::complete(command)))?;
+    }
+    output.text("\nWhat wardroom cannot know or do:\n")?;
+    exposure.limits.iter().try_for_each(|sentence| output.line(sentence))
+}
+
+fn document(exposure: &Exposure) -> Value {
+    let holder = |holder: &Holder| {
+        json!({
+            "name": holder.name,
+            "runner": holder.is_runner,
+            "tasks": holder.tasks,
+            "hostnames": holder.hostnames,
+            "from": time::rfc3339(holder.from_ms),
+            "until": holder.until_ms().map(time::rfc3339),
+            "erased": holder.is_erased(),
+            "remaining": holder.remaining,
+        })
+    };
+    let machine = |machine: &v1::SuspectMachine| json!({ "hostname": machine.hostname, "place": machine.place });
+    let step =
+        |step: &Step| json!({ "goal": step.goal, "done": step.is_done, "proof": step.proof, "command": step.command });
+    json!({
+        "secret": exposure.secret,
+        "versions": exposure.versions,
+        "created": time::rfc3339(exposure.created_at_ms),
+        "destroyed": exposure.destroyed_at_ms.map(time::rfc3339),
+        "closed": exposure.is_closed(),
+        "holders": exposure.holders.iter().map(holder).collect::<Value>(),
+        "readers": exposure.readers.iter().map(reader).collect::<Value>(),
+        "backups": exposure.backups.iter().map(backup).collect::<Value>(),
+        "suspect_machines": exposure.machines.iter().map(machine).collect::<Value>(),
+        "others": exposure.others,
+        "steps": exposure.steps.iter().map(step).collect::<Value>(),
+        "limits": exposure.limits,
+    })
+}
+
+pub fn reader(reader: &Reader) -> Value {
+    json!({
+        "name": reader.name,
+        "role": reader.role.word(),
+        "team": reader.team,
+        "why": reader.why,
+        "from": time::rfc3339(reader.time.from_ms),
+        "until": reader.time.end_ms().map(time::rfc3339),
+        "former": reader.is_former,
+    })
+}
+
+fn backup(backup: &Containing) -> Value {
+    json!({
+        "at": time::rfc3339(backup.at_ms),
+        "place": backup.place,
+        "by": backup.by,
+        "scheduled": backup.is_scheduled,
+        "removed": backup.is_removed,
+    })
+}
+
+/// Warns of the backups that still contain erased versions of a secret, and returns them as JSON. Version 0 stands for
+/// all. The erasure is done, so a failure is only a warning, too.
+pub(super) async fn warn_of_backups(secret_id: &str, version: u32, session: &mut Session) -> Value {
+    if session.target.is_swarm() {
+        return json!([]);
+    }
+    match backups_with(secret_id, version, session).await {
+        Ok(all) => {
+            if let Some(sentence) = backups::sentence(&all) {
+                session.output.note(&format!("warning: the old value is not erased from backups. {sentence}."));
+            }
+            all.iter().map(backup).collect()
+        }
+        Err(report) => {
+            session.output.note(&format!("warning: cannot tell which backups contain the value: {}", report.message));
+            Value::Null
+        }
+    }
+}
+
+async fn backups_with(secret_id: &str, number: u32, session: &Session) -> Result<Vec<Containing>, Report> {
+    let mut view = session.view(&[Kind::Cluster, Kind::Monitoring]).await?;
+    let secret = session.secret(secret_id).await?;
+    let (_, records) = session.audit_records(AuditFilter::default()).await?;
+    view.secrets.insert(secret.id.clone(), secret.clone());
+    let versions: Vec<u32> = match secret.version(number) {
+        Some(version) => secret.versions_with_value_of(version).map(|same| same.number).collect(),
+        None => secret.versions.iter().map(|version| version.number).collect(),
+    };
+    Ok(backups::containing(&view, &secret, &versions, &records.iter().collect::<Vec<_>>()))
+}

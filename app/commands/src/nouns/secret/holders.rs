@@ -1,0 +1,284 @@
+//! Prints who holds a secret in memory, what proves it, and who has read it: one row per node, task, version and
+//! target. Delivered and read are separate states.
+
+use serde_json::Value;
+use wardroom_api::v1::{self};
+use wardroom_api::{ClusterView, Word};
+use wardroom_view::copies;
+
+use crate::output::{Table, natural_order};
+use crate::{object, time};
+
+/// Sorts the rows of one secret by node, task, version and target.
+pub fn sorted(mut holdings: Vec<v1::Holding>, view: &ClusterView) -> Vec<v1::Holding> {
+    holdings.sort_by(|a, b| {
+        natural_order(copies::hostname(view, a), copies::hostname(view, b))
+            .then_with(|| natural_order(&a.task_name, &b.task_name))
+            .then_with(|| a.task_id.cmp(&b.task_id))
+            .then_with(|| a.version.cmp(&b.version))
+            .then_with(|| a.target.cmp(&b.target))
+    });
+    holdings
+}
+
+/// The rows as a list of objects: `node` is a hostname, `since` and `read_at` are RFC 3339, `state` is present, erased,
+/// failed or pending. `read` is null if the worker cannot detect reads.
+pub fn json(secret: &v1::Secret, holdings: &[v1::Holding], view: &ClusterView) -> Value {
+    holdings
+        .iter()
+        .map(|holding| {
+            object!(holding =>
+                node: copies::hostname(view, holding),
+                node_id,
+                task: task(holding),
+                task_id,
+                secret: secret.name,
+                secret_id: secret.id,
+                version,
+                version_name: version_name(secret, holding.version),
+                target: target(holding),
+                state: holding.state().word(),
+                since: time::rfc3339(holding.since_ms),
+                proven, owed, message, never_confirmed,
+                place: copies::place(view, holding),
+                read: is_read(holding),
+                read_at: is_read(holding).filter(|read| *read).map(|_| time::rfc3339(holding.read_at_ms)),
+            )
+        })
+        .collect()
+}
+
+pub fn table(holdings: &[v1::Holding], view: &ClusterView, now_ms: i64) -> Table {
+    let mut table = Table::new(&["NODE", "TASK", "VERSION", "TARGET", "STATE", "SINCE", "RECEIPT", "READ"]);
+    for holding in holdings {
+        table.row([
+            copies::hostname(view, holding),
+            task(holding),
+            &format!("v{}", holding.version),
+            target(holding),
+            state(holding),
+            &time::ago(holding.since_ms, now_ms),
+            &receipt(holding),
+            &read(holding, now_ms),
+        ]);
+    }
+    table
+}
+
+/// The file's name in its task, or the paths into which it was rendered.
+fn target(holding: &v1::Holding) -> &str {
+    match &holding.copy {
+        Some(copy) if copies::is_rendered(holding) => &copy.rendered_files,
+        _ => holding.file_target(),
+    }
+}
+
+fn state(holding: &v1::Holding) -> &'static str {
+    if copies::is_rendered(holding) {
+        "rendered"
+    } else if holding.never_confirmed {
+        "lost"
+    } else {
+        holding.state().word()
+    }
+}
+
+/// The receipt of the worker. Only a confirmed digest counts as proof.
+fn receipt(holding: &v1::Holding) -> String {
+    if let Some(copy) = holding.copy.as_ref().filter(|_| !copies::is_rendered(holding)) {
+        return format!("erasure never confirmed ({})", copy.place);
+    }
+    if holding.insertion().is_some() && wardroom_view::secrets::is_proof(holding) {
+        return "inserted by its template".to_owned();
+    }
+    let word = match v1::HoldingState::try_from(holding.state) {
+        _ if holding.owed => "erasure not confirmed",
+        _ if holding.never_confirmed => "none: no worker has this copy",
+        Ok(v1::HoldingState::Present) if holding.proven => "digest matches",
+        Ok(v1::HoldingState::Present) if holding.told => "none: the container runs",
+        Ok(v1::HoldingState::Present) => "digest does not match",
+        Ok(v1::HoldingState::Erased) => "erasure confirmed",
+        Ok(v1::HoldingState::Pending) => "none yet",
+        _ => "",
+    };
+    match (word.is_empty(), holding.message.is_empty()) {
+        (_, true) => word.to_owned(),
+        (true, false) => holding.message.clone(),
+        (false, false) => format!("{word} ({})", holding.message),
+    }
+}
+
+/// Whether the task's own program has read the file; `None` if the worker cannot detect reads.
+fn is_read(holding: &v1::Holding) -> Option<bool> {
+    match holding.reading() {
+        v1::Reading::Unknown => None,
+        v1::Reading::Watched => Some(false),
+        v1::Reading::Read => Some(true),
+    }
+}
+
+/// When the file was read. "Not read" applies only to existing files, because erased ones can no longer be read.
+fn read(holding: &v1::Holding, now_ms: i64) -> String {
+    match is_read(holding) {
+        Some(true) => time::ago(holding.read_at_ms, now_ms),
+        _ if holding.state() != v1::HoldingState::Present => String::new(),
+        Some(false) => "not read".to_owned(),
+        None => "unknown".to_owned(),
+    }
+}
+
+pub fn task(holding: &v1::Holding) -> &str {
+    if holding.task_name.is_empty() { &holding.task_id } else { &holding.task_name }
+}
+
+fn version_name(secret: &v1::Secret, number: u32) -> &str {
+    secret.versions.iter().find(|version| version.number == number).map_or("", |version| &version.name)
+}
+
+/// `web.1 on worker-1` for each holding, sorted and without duplicates.
+pub fn places<'a>(holdings: impl Iterator<Item = &'a v1::Holding>, view: &ClusterView) -> Vec<String> {
+    copies::places(view, holdings)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture::nodes;
+    use crate::follow::proof::Proof;
+
+    fn secret() -> v1::Secret {
+        let version = |number, name: &str| v1::Version { number, name: name.into(), ..v1::Version::default() };
+        v1::Secret {
+            id: "s1".into(),
+            name: "db_password".into(),
+            current: 2,
+            versions: vec![version(1, "db_password"), version(2, "db_password_v2")],
+            ..v1::Secret::default()
+        }
+    }
+
+    fn holding(node: &str, task: &str, version: u32, state: v1::HoldingState) -> v1::Holding {
+        v1::Holding {
+            node_id: node.into(),
+            task_id: format!("id-{task}"),
+            task_name: task.into(),
+            secret_id: "s1".into(),
+            version,
+            target: "db_password".into(),
+            state: state as i32,
+            since_ms: 1_767_323_045_595,
+            proven: state == v1::HoldingState::Present,
+            ..v1::Holding::default()
+        }
+    }
+
+    fn workers() -> ClusterView {
+        nodes(&[("n1", "worker-1"), ("n2", "worker-2")])
+    }
+
+    #[test]
+    fn the_json_contains_hostnames_and_rfc_3339_times() {
+        let list = json(&secret(), &[holding("n1", "web.1", 2, v1::HoldingState::Present)], &workers());
+        let row = &list.as_array().unwrap()[0];
+        assert_eq!(row["node"], "worker-1");
+        assert_eq!(row["node_id"], "n1");
+        assert_eq!(row["task"], "web.1");
+        assert_eq!(row["version"], 2);
+        assert_eq!(row["version_name"], "db_password_v2");
+        assert_eq!(row["target"], "db_password");
+        assert_eq!(row["state"], "present");
+        assert_eq!(row["since"], "2026-01-02T03:04:05.595Z");
+        assert_eq!(row["proven"], true);
+    }
+
+    #[test]
+    fn without_holders_the_list_is_empty() {
+        assert_eq!(json(&secret(), &[], &workers()).to_string(), "[]");
+    }
+
+    #[test]
+    fn rows_are_sorted_by_node_task_version_and_target() {
+        let rows = sorted(
+            vec![
+                holding("n2", "web.2", 1, v1::HoldingState::Present),
+                holding("n1", "web.10", 1, v1::HoldingState::Present),
+                holding("n1", "web.9", 2, v1::HoldingState::Present),
+                holding("n1", "web.9", 1, v1::HoldingState::Erased),
+            ],
+            &workers(),
+        );
+        let order: Vec<String> = rows.iter().map(|row| format!("{} v{}", row.task_name, row.version)).collect();
+        assert_eq!(order, ["web.9 v1", "web.9 v2", "web.10 v1", "web.2 v1"]);
+    }
+
+    #[test]
+    fn only_a_matching_digest_is_a_proof() {
+        let mut present = holding("n1", "web.1", 1, v1::HoldingState::Present);
+        assert_eq!(receipt(&present), "digest matches");
+        present.proven = false;
+        assert_eq!(receipt(&present), "digest does not match");
+        present.owed = true;
+        assert_eq!(receipt(&present), "erasure not confirmed");
+        let failed =
+            v1::Holding { message: "no space left".into(), ..holding("n1", "web.1", 1, v1::HoldingState::Failed) };
+        assert_eq!(receipt(&failed), "no space left");
+        assert_eq!(receipt(&holding("n1", "web.1", 1, v1::HoldingState::Erased)), "erasure confirmed");
+    }
+
+    #[test]
+    fn delivered_and_read_are_separate_states() {
+        let mut holding = holding("n1", "web.1", 2, v1::HoldingState::Present);
+        let printed = |holding: &v1::Holding| {
+            let json = json(&secret(), std::slice::from_ref(holding), &workers());
+            (read(holding, 1_767_323_050_595), json[0]["read"].clone(), json[0]["read_at"].clone())
+        };
+        assert_eq!(printed(&holding), ("unknown".into(), Value::Null, Value::Null));
+        holding.reading = v1::Reading::Watched as i32;
+        assert_eq!(printed(&holding), ("not read".into(), json!(false), Value::Null));
+        holding.reading = v1::Reading::Read as i32;
+        holding.read_at_ms = 1_767_323_045_595;
+        assert_eq!(printed(&holding), ("5 seconds ago".into(), json!(true), json!("2026-01-02T03:04:05.595Z")));
+        assert_eq!(receipt(&holding), "digest matches");
+    }
+
+    #[test]
+    fn a_removed_node_is_shown_by_its_id() {
+        let list = json(&secret(), &[holding("n9", "web.1", 1, v1::HoldingState::Erased)], &workers());
+        assert_eq!(list[0]["node"], "n9");
+    }
+
+    #[test]
+    fn only_tasks_with_a_matching_digest_have_proved_a_version() {
+        let mut view = workers();
+        for (node, task, state, proven) in [
+            ("n1", "web.1", v1::HoldingState::Present, true),
+            ("n2", "web.2", v1::HoldingState::Present, false),
+            ("n2", "web.3", v1::HoldingState::Pending, false),
+            ("n1", "web.0", v1::HoldingState::Erased, false),
+        ] {
+            let holding = v1::Holding { proven, ..holding(node, task, 2, state) };
+            view.holdings.insert(holding.id(), holding);
+        }
+        let proof = Proof::of_version(&view, "s1", 2);
+        assert_eq!(proof.proven, ["web.1 on worker-1"]);
+        assert_eq!(proof.waiting, ["web.2 on worker-2", "web.3 on worker-2"]);
+        assert_eq!(proof.proven_text(), "proven in 1 task on worker-1");
+        assert_eq!(proof.waiting_text(), "waiting for web.2 on worker-2, web.3 on worker-2");
+        assert_eq!(Proof::of_version(&view, "other", 2).proven_text(), "no task uses it");
+    }
+
+    #[test]
+    fn a_task_on_a_node_that_is_down_still_uses_its_secret() {
+        let mut view = workers();
+        view.nodes.get_mut("n1").unwrap().set_state(v1::NodeState::Down);
+        let holding = holding("n1", "web.1", 1, v1::HoldingState::Present);
+        view.holdings.insert(holding.id(), holding);
+        let proof = Proof::of_version(&view, "s1", 2);
+        assert_eq!(proof.unreachable, ["web.1 on worker-1"]);
+        assert_eq!(proof.proven_text(), "no task has it yet");
+    }
+}

@@ -1,0 +1,349 @@
+//! `wardroom secret`: creates, lists, shows, updates and removes secrets. [`rotate`] and [`revoke`] have their own
+//! files; `prune` is in [`policy`], and `write-off` in [`open_copies`].
+
+pub mod exposure;
+mod holders;
+pub mod open_copies;
+pub mod policy;
+pub mod revoke;
+pub mod rotate;
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind};
+use wardroom_api::{ClusterObject, SOURCE, Word};
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::duration;
+use wardroom_view::copies::{self, Copies};
+use wardroom_view::secrets::ends_at_ms;
+use wardroom_view::states::States;
+
+use self::open_copies::RemovedSecret;
+use crate::arguments::{Inspect, List, SecretCreate, SecretRm, SecretUpdate};
+use crate::filter::Filters;
+use crate::input::secret_value;
+use crate::output::{Output, PrintedPages, Table, natural_order};
+use crate::requests::secret::{create_request, source_path, update_request};
+use crate::session::id_prefix::SelectedObject;
+use crate::session::{Pages, Session};
+use crate::{batch, plan};
+use crate::{inspect, object, time};
+
+pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
+    let describe = async |session: &Session, reference: &str| Ok(inspect::secret(&session.look_up(reference).await?));
+    batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
+}
+
+pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
+    let request = create_request(create)?;
+    check_can_expire(create.expires, session).await?;
+    if create.next.from.is_some() && session.target.is_swarm() {
+        return Err(Session::not_on_docker_swarm("sources"));
+    }
+    let value = match source_path(create) {
+        None => secret_value::read(&create.source)?,
+        Some(_) if create.source.file.is_some() || create.source.generate.is_some() => {
+            return Err(Report::usage("a file and --from cannot be used together").hint("remove one of them"));
+        }
+        Some(from) => v1::Value::at_source(&from),
+    };
+    secret_value::note_certificate(&value, session.target.is_swarm(), &mut session.output);
+    note_past(create.expires, &mut session.output);
+    let message = v1::CreateSecretRequest { value: Some(value), ..request };
+    let response = session.call(message).await?;
+    let document = json!({
+        "id": response.id,
+        "name": create.name,
+        "version": 1,
+        "version_id": response.version_id,
+        "index": response.index,
+    });
+    session.output.line_or_json(&response.id, &document)
+}
+
+/// Refuses `--expires` for a cluster that would ignore it.
+async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(), Report> {
+    if end.is_some() {
+        session.monitoring("dates for values").await?;
+    }
+    Ok(())
+}
+
+fn note_past(end: Option<time::End>, output: &mut Output) {
+    if let Some(at_ms) = end.map(time::End::at_ms).filter(|at_ms| (1..time::now_ms()).contains(at_ms)) {
+        output.note(&format!("note: {} UTC is in the past", wardroom_view::time::date(at_ms)));
+    }
+}
+
+/// The filter keys of Docker, and the state that `wardroom status` and the console show.
+const FILTERS: &[&str] = &["id", "name", "label", "state"];
+
+pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
+    let filters = Filters::parse(&list.filters, FILTERS)?;
+    let states = if filters.has("state") {
+        let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::Holding];
+        States::of(&session.summary(&kinds).await?, time::now_ms())
+    } else {
+        States::default()
+    };
+    let is_selected = |it: &v1::Secret| {
+        !it.name.starts_with(CONFIG)
+            && !it.name.starts_with(SOURCE)
+            && filters.any("state", |wanted| states.state(it, time::now_ms()).word() == wanted)
+            && filters.named(&it.id, &it.name, &it.labels)
+    };
+    let name_parts = filters.values("name").map(str::to_owned).collect();
+    let mut pages = Pages::new(v1::ListRequest { kind: Kind::Secret.into(), name_parts, ..Default::default() });
+    let mut printed = PrintedPages::default();
+    let is_swarm = session.target.is_swarm();
+    while let Some(page) = pages.next(session).await? {
+        let mut secrets: Vec<v1::Secret> = page.objects.into_iter().filter_map(v1::Secret::of).collect();
+        secrets.retain(is_selected);
+        printed.is_last = page.next.is_empty();
+        // Several pages are in alphabetical order.
+        if printed.is_whole() {
+            secrets.sort_by(|a, b| natural_order(&a.name, &b.name));
+        }
+        let table = || list_table(&secrets, is_swarm, time::now_ms());
+        session.output.page(&mut printed, &secrets, list.quiet, |secret| &secret.id, list_json, table)?;
+    }
+    Ok(())
+}
+
+fn list_json(secret: &v1::Secret) -> Value {
+    object!(secret =>
+        id, name,
+        version: secret.current,
+        versions: secret.versions.len(),
+        state: state(secret),
+        labels, max_age_ms, template_driver, driver,
+        rotates: policy::rotates(secret),
+        schedule_error,
+        ends: time::rfc3339(ends_at_ms(secret).unwrap_or(0)),
+        created: time::rfc3339(secret.created_at_ms),
+        updated: time::rfc3339(secret.updated_at_ms),
+    )
+}
+
+fn list_table(secrets: &[v1::Secret], is_swarm: bool, now_ms: i64) -> Table {
+    let no_end = if is_swarm { "unknown" } else { "" };
+    let mut table = Table::new(&["ID", "NAME", "VERSION", "STATE", "DRIVER", "CREATED", "UPDATED", "ROTATES", "ENDS"]);
+    for secret in secrets {
+        let version = if secret.current == 0 { "-".to_owned() } else { format!("v{}", secret.current) };
+        table.row([
+            secret.id.as_str(),
+            &secret.name,
+            &version,
+            state(secret),
+            if secret.driver.is_empty() { &secret.template_driver } else { &secret.driver },
+            &time::ago(secret.created_at_ms, now_ms),
+            &time::ago(secret.updated_at_ms, now_ms),
+            &policy::rotates(secret),
+            &ends_at_ms(secret).map_or_else(|| no_end.to_owned(), |at_ms| wardroom_view::time::relative(now_ms, at_ms)),
+        ]);
+    }
+    table
+}
+
+/// The state of the current version, or of the newest one if none is current.
+fn state(secret: &v1::Secret) -> &'static str {
+    let version = secret.current_version().or(secret.versions.last());
+    version.map_or("empty", |version| version.state().word())
+}
+
+/// On a terminal, asks before generated values are destroyed, because they exist nowhere else.
+pub fn confirm_removal(secrets: &[v1::Secret], name: &str, yes: bool, output: &mut Output) -> Result<(), Report> {
+    let is_generated = |secret: &&v1::Secret| secret.current_version().is_some_and(|version| version.generated);
+    let generated: Vec<String> = secrets.iter().filter(is_generated).map(|secret| secret.name.clone()).collect();
+    if generated.is_empty() || !plan::may_ask(yes) {
+        return Ok(());
+    }
+    output.flush()?;
+    output.note(&format!("The value of {} was generated, and may exist nowhere else.", copies::list(&generated)));
+    plan::confirm(name, "remove")
+}
+
+pub async fn remove(arguments: &SecretRm, session: &mut Session) -> Result<(), Report> {
+    let mut removed = Vec::new();
+    let outcome = batch::change(&arguments.of.references, session, async |session, reference| {
+        let secret = whole_secret(reference, session).await?;
+        let services = session.services().await?;
+        // The managers refuse to remove one that is in use.
+        if !services.iter().filter_map(|service| service.spec.as_ref()).any(|spec| spec.grants_secret(&secret.id)) {
+            confirm_removal(std::slice::from_ref(&secret), &secret.name, arguments.yes, &mut session.output)?;
+        }
+        let before = services_without_rollback(&services, &secret.id);
+        let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
+        let answer = session.call_about(message, Kind::Secret, reference).await?;
+        if !before.is_empty() {
+            session.output.note(&format!(
+                "note: can no longer be rolled back, because the previous spec used {reference}: {before}"
+            ));
+        }
+        removed.push(RemovedSecret { secret, index: answer.index });
+        Ok(answer.id)
+    })
+    .await;
+    open_copies::warn_of_removed(removed, session).await;
+    outcome
+}
+
+/// The services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.
+fn services_without_rollback(services: &[v1::Service], secret_id: &str) -> String {
+    let names = services.iter().filter_map(|service| {
+        let before = service.previous_spec.as_ref()?;
+        before.grants_secret(secret_id).then_some(before.name.as_str())
+    });
+    names.collect::<Vec<_>>().join(", ")
+}
+
+pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
+    check_can_expire(update.expires, session).await?;
+    let message = update_request(update)?;
+    whole_secret(&update.reference, session).await?;
+    let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
+    note_past(update.expires, &mut session.output);
+    for (what, span) in
+        [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
+    {
+        if let Some(span_ms) = span.and_then(|span| i64::try_from(span.as_millis()).ok()).filter(|span_ms| *span_ms > 0)
+        {
+            session.output.note(&format!("{what}: {}", wardroom_view::time::long(span_ms)));
+        }
+    }
+    if update.lease.is_some() {
+        warn_of_unreachable_holders(&answer.id, session).await?;
+    }
+    session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))
+}
+
+/// A worker that is down keeps its files under the lease that it knows.
+async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
+    let view = session.view(&[Kind::Node, Kind::Holding]).await?;
+    let is_down = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down);
+    let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
+    if !places.is_empty() {
+        let places = copies::list(&places);
+        session.output.note(&format!("warning: the new lease does not reach {places} while its node is down"));
+    }
+    Ok(())
+}
+
+/// Returns the secret that the reference names. A version's name is refused, so that a typing error does not change or
+/// revoke all versions.
+pub async fn whole_secret(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let secret = session.secret(reference).await?;
+    refuse_version_name(reference, &secret)?;
+    Ok(secret)
+}
+
+/// What an answer calls the secret that the reference has selected.
+pub fn shown<'a>(reference: &'a str, secret: &'a v1::Secret) -> &'a str {
+    SelectedObject { noun: "secret", reference, id: &secret.id, name: &secret.name }.shown()
+}
+
+fn refuse_version_name(reference: &str, secret: &v1::Secret) -> Result<(), Report> {
+    let is_secret = secret.name.eq_ignore_ascii_case(reference) || secret.id.starts_with(reference);
+    let version = secret.versions.iter().find(|version| version.name.eq_ignore_ascii_case(reference));
+    match version {
+        Some(version) if !is_secret => {
+            let name = &secret.name;
+            let number = version.number;
+            Err(Report::failure(format!("{reference} is version {number} of secret {name}, not a secret")).hint(
+                format!("use {name} for all versions, or `wardroom secret revoke {name}@{number}` for this version"),
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Report> {
+    let secret: v1::Secret = session.look_up(reference).await?;
+    if session.output.is_json() {
+        return session.output.json(&secret.versions.iter().map(version_json).collect());
+    }
+    let now = time::now_ms();
+    let mut table = Table::new(&["VERSION", "NAME", "STATE", "SINCE", "SIZE", "CREATED", "BY", "ID"]);
+    for version in &secret.versions {
+        table.row([
+            &format!("v{}", version.number),
+            &version.name,
+            version.state().word(),
+            &time::ago(version.state_since_ms, now),
+            &if version.size == 0 { "-".to_owned() } else { format!("{}B", version.size) },
+            &time::ago(version.created_at_ms, now),
+            &version.created_by,
+            &version.id,
+        ]);
+    }
+    session.output.table(&table)?;
+    for version in secret.versions.iter().filter(|version| version.same_as != 0) {
+        session.output.note(&format!("v{} has the value of v{}", version.number, version.same_as));
+    }
+    if secret.keep_ms > 0 {
+        let keep = duration::text(secret.keep_ms);
+        session.output.note(&format!("kept for: old versions are destroyed after {keep}"));
+    }
+    if !secret.schedule_error.is_empty() {
+        let ago = time::ago(secret.schedule_error_at_ms, now).to_lowercase();
+        session.output.note(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
+    }
+    if secret.lease_ms > 0 {
+        let lease = duration::text(secret.lease_ms);
+        session.output.note(&format!("lease: a disconnected worker erases the secret after {lease}"));
+    }
+    Ok(())
+}
+
+fn version_json(version: &v1::Version) -> Value {
+    object!(version =>
+        version: version.number,
+        name, id,
+        state: version.state().word(),
+        since: time::rfc3339(version.state_since_ms),
+        size,
+        created: time::rfc3339(version.created_at_ms),
+        created_by, key_check, same_as,
+    )
+}
+
+pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Report> {
+    let (secret, holdings) = match session.look_up::<v1::Secret>(reference).await {
+        Ok(secret) => {
+            let request = v1::ListRequest { secret: secret.id.clone(), ..Default::default() };
+            (secret, session.list(request).await?.1)
+        }
+        Err(missing) if missing.exit == Exit::NotFound => {
+            held_after_removal(reference, session).await?.ok_or(missing)?
+        }
+        Err(report) => return Err(report),
+    };
+    let mut nodes = session.view(&[Kind::Cluster, Kind::Node]).await?;
+    nodes.secrets.insert(secret.id.clone(), secret.clone());
+    for machine in Copies::of(&nodes, &secret.id, 0).machines {
+        session.output.note(&format!("warning: it may also be in {}", machine.place));
+    }
+    let rows = holders::sorted(holdings, &nodes);
+    let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
+    let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
+    if !secret.driver.is_empty() {
+        session.output.note(&format!("note: the driver {} gives each task its value", sanitize(&secret.driver)));
+    } else if session.target.is_swarm() && !stored.is_empty() {
+        session.output.note(&format!("note: Docker's store on every manager has {}", stored.join(", ")));
+    }
+    if session.output.is_json() {
+        return session.output.json(&holders::json(&secret, &rows, &nodes));
+    }
+    session.output.table(&holders::table(&rows, &nodes, time::now_ms()))
+}
+
+/// The copies of a removed secret with this name whose erasure is not confirmed. `None` if there are none.
+async fn held_after_removal(name: &str, session: &Session) -> Result<Option<(v1::Secret, Vec<v1::Holding>)>, Report> {
+    let mut holdings: Vec<v1::Holding> = session.list(v1::ListRequest::default()).await?.1;
+    holdings.retain(|holding| holding.secret_name.eq_ignore_ascii_case(name));
+    let secret = holdings.first().map(|first| v1::Secret { name: first.secret_name.clone(), ..Default::default() });
+    Ok(secret.map(|secret| (secret, holdings)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,273 @@
+//! Resolves an image tag to a digest, and finds the login to its registry in Docker's `config.json` or its credential
+//! helpers. The tag is resolved only once, so that all tasks run the same image. The workers receive the login only
+//! with `--with-registry-auth`.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use wardroom_agent::one_off::resolve_image;
+use wardroom_api::v1::{self, Confidential, Executor};
+use wardroom_report::Report;
+
+use crate::arguments::ImageOptions;
+use crate::connection::endpoint::{self, Variable};
+use crate::session::Session;
+
+/// The login for the new image or the service's current one, if `--with-registry-auth` is set.
+pub async fn login(
+    options: &ImageOptions,
+    service: &str,
+    session: &Session,
+) -> Result<Option<v1::Confidential>, Report> {
+    if !options.with_registry_auth {
+        return Ok(None);
+    }
+    let image = if let Some(image) = &options.image {
+        image.clone()
+    } else {
+        let spec = session.service(service).await?.spec.unwrap_or_default();
+        spec.run.unwrap_or_default().image
+    };
+    registry_login(&image, &endpoint::environment)
+}
+
+/// Adds the digest that the registry has for the image now. If the registry does not answer, the service keeps the
+/// digest of its `current` image, so that the failure replaces no tasks.
+pub async fn resolve(run: &mut v1::RunSpec, current: &str, login: Option<&v1::Confidential>, session: &mut Session) {
+    if run.executor() != Executor::Container || run.image.is_empty() {
+        return;
+    }
+    let engine = wardroom_agent::executor::Engine::from_environment();
+    match resolve_image(&engine, &run.image, login.map(|login| login.bytes.as_slice())).await {
+        Ok(Some(image)) => run.image = image,
+        Ok(None) => {}
+        Err(reason) => {
+            let is_kept = names_digest_of(current, &run.image);
+            let instead =
+                if is_kept { "the service keeps its current digest" } else { "each node resolves the tag itself" };
+            session
+                .output
+                .note(&format!("note: image {} cannot be resolved to a digest, so {instead}: {reason}", run.image));
+            if is_kept {
+                current.clone_into(&mut run.image);
+            }
+        }
+    }
+}
+
+fn names_digest_of(resolved: &str, image: &str) -> bool {
+    let rest = resolved.strip_prefix(image);
+    rest.is_some_and(|rest| rest.starts_with('@') || rest.starts_with(":latest@"))
+}
+
+/// What is read of `config.json`, the file of Docker's client.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ClientConfig {
+    /// A [`StoredLogin`] for each registry, in the order of the file.
+    auths: Option<Map<String, Value>>,
+    /// The credential helper of each registry that has its own.
+    cred_helpers: Option<BTreeMap<String, String>>,
+    /// The credential helper of all other registries.
+    creds_store: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct StoredLogin {
+    #[serde(rename = "identitytoken")]
+    identity_token: Option<String>,
+    /// `NAME:PASSWORD` in base64.
+    auth: Option<String>,
+}
+
+/// The answer of a credential helper.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct HelperLogin {
+    /// `<token>` if the secret is an identity token.
+    username: Option<String>,
+    secret: Option<String>,
+}
+
+/// The address under which Docker's client stores the login of its default registry.
+const HUB: &str = "https://index.docker.io/v1/";
+
+/// The login to the registry of `image`, in the engine's format. `None` if there is none, which is enough for public
+/// images.
+pub fn registry_login(image: &str, variable: Variable<'_>) -> Result<Option<Confidential>, Report> {
+    let Some(path) = file(variable) else {
+        return Ok(None);
+    };
+    let shown = path.display();
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => {
+            return Err(Report::failure(format!("cannot read {shown}: {error}")).hint("check its permissions"));
+        }
+    };
+    let config: Value = serde_json::from_slice(&bytes).map_err(|error| {
+        Report::failure(format!("{shown} is not valid JSON: {error}")).hint("run `docker login` to create it again")
+    })?;
+    let server = server(image);
+    let config = ClientConfig::deserialize(config).unwrap_or_default();
+    let own_helper = config.cred_helpers.as_ref().and_then(|helpers| helpers.get(server));
+    let helper = own_helper.or(config.creds_store.as_ref());
+    let login = match helper {
+        Some(helper) => run_helper(helper, server)?,
+        None => config.auths.and_then(|auths| stored_login(&auths, server)),
+    };
+    Ok(login.map(|login| Confidential::new(login.to_string().into_bytes())))
+}
+
+fn file(variable: Variable<'_>) -> Option<PathBuf> {
+    let folder = variable("DOCKER_CONFIG").map(PathBuf::from);
+    let folder = folder.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".docker")))?;
+    Some(folder.join("config.json"))
+}
+
+/// The part before the first slash if it can be a hostname.
+pub fn server(image: &str) -> &str {
+    match image.split_once('/') {
+        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => match first {
+            "docker.io" | "index.docker.io" => HUB,
+            server => server,
+        },
+        _ => HUB,
+    }
+}
+
+/// The entry for a server in `auths`. Some keys there have a scheme.
+fn stored_login(auths: &Map<String, Value>, server: &str) -> Option<Value> {
+    let bare = |text: &str| {
+        let text = text.trim_start_matches("https://").trim_start_matches("http://");
+        text.split('/').next().unwrap_or_default().to_owned()
+    };
+    let entry = auths.get(server).or_else(|| {
+        let mut entries = auths.iter();
+        entries.find(|(name, _)| bare(name) == bare(server)).map(|(_, entry)| entry)
+    })?;
+    let entry = StoredLogin::deserialize(entry).ok()?;
+    if let Some(token) = entry.identity_token {
+        return Some(json!({ "identitytoken": token, "serveraddress": server }));
+    }
+    let decoded = STANDARD.decode(entry.auth?).ok()?;
+    let (name, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
+    Some(json!({ "username": name, "password": password.trim_end_matches('\0'), "serveraddress": server }))
+}
+
+/// Runs `docker-credential-NAME get`, which reads the server from standard input and answers with JSON.
+fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
+    let program = format!("docker-credential-{helper}");
+    let failed = |reason: String| {
+        Report::failure(format!("{program} returned no login for {server}: {reason}"))
+            .hint("try `docker login`, or remove --with-registry-auth if the image is public")
+    };
+    let mut child = Command::new(&program)
+        .arg("get")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .map_err(|error| failed(error.to_string()))?;
+    if let Some(mut stdin) = child.stdin.take() {
+        // Ignore errors: if the helper does not read the input, its exit status tells.
+        let _ = stdin.write_all(server.as_bytes());
+    }
+    let output = child.wait_with_output().map_err(|error| failed(error.to_string()))?;
+    if !output.status.success() {
+        let text = String::from_utf8_lossy(&output.stdout);
+        if text.contains("credentials not found") {
+            return Ok(None);
+        }
+        return Err(failed(text.trim().to_owned()));
+    }
+    let HelperLogin { username, secret } =
+        serde_json::from_slice(&output.stdout).map_err(|_| failed("its answer is not valid JSON".to_owned()))?;
+    let login = if username.as_deref() == Some("<token>") {
+        json!({ "identitytoken": secret, "serveraddress": server })
+    } else {
+        json!({ "username": username, "password": secret, "serveraddress": server })
+    };
+    Ok(Some(login))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::names_digest_of;
+
+    #[test]
+    fn a_digest_is_kept_only_for_the_same_tag() {
+        for (resolved, image, is_kept) in [
+            ("redis:7@sha256:0", "redis:7", true),
+            ("redis:latest@sha256:0", "redis", true),
+            ("redis:7@sha256:0", "redis:8", false),
+            ("redis:7@sha256:0", "redis", false),
+            ("redis:7", "redis:7", false),
+            ("", "redis:7", false),
+        ] {
+            assert_eq!(names_digest_of(resolved, image), is_kept, "{resolved} for {image}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod registry_auth_tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn the_registry_is_part_of_the_image_name() {
+        for (image, expected) in [
+            ("redis:7", HUB),
+            ("library/redis", HUB),
+            ("docker.io/library/redis", HUB),
+            ("127.0.0.1:5000/web:1", "127.0.0.1:5000"),
+            ("localhost/web", "localhost"),
+            ("ghcr.io/a/b@sha256:00", "ghcr.io"),
+        ] {
+            assert_eq!(server(image), expected, "{image}");
+        }
+    }
+
+    #[test]
+    fn logins_come_from_dockers_config_and_credential_helpers() {
+        let folder = tempfile::tempdir().unwrap();
+        let helper = folder.path().join("docker-credential-mock");
+        std::fs::write(
+            &helper,
+            "#!/bin/sh\nread -r server\necho \"{\\\"Username\\\":\\\"h\\\",\\\"Secret\\\":\\\"$server\\\"}\"\n",
+        )
+        .unwrap();
+        std::fs::set_permissions(&helper, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let config = json!({
+            "auths": {
+                "127.0.0.1:5000": {"auth": STANDARD.encode("ada:pw:x")},
+                "https://r.example/v1/": {"identitytoken": "t"},
+            },
+            "credHelpers": {"h.example": helper.to_str().unwrap().split("docker-credential-").last().unwrap()},
+        });
+        std::fs::write(folder.path().join("config.json"), config.to_string()).unwrap();
+        let here = folder.path().as_os_str().to_owned();
+        let variable = |name: &str| (name == "DOCKER_CONFIG").then(|| here.clone());
+        let found = |image: &str| {
+            let login = registry_login(image, &variable).unwrap()?;
+            Some(serde_json::from_slice::<Value>(&login.bytes).unwrap())
+        };
+        let ada = found("127.0.0.1:5000/web").unwrap();
+        assert_eq!((&ada["username"], &ada["password"]), (&json!("ada"), &json!("pw:x")));
+        assert_eq!(found("r.example/web").unwrap()["identitytoken"], "t");
+        assert!(found("other.example/web").is_none());
+        let missing = registry_login("h.example/web", &variable).err().unwrap();
+        assert!(missing.message.contains("docker-credential-mock"), "{missing}");
+    }
+}

@@ -1,0 +1,276 @@
+//! `wardroom service inspect --pretty`: prints a service in Docker's layout, plus the settings that only wardroom has.
+
+use std::fmt::Write as _;
+
+use wardroom_api::Word;
+use wardroom_api::v1::{self, Executor};
+use wardroom_docker::is_own_label;
+use wardroom_engine::settings::{SETTINGS, Setting};
+use wardroom_report::{Report, sanitize};
+use wardroom_spec::config_name::{CONFIG, shown};
+use wardroom_spec::enum_names;
+use wardroom_spec::setting_text::{all_texts, texts};
+
+use crate::batch;
+use crate::session::Session;
+use crate::time;
+
+pub async fn services(references: &[String], session: &mut Session) -> Result<(), Report> {
+    let mut gap = "";
+    batch::each(references, session, async |session, reference| {
+        let service = session.look_up::<v1::Service>(reference).await?;
+        session.output.text(&format!("{gap}{}", page(&service, time::now_ms())))?;
+        gap = "\n";
+        Ok(())
+    })
+    .await
+}
+
+/// The text of the page. Control characters in values are removed.
+#[derive(Default)]
+struct Page(String);
+
+impl Page {
+    /// Adds `Name:\t\tweb`, with the values in one column. Adds nothing if the value is empty.
+    fn fact(&mut self, name: &str, value: &str) {
+        if !value.is_empty() {
+            let tabs = if name.len() < 7 { "\t\t" } else { "\t" };
+            // Writing to a string cannot fail.
+            let _ = writeln!(self.0, "{name}:{tabs}{}", sanitize(value));
+        }
+    }
+
+    fn heading(&mut self, text: &str) {
+        let _ = writeln!(self.0, "{text}:");
+    }
+}
+
+fn page(service: &v1::Service, now_ms: i64) -> String {
+    let spec = service.spec.clone().unwrap_or_default();
+    let run = spec.run.clone().unwrap_or_default();
+    let mut page = Page::default();
+    page.fact("ID", &service.id);
+    page.fact("Name", &spec.name);
+    let mut own = spec.labels.clone();
+    own.retain(|label, _| !is_own_label(label));
+    labels(&mut page, "Labels", &own);
+    let mode = if spec.global { "Global" } else { "Replicated" };
+    page.fact("Service Mode", &format!("{mode}{}", if spec.is_job() { " Job" } else { "" }));
+    if !spec.global {
+        page.fact(" Replicas", &spec.replicas.to_string());
+    }
+    if let Some(status) = &service.update_status {
+        update_status(&mut page, status, now_ms);
+    }
+    placement(&mut page, &spec);
+    for (heading, is_set) in [
+        ("RestartPolicy", spec.restart.is_some()),
+        ("UpdateConfig", spec.update.is_some()),
+        ("RollbackConfig", spec.rollback.is_some()),
+    ] {
+        if is_set {
+            policy(&mut page, heading, &mut spec.clone());
+        }
+    }
+    task(&mut page, &spec, &run);
+    mounts(&mut page, &run);
+    let (configs, secrets): (Vec<_>, Vec<_>) =
+        spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG));
+    files(&mut page, "Secrets", &secrets);
+    files(&mut page, "Configs", &configs);
+    page.fact("Networks", &run.networks.join(" "));
+    ports(&mut page, &run);
+    health(&mut page, &spec);
+    page.0
+}
+
+fn labels(page: &mut Page, heading: &str, labels: &std::collections::BTreeMap<String, String>) {
+    if labels.is_empty() {
+        return;
+    }
+    page.heading(heading);
+    for (key, value) in labels {
+        let _ = writeln!(page.0, " {}={}", sanitize(key), sanitize(value));
+    }
+}
+
+fn update_status(page: &mut Page, status: &v1::UpdateStatus, now_ms: i64) {
+    page.heading("UpdateStatus");
+    page.fact(" State", status.state().word());
+    page.fact(" Started", &time::ago(status.started_at_ms, now_ms).to_lowercase());
+    page.fact(" Completed", &time::ago(status.completed_at_ms, now_ms).to_lowercase());
+    page.fact(" Message", &status.message);
+}
+
+fn placement(page: &mut Page, spec: &v1::ServiceSpec) {
+    if spec.constraints.is_empty() && spec.max_per_node == 0 {
+        return;
+    }
+    page.heading("Placement");
+    if !spec.constraints.is_empty() {
+        page.fact(" Constraints", &format!("[{}]", spec.constraints.join(" ")));
+    }
+    if spec.max_per_node > 0 {
+        page.fact(" Max Replicas Per Node", &spec.max_per_node.to_string());
+    }
+}
+
+/// One of Docker's policies, with Docker's names for its settings.
+fn policy(page: &mut Page, heading: &str, spec: &mut v1::ServiceSpec) {
+    page.heading(heading);
+    let settings = SETTINGS.iter().filter(|setting| setting.field.split('/').any(|part| part == heading));
+    for setting in settings {
+        let key = setting.key.rsplit('.').next().unwrap_or_default();
+        let name = match key {
+            "failure_action" => "On failure".to_owned(),
+            "monitor" => "Monitoring Period".to_owned(),
+            "order" => format!("{} order", heading.trim_end_matches("Config")),
+            _ => format!("{}{}", key[..1].to_uppercase(), key[1..].replace('_', " ")),
+        };
+        let value = all_texts(&setting.form, spec).concat();
+        page.fact(&format!(" {name}"), if value == "0s" { "" } else { &value });
+    }
+}
+
+fn task(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec) {
+    let heading = match spec.executor() {
+        Executor::Container => "ContainerSpec",
+        Executor::Files => "FilesSpec",
+        _ => "ProcessSpec",
+    };
+    page.heading(heading);
+    if let Some(reload) = &run.reload {
+        page.fact(" Reload", &reload_text(reload));
+    }
+    // The other settings have their own headings.
+    let is_here = |setting: &&Setting| {
+        !["labels", "healthcheck", "deploy"].contains(&setting.key.split('.').next().unwrap_or_default())
+    };
+    for setting in SETTINGS.iter().filter(is_here) {
+        let name = match (setting.key, setting.field.strip_prefix("/TaskTemplate/ContainerSpec/")) {
+            // Docker calls the program of a container its command.
+            ("entrypoint", _) => "Entrypoint",
+            (_, Some(name)) if !name.contains('/') => name,
+            (key, _) => key,
+        };
+        page.fact(&format!(" {name}"), &texts(&setting.form, &mut spec.clone()).join(" "));
+    }
+    labels(page, " Labels", &run.container_labels);
+}
+
+fn reload_text(reload: &v1::Reload) -> String {
+    match &reload.how {
+        Some(v1::reload::How::Pidfile(pidfile)) => format!("{} to the process of {}", pidfile.signal, pidfile.path),
+        Some(v1::reload::How::Unit(unit)) => format!("systemctl reload {unit}"),
+        Some(v1::reload::How::Command(command)) => command.words.join(" "),
+        None => String::new(),
+    }
+}
+
+fn mounts(page: &mut Page, run: &v1::RunSpec) {
+    if run.mounts.is_empty() {
+        return;
+    }
+    page.heading("Mounts");
+    for mount in &run.mounts {
+        page.fact(" Target", &mount.target);
+        page.fact("  Source", &mount.source);
+        page.fact("  ReadOnly", if mount.read_only { "true" } else { "false" });
+        page.fact("  Type", mount.kind().word());
+    }
+}
+
+fn files(page: &mut Page, heading: &str, grants: &[&v1::Grant]) {
+    if grants.is_empty() {
+        return;
+    }
+    page.heading(heading);
+    for grant in grants {
+        page.fact(" Target", &grant.target);
+        page.fact("  Source", shown(&grant.secret_name));
+        if grant.pinned > 0 {
+            page.fact("  Version", &grant.pinned.to_string());
+        }
+        page.fact("  Owner", &format!("{}:{}", grant.uid, grant.gid));
+        page.fact("  Mode", &format!("{:04o}", grant.mode));
+        page.fact("  On change", &enum_names::on_change(grant));
+    }
+}
+
+fn ports(page: &mut Page, run: &v1::RunSpec) {
+    if run.ports.is_empty() {
+        return;
+    }
+    page.heading("Ports");
+    for port in &run.ports {
+        let protocol = enum_names::protocol(port.protocol);
+        let mode = if port.on_host { "host" } else { "ingress" };
+        let _ = writeln!(
+            page.0,
+            " PublishedPort = {}\n  Protocol = {protocol}\n  TargetPort = {}\n  PublishMode = {mode}",
+            port.published, port.target
+        );
+    }
+}
+
+fn health(page: &mut Page, spec: &v1::ServiceSpec) {
+    if spec.run.as_ref().is_none_or(|run| run.health.is_none()) {
+        return;
+    }
+    page.heading("Healthcheck");
+    for setting in SETTINGS {
+        let value = texts(&setting.form, &mut spec.clone()).join(" ");
+        if let Some((_, name)) = setting.field.split_once("/Healthcheck/").filter(|_| !value.is_empty()) {
+            let _ = writeln!(page.0, "  {name} = {}", sanitize(&value));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_layout_is_the_same_as_in_docker() {
+        let service = v1::Service {
+            id: "abc".into(),
+            spec: Some(v1::ServiceSpec {
+                name: "web".into(),
+                replicas: 2,
+                labels: [("tier".to_owned(), "front\u{1b}[2J".to_owned())].into(),
+                grants: vec![v1::Grant {
+                    secret_name: "db_password".into(),
+                    target: "pw".into(),
+                    mode: 0o444,
+                    on_change: v1::OnChange::Swap.into(),
+                    ..v1::Grant::default()
+                }],
+                update: Some(v1::RollSettings { parallelism: 1, monitor_ms: 5_000, ..v1::RollSettings::default() }),
+                run: Some(v1::RunSpec {
+                    executor: Executor::Container.into(),
+                    image: "redis:7".into(),
+                    ports: vec![v1::Port { published: 80, target: 6379, ..v1::Port::default() }],
+                    ..v1::RunSpec::default()
+                }),
+                ..v1::ServiceSpec::default()
+            }),
+            update_status: Some(v1::UpdateStatus {
+                state: v1::UpdateState::Paused.into(),
+                started_at_ms: 1_000,
+                message: "update paused due to failure or early termination of task x".into(),
+                ..v1::UpdateStatus::default()
+            }),
+            ..v1::Service::default()
+        };
+        assert_eq!(
+            page(&service, 361_000),
+            "ID:\t\tabc\nName:\t\tweb\nLabels:\n tier=front\u{fffd}[2J\nService Mode:\tReplicated\n Replicas:\t2\n\
+             UpdateStatus:\n State:\t\tpaused\n Started:\t6 minutes ago\n \
+             Message:\tupdate paused due to failure or early termination of task x\n\
+             UpdateConfig:\n Parallelism:\t1\n On failure:\tpause\n Monitoring Period:\t5s\n Max failure ratio:\t0\n \
+             Update order:\tstop-first\nContainerSpec:\n Image:\t\tredis:7\n\
+             Secrets:\n Target:\tpw\n  Source:\tdb_password\n  Owner:\t0:0\n  Mode:\t\t0444\n  On change:\tswap\n\
+             Ports:\n PublishedPort = 80\n  Protocol = tcp\n  TargetPort = 6379\n  PublishMode = ingress\n"
+        );
+    }
+}

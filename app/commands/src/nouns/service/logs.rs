@@ -1,0 +1,240 @@
+//! `wardroom service logs`: prints the output of tasks, each line with Docker's prefix. Control characters are removed
+//! on a terminal, but not in a pipe.
+
+use std::io::{self, IsTerminal, Write};
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use serde_json::json;
+use wardroom_api::v1::{self, Kind};
+use wardroom_api::{ClusterView, LogFeed};
+use wardroom_report::{Report, sanitize};
+use wardroom_spec::duration;
+
+use crate::arguments::{ServiceLogs, Tail};
+use crate::session::{ServiceOrTask, Session};
+use crate::tasks;
+use crate::time;
+
+pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Report> {
+    let since_ms = match &logs.since {
+        Some(text) => since(text, time::now_ms())?,
+        None => 0,
+    };
+    let subject = ServiceOrTask::of(&logs.reference, session).await?;
+    let prefix = Prefix::of(&subject, logs, session).await?;
+    let message = v1::LogsRequest {
+        references: vec![subject.task_id.clone().unwrap_or(subject.service_id)],
+        follow: logs.follow,
+        tail: match logs.tail {
+            Tail::All => None,
+            Tail::Last(lines) => Some(lines),
+        },
+        since_ms,
+        ends: !logs.raw,
+    };
+    let mut feed = LogFeed::open(session.client.clone(), message).await?;
+    if logs.follow {
+        while let Some(line) = feed.line().await {
+            print(&line?, &prefix, session)?;
+        }
+        return Ok(());
+    }
+    // Prints the lines at the end, sorted by time, because the workers send one task after another.
+    let mut lines = Vec::new();
+    let mut ended = Ok(());
+    while let Some(line) = feed.line().await {
+        match line {
+            Ok(line) => lines.push(line),
+            Err(error) => ended = Err(error.into()),
+        }
+    }
+    lines.sort_by_key(|line| line.at_ms);
+    for line in &lines {
+        print(line, &prefix, session)?;
+    }
+    ended
+}
+
+struct Prefix<'a> {
+    options: &'a ServiceLogs,
+    service_id: String,
+    nodes: ClusterView,
+    /// The width of the longest name so far. Later tasks can have longer names.
+    width: usize,
+}
+
+impl<'a> Prefix<'a> {
+    async fn of(subject: &ServiceOrTask, options: &'a ServiceLogs, session: &Session) -> Result<Self, Report> {
+        let nodes = session.view(&[Kind::Node]).await?;
+        let mut prefix = Self { options, service_id: subject.service_id.clone(), nodes, width: 0 };
+        let request = v1::ListRequest { service: subject.service_id.clone(), ..Default::default() };
+        let tasks = tasks::listed(session, request).await?;
+        let selected = tasks.iter().filter(|task| subject.task_id.as_ref().is_none_or(|id| *id == task.id));
+        prefix.width =
+            selected.map(|task| prefix.place(&task.name, &task.id, &task.node_id).chars().count()).max().unwrap_or(0);
+        Ok(prefix)
+    }
+
+    /// `web.1.x3rq5abc1234@worker-1`
+    fn place(&self, name: &str, task_id: &str, node_id: &str) -> String {
+        let id = |id: &'_ str| if self.options.no_trunc { id.to_owned() } else { tasks::short(id).to_owned() };
+        match (self.options.no_resolve, self.options.no_task_ids) {
+            (true, _) => format!("{}@{}", id(task_id), id(node_id)),
+            (false, false) => format!("{name}.{}@{}", id(task_id), self.nodes.hostname(node_id)),
+            (false, true) => format!("{name}@{}", self.nodes.hostname(node_id)),
+        }
+    }
+
+    fn text(&self, line: &v1::LogLine) -> String {
+        if self.options.raw {
+            return String::new();
+        }
+        let at = if self.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
+        let details = if self.options.details {
+            format!(" node.id={},service.id={},task.id={}", line.node_id, self.service_id, line.task_id)
+        } else {
+            String::new()
+        };
+        let place = self.place(&line.task_name, &line.task_id, &line.node_id);
+        let width = self.width;
+        sanitize(&format!("{at}{place:<width$}    |{details} ")).into_owned()
+    }
+}
+
+/// `web.1 on worker-1 ended: exit code 3`
+fn ending(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
+    let at = if prefix.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
+    let node = prefix.nodes.hostname(&line.node_id);
+    let how = String::from_utf8_lossy(&line.text);
+    format!("{at}{} on {node} ended: {how}", line.task_name)
+}
+
+fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Result<(), Report> {
+    if line.lost && !session.output.is_json() {
+        session.output.note(&format!("note: older lines of {} are no longer available", line.task_name));
+    }
+    if session.output.is_json() {
+        return session.output.json_line(&json!({
+            "task": line.task_name,
+            "task_id": line.task_id,
+            "node": prefix.nodes.hostname(&line.node_id),
+            "at": time::rfc3339(line.at_ms),
+            "stream": match (line.ended, line.error) {
+                (true, _) => "ended",
+                (_, true) => "stderr",
+                _ => "stdout",
+            },
+            "text": String::from_utf8_lossy(&line.text),
+            "lost": line.lost,
+        }));
+    }
+    if line.ended {
+        // Prints the earlier lines first.
+        session.output.flush()?;
+        session.output.note(&ending(line, prefix));
+        return Ok(());
+    }
+    let mut text = prefix.text(line).into_bytes();
+    let terminal = if line.error { io::stderr().is_terminal() } else { io::stdout().is_terminal() };
+    if terminal {
+        text.extend_from_slice(without_controls(&line.text).as_bytes());
+    } else {
+        text.extend_from_slice(&line.text);
+    }
+    text.push(b'\n');
+    // Prints the earlier lines first.
+    session.output.flush()?;
+    let written = if line.error { io::stderr().write_all(&text) } else { io::stdout().write_all(&text) };
+    Ok(written?)
+}
+
+/// Removes control characters except tabs.
+fn without_controls(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text);
+    text.split('\t').map(sanitize).collect::<Vec<_>>().join("\t")
+}
+
+/// Returns Unix milliseconds. Accepts a time, a number of seconds since 1970, or a duration before now.
+pub fn since(text: &str, now_ms: i64) -> Result<i64, Report> {
+    if let Ok(at) = text.parse::<Timestamp>() {
+        return Ok(at.as_millisecond());
+    }
+    // A time without a zone is in this machine's zone.
+    if let Some(at) = text.parse::<DateTime>().ok().and_then(|at| at.to_zoned(TimeZone::system()).ok()) {
+        return Ok(at.timestamp().as_millisecond());
+    }
+    if let Ok(seconds) = text.parse::<i64>() {
+        return Ok(seconds.saturating_mul(1_000));
+    }
+    match duration::parse(text) {
+        Ok(span) => {
+            let span = i64::try_from(duration::millis(span)).unwrap_or(i64::MAX);
+            Ok(now_ms.saturating_sub(span))
+        }
+        Err(_) => Err(Report::usage(format!("invalid value for \"since\": {text:?} is neither a time nor a duration"))
+            .hint("write 2026-01-02T03:04:05Z, or 42m for the last 42 minutes")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    fn prefix(options: &ServiceLogs, width: usize) -> Prefix<'_> {
+        let nodes = crate::fixture::nodes(&[("n", "worker-1")]);
+        Prefix { options, service_id: "s".into(), nodes, width }
+    }
+
+    fn line() -> v1::LogLine {
+        v1::LogLine {
+            task_id: "x3rq5abc1234zzz".into(),
+            task_name: "web.1".into(),
+            node_id: "n".into(),
+            at_ms: 1_767_323_045_595,
+            ..v1::LogLine::default()
+        }
+    }
+
+    #[test]
+    fn lines_have_the_same_prefix_as_in_docker() {
+        let usual = ServiceLogs::default();
+        assert_eq!(prefix(&usual, 30).text(&line()), "web.1.x3rq5abc1234@worker-1       | ");
+        let short = ServiceLogs { no_task_ids: true, timestamps: true, ..ServiceLogs::default() };
+        assert_eq!(prefix(&short, 0).text(&line()), "2026-01-02T03:04:05.595Z web.1@worker-1    | ");
+        let ids = ServiceLogs { no_resolve: true, no_trunc: true, ..ServiceLogs::default() };
+        assert_eq!(prefix(&ids, 0).text(&line()), "x3rq5abc1234zzz@n    | ");
+        let raw = ServiceLogs { raw: true, ..ServiceLogs::default() };
+        assert_eq!(prefix(&raw, 30).text(&line()), "");
+    }
+
+    #[test]
+    fn the_end_of_a_task_differs_from_its_output() {
+        let line = v1::LogLine { text: b"exit code 3".to_vec(), ended: true, ..line() };
+        assert_eq!(ending(&line, &prefix(&ServiceLogs::default(), 30)), "web.1 on worker-1 ended: exit code 3");
+    }
+
+    #[test]
+    fn escape_codes_are_removed() {
+        assert_eq!(without_controls(b"a\tb\x1b[2J"), "a\tb\u{fffd}[2J");
+    }
+}
+
+#[cfg(test)]
+mod log_range_tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use wardroom_report::Exit;
+
+    use super::*;
+
+    #[test]
+    fn times_and_durations_are_parsed() {
+        assert_eq!(since("1970-01-01T00:00:05Z", 0).unwrap(), 5_000);
+        assert_eq!(since("1m", 100_000).unwrap(), 40_000);
+        assert_eq!(since("12", 100_000).unwrap(), 12_000);
+        assert_eq!(since("yesterday", 0).unwrap_err().exit, Exit::Usage);
+    }
+}

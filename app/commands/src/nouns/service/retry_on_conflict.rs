@@ -1,0 +1,202 @@
+//! Updates a service's spec, and retries when another client has changed another part of it. The managers accept an
+//! update only if the service has not changed since it was read. After a conflict, the change is applied to the new
+//! spec, unless both clients changed the same part.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use wardroom_api::CallKind;
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::{Exit, Report};
+
+use crate::follow::service::ServiceChange;
+use crate::inspect;
+use crate::session::Session;
+
+/// After this many conflicts, another program is probably changing the service all the time.
+const ATTEMPTS: usize = 10;
+
+/// Updates the service's spec with `change`. With `plan_only`, nothing is changed, and the answer has a plan.
+pub async fn update_with_retry(
+    session: &Session,
+    reference: &str,
+    plan_only: bool,
+    login: Option<v1::Confidential>,
+    change: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
+) -> Result<(ServiceChange, Option<v1::Plan>), Report> {
+    let mut service = session.service(reference).await?;
+    for _ in 0..ATTEMPTS {
+        let spec = change(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
+        session.note_granted(&spec.grants).await;
+        let message = v1::UpdateServiceRequest {
+            reference: service.id.clone(),
+            plan_only,
+            spec: Some(spec.clone()),
+            expected: Some(service.version_index),
+            registry_login: login.as_ref().map(|login| v1::Confidential::new(login.bytes.clone())),
+            ..Default::default()
+        };
+        let answer = session.call(message).await;
+        match answer {
+            Ok(answer) => {
+                let change =
+                    ServiceChange { service_id: answer.id, index: answer.index, before: service.update_status };
+                return Ok((change, answer.plan));
+            }
+            Err(error) if error.kind() == CallKind::Conflict => {
+                let now = session.service(&service.id).await?;
+                check_conflict(&service, &spec, &now)?;
+                service = now;
+            }
+            Err(error) if error.kind() == CallKind::NotFound && error.to_string().starts_with("service") => {
+                return Err(session.explain(error, Kind::Service, reference).await);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(Report::new(Exit::Conflict, "update out of sequence: another program keeps changing this service")
+        .hint("find it with `wardroom audit ls`, then run the command again"))
+}
+
+/// Fails if another client has changed a part that `wanted` changes, too.
+fn check_conflict(before: &v1::Service, wanted: &v1::ServiceSpec, now: &v1::Service) -> Result<(), Report> {
+    let nothing = v1::ServiceSpec::default();
+    let spec = |service: &'_ v1::Service| service.spec.clone().unwrap_or_default();
+    let mine = diff(before.spec.as_ref().unwrap_or(&nothing), wanted);
+    let theirs = diff(&spec(before), &spec(now));
+    let both: Vec<&str> = mine.intersection(&theirs).map(String::as_str).collect();
+    if both.is_empty() {
+        return Ok(());
+    }
+    Err(Report::new(
+        Exit::Conflict,
+        format!("update out of sequence: another client has just changed {}", both.join(", ")),
+    )
+    .hint("check the service with `wardroom service inspect --pretty`, then run the command again if necessary"))
+}
+
+/// The parts in which two specs differ, such as `Labels.team` or `Env A`.
+fn diff(one: &v1::ServiceSpec, other: &v1::ServiceSpec) -> BTreeSet<String> {
+    let one = parts(one);
+    let other = parts(other);
+    one.symmetric_difference(&other).map(|leaf| leaf.path.clone()).collect()
+}
+
+/// A part of a spec that is compared as a whole.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Leaf {
+    path: String,
+    json: String,
+}
+
+fn parts(spec: &v1::ServiceSpec) -> BTreeSet<Leaf> {
+    let mut parts = BTreeSet::new();
+    collect(&inspect::service::spec(spec), String::new(), &mut parts);
+    parts
+}
+
+fn collect(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
+    let below = |key: &str| {
+        if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
+    };
+    match value {
+        Value::Object(fields) => fields.iter().for_each(|(key, value)| collect(value, below(key), parts)),
+        // The order of arguments matters, so a command counts as one part.
+        Value::Array(_) if path.ends_with("Command") || path.ends_with("Test") => {
+            parts.insert(Leaf { path, json: value.to_string() });
+        }
+        Value::Array(elements) => {
+            for element in elements {
+                parts.insert(Leaf { path: format!("{path} {}", name(element)), json: element.to_string() });
+            }
+        }
+        leaf => {
+            parts.insert(Leaf { path, json: leaf.to_string() });
+        }
+    }
+}
+
+/// What identifies an element of a list: its target, the name of a variable, or the element itself.
+fn name(element: &Value) -> String {
+    let target = element.get("Target").or_else(|| element.pointer("/File/Name"));
+    match (target, element.as_str()) {
+        (Some(Value::String(target)), _) => target.clone(),
+        (Some(target), _) => target.to_string(),
+        (None, Some(word)) => match word.split_once('=') {
+            Some((name, value)) if !value.starts_with('=') && !name.ends_with('!') => name.to_owned(),
+            _ => word.to_owned(),
+        },
+        (None, None) => element.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    fn service(replicas: u32, constraint: &str) -> v1::Service {
+        v1::Service {
+            spec: Some(v1::ServiceSpec {
+                replicas,
+                constraints: vec![constraint.into()],
+                ..v1::ServiceSpec::default()
+            }),
+            ..v1::Service::default()
+        }
+    }
+
+    #[test]
+    fn only_changes_of_the_same_part_conflict() {
+        let wanted = service(5, "node.id==a").spec.unwrap();
+        let before = service(2, "node.id==a");
+        assert!(check_conflict(&before, &wanted, &service(2, "node.id==b")).is_ok());
+        let report = check_conflict(&before, &wanted, &service(3, "node.id==a")).unwrap_err();
+        assert_eq!(report.message, "update out of sequence: another client has just changed Mode.Replicated.Replicas");
+        assert_eq!(report.exit, Exit::Conflict);
+    }
+
+    fn spec(change: impl FnOnce(&mut v1::ServiceSpec, &mut v1::RunSpec)) -> v1::ServiceSpec {
+        let mut spec = v1::ServiceSpec {
+            name: "web".into(),
+            replicas: 2,
+            constraints: vec!["node.role==worker".into()],
+            ..v1::ServiceSpec::default()
+        };
+        let mut run = v1::RunSpec {
+            command: vec!["sleep".into(), "1".into()],
+            env: vec!["A=1".into(), "B=1".into()],
+            ..v1::RunSpec::default()
+        };
+        change(&mut spec, &mut run);
+        spec.run = Some(run);
+        spec
+    }
+
+    fn touched(change: impl FnOnce(&mut v1::ServiceSpec, &mut v1::RunSpec)) -> Vec<String> {
+        diff(&spec(|_, _| {}), &spec(change)).into_iter().collect()
+    }
+
+    #[test]
+    fn each_part_has_its_own_name() {
+        assert_eq!(touched(|_, _| {}), Vec::<String>::new());
+        assert_eq!(touched(|spec, _| spec.replicas = 3), ["Mode.Replicated.Replicas"]);
+        assert_eq!(touched(|_, run| run.env[0] = "A=2".into()), ["TaskTemplate.Env A"]);
+        assert_eq!(touched(|_, run| run.env.push("C=1".into())), ["TaskTemplate.Env C"]);
+        assert_eq!(touched(|_, run| run.command[1] = "2".into()), ["Command"]);
+        assert_eq!(touched(|spec, _| spec.constraints.push("node.id!=x".into())), ["Placement.Constraints node.id!=x"]);
+        let grant = v1::Grant { secret_name: "db".into(), target: "pw".into(), ..v1::Grant::default() };
+        assert_eq!(touched(|spec, _| spec.grants.push(grant)), ["Secrets pw"]);
+    }
+
+    #[test]
+    fn changes_of_different_parts_do_not_conflict() {
+        let base = spec(|_, _| {});
+        let scaled = diff(&base, &spec(|spec, _| spec.replicas = 5));
+        let variable = diff(&base, &spec(|_, run| run.env[1] = "B=2".into()));
+        let same = diff(&base, &spec(|_, run| run.env[1] = "B=3".into()));
+        assert!(scaled.is_disjoint(&variable));
+        assert!(!variable.is_disjoint(&same));
+    }
+}

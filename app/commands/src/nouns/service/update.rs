@@ -1,0 +1,149 @@
+//! `wardroom service update`, `rollback` and `scale`: change a service, and wait for the result.
+
+use std::cell::RefCell;
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::Report;
+
+use super::image;
+use super::retry_on_conflict::update_with_retry;
+use crate::arguments::{ServiceRollback, ServiceScale, ServiceUpdate, SpecChanges, Waiting};
+use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::requests::service::scale::{resized, size};
+use crate::requests::service::update_spec;
+use crate::session::Session;
+use crate::{batch, follow, plan};
+
+pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(), Report> {
+    if update.rollback {
+        return roll_back_by_update(update, session).await;
+    }
+    let mut removed = Vec::with_capacity(update.changes.secret_rm.len());
+    for reference in &update.changes.secret_rm {
+        removed.push(session.secret(reference).await?);
+    }
+    let options = &update.changes.image;
+    let login = image::login(options, &update.reference, session).await?;
+    let mut named = v1::RunSpec {
+        executor: v1::Executor::Container.into(),
+        image: options.image.clone().unwrap_or_default(),
+        ..v1::RunSpec::default()
+    };
+    if !options.no_resolve_image {
+        image::resolve(&mut named, "", login.as_ref(), session).await;
+    }
+    let notes = RefCell::new(Vec::new());
+    let change = |spec: &v1::ServiceSpec| {
+        let changed = update_spec::changed(update, spec, &removed)?;
+        notes.replace(changed.notes);
+        let mut spec = changed.spec;
+        if !named.image.is_empty() {
+            spec.run.get_or_insert_default().image.clone_from(&named.image);
+        }
+        Ok(spec)
+    };
+    // Boxed, because a session and a spec would take too much of the stack.
+    let (change, plan) = Box::pin(update_with_retry(session, &update.reference, update.plan, login, change)).await?;
+    notes.take().iter().for_each(|note| session.output.note(note));
+    if update.plan {
+        let plan = plan.unwrap_or_default();
+        return plan::show(&plan, &plan::plain_text(&plan), session);
+    }
+    session.output.line_before_end(&update.reference)?;
+    let outcome = outcome_of(&change, &update.waiting, &mut ServiceWatch::default(), session).await;
+    print_result(document(&change), outcome, session)
+}
+
+/// Implements `service update --rollback`, Docker's second form of `service rollback`.
+async fn roll_back_by_update(update: &ServiceUpdate, session: &mut Session) -> Result<(), Report> {
+    let changes_too = update.changes != SpecChanges::default() || update.force;
+    if changes_too {
+        return Err(Report::usage("other flags may not be combined with --rollback")
+            .hint("roll back first, then make the other changes"));
+    }
+    let rollback =
+        ServiceRollback { plan: update.plan, waiting: update.waiting.clone(), reference: update.reference.clone() };
+    roll_back(&rollback, session).await
+}
+
+pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Result<(), Report> {
+    let before = session.service(&rollback.reference).await?;
+    let message = v1::RollbackServiceRequest {
+        reference: before.id.clone(),
+        plan_only: rollback.plan,
+        plan_basis: String::new(),
+    };
+    let answer = session.call_about(message, Kind::Service, &rollback.reference).await?;
+    if rollback.plan {
+        let plan = answer.plan.unwrap_or_default();
+        return plan::show(&plan, &plan::plain_text(&plan), session);
+    }
+    // On a Docker Swarm, old versions of secrets come back with the previous spec.
+    let warnings = answer.plan.iter().flat_map(|plan| &plan.checks).filter(|_| session.target.is_swarm());
+    for warning in warnings {
+        session.output.note(&format!("note: {}", warning.text));
+    }
+    session.output.line_before_end(&rollback.reference)?;
+    let change = ServiceChange { service_id: answer.id, index: answer.index, before: before.update_status };
+    let outcome = outcome_of(&change, &rollback.waiting, &mut ServiceWatch::default(), session).await;
+    print_result(document(&change), outcome, session)
+}
+
+pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Report> {
+    let sizes = scale.sizes.iter().map(|text| size(text)).collect::<Result<Vec<_>, _>>()?;
+    let mut scaled = Vec::new();
+    let mut refused = Vec::new();
+    for (reference, replicas) in sizes {
+        let change = |spec: &v1::ServiceSpec| resized(spec, replicas);
+        match Box::pin(update_with_retry(session, reference, false, None, change)).await {
+            Ok((change, _)) => {
+                if !session.output.is_json() {
+                    session.output.line(&format!("{reference} scaled to {replicas}"))?;
+                }
+                scaled.push(change);
+            }
+            Err(report) => refused.push(report),
+        }
+    }
+    session.output.flush()?;
+    let waiting = Waiting { detach: scale.detach, quiet: false };
+    let mut watch = ServiceWatch::default();
+    let mut documents = Vec::new();
+    for change in &scaled {
+        let outcome = outcome_of(change, &waiting, &mut watch, session).await;
+        documents.push(follow::service::document(document(change), outcome.as_ref()));
+        batch::keep(&mut refused, outcome.unwrap_or(Ok(())))?;
+    }
+    if session.output.is_json() {
+        session.output.json(&Value::Array(documents))?;
+    }
+    batch::combine_errors(refused)
+}
+
+/// Waits for the result of the change; `None` with `--detach`.
+pub async fn outcome_of(
+    change: &ServiceChange,
+    waiting: &Waiting,
+    watch: &mut ServiceWatch,
+    session: &mut Session,
+) -> Option<Result<(), Report>> {
+    if waiting.detach {
+        let command = format!("wardroom service ps {}", change.service_id);
+        follow::service::accepted(session, &command, waiting.quiet);
+        return None;
+    }
+    Some(follow::service::wait(change, watch, waiting.quiet, session).await)
+}
+
+fn document(change: &ServiceChange) -> Value {
+    json!({ "id": change.service_id, "index": change.index })
+}
+
+/// Prints the JSON document, also if the change failed.
+pub fn print_result(document: Value, outcome: Option<Result<(), Report>>, session: &mut Session) -> Result<(), Report> {
+    if session.output.is_json() {
+        session.output.json(&follow::service::document(document, outcome.as_ref()))?;
+    }
+    outcome.unwrap_or(Ok(()))
+}

@@ -1,0 +1,186 @@
+//! `wardroom source`: manages the external stores, databases and CAs that secrets take their values from. The login is
+//! stored as a secret whose name begins with [`SOURCE`]. It is tested before it is stored.
+
+pub mod import;
+mod login;
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+use wardroom_api::{SOURCE, v1};
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_sources::Key;
+use wardroom_view::sources::{self, ADDRESS_LABEL, KIND_LABEL};
+
+use crate::arguments::{List, SourceAdd};
+use crate::batch;
+use crate::filter::{Filters, NAMED};
+use crate::output::{Table, natural_order};
+use crate::session::Session;
+
+/// The label with the certificate of a CA.
+const CERTIFICATE: &str = "certificate";
+
+pub async fn test(places: &[String], session: &mut Session) -> Result<(), Report> {
+    batch::each(places, session, async |session, from| {
+        let (text, size) = tested(from, session).await?;
+        session.output.line_or_json(&text, &json!({ "from": from, "size": size }))
+    })
+    .await
+}
+
+pub async fn certificate(name: &str, session: &mut Session) -> Result<(), Report> {
+    let source = one(name, session).await?;
+    let missing =
+        || Report::usage(format!("source {name} is not a CA")).hint("only sources of the kind `certificate` are CAs");
+    session.output.text(source.labels.get(CERTIFICATE).ok_or_else(missing)?)
+}
+
+pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
+    batch::change(names, session, async |session, name| {
+        let message = v1::RemoveSecretRequest { reference: one(name, session).await?.id };
+        session.call(message).await?;
+        Ok(name.to_owned())
+    })
+    .await
+}
+
+pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
+    let present = all(session).await?;
+    let present = present.into_iter().find(|source| sources::name(source) == add.name);
+    if present.is_some() && !add.replace {
+        return Err(Report::failure(format!("source {} already exists", add.name))
+            .hint("add --replace to change its login; its secrets are kept"));
+    }
+    let definition = login::definition(add)?;
+    let endpoint = definition.get(Key::Endpoint).or(definition.get(Key::Program));
+    let endpoint = endpoint.unwrap_or_default().to_owned();
+    if definition.is_unencrypted() {
+        session.output.note("note: the login and all values are sent without encryption; use https:// if possible");
+    }
+    let bytes = || v1::Value::from_bytes(definition.to_bytes().expose().to_vec());
+    let message = v1::TestSourceRequest { definition: Some(bytes()), ..test_request(&add.name) };
+    call_test(message, session)
+        .await
+        .map_err(|report| report.hint("the source was not added; correct that, and add it again"))?;
+    let kind = serde_json::to_value(definition.kind).unwrap_or_default();
+    let labels = [
+        (KIND_LABEL, kind.as_str().unwrap_or_default().to_owned()),
+        (ADDRESS_LABEL, endpoint),
+        (CERTIFICATE, definition.root().unwrap_or_default()),
+    ];
+    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
+    let labels: BTreeMap<String, String> = labels.map(|(key, value)| (key.to_owned(), value)).collect();
+    if let Some(present) = present {
+        let before = [KIND_LABEL, ADDRESS_LABEL, CERTIFICATE].map(str::to_owned).into_iter();
+        let gone = before.filter(|key| present.labels.contains_key(key) && !labels.contains_key(key));
+        let change = v1::UpdateSecretRequest {
+            reference: present.id.clone(),
+            label_rm: gone.collect(),
+            label_add: labels,
+            ..Default::default()
+        };
+        let message = v1::RotateSecretRequest {
+            reference: present.id,
+            value: Some(bytes()),
+            if_changed: true,
+            erase_old: true,
+            ..Default::default()
+        };
+        session.call(message).await?;
+        let changed = session.call(change).await?;
+        return session.output.line_or_json(&add.name, &json!({ "name": add.name, "index": changed.index }));
+    }
+    let message = v1::CreateSecretRequest {
+        name: format!("{SOURCE}{}", add.name),
+        value: Some(bytes()),
+        labels,
+        ..Default::default()
+    };
+    let response = session.call(message).await?;
+    session.output.line_or_json(&add.name, &json!({ "name": add.name, "id": response.id, "index": response.index }))
+}
+
+async fn all(session: &Session) -> Result<Vec<v1::Secret>, Report> {
+    let mut sources = session.secrets_below(SOURCE).await?;
+    sources.sort_by(|a, b| natural_order(&a.name, &b.name));
+    Ok(sources)
+}
+
+async fn one(name: &str, session: &Session) -> Result<v1::Secret, Report> {
+    let found = all(session).await?.into_iter().find(|source| sources::name(source) == name);
+    found.ok_or_else(|| {
+        Report::new(Exit::NotFound, format!("source {name} not found")).hint("`wardroom source ls` lists all sources")
+    })
+}
+
+pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
+    let filters = Filters::parse(&list.filters, NAMED)?;
+    if session.target.is_swarm() {
+        session.output.note("note: a Docker Swarm has no sources");
+    }
+    let mut followers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for secret in session.secrets().await? {
+        if let Some(source) = sources::source_of(&secret).map(str::to_owned) {
+            followers.entry(source).or_default().push(secret.name);
+        }
+    }
+    let mut sources = all(session).await?;
+    sources.retain(|source| filters.named(&source.id, sources::name(source), &source.labels));
+    let label = |source: &v1::Secret, key| source.labels.get(key).cloned().unwrap_or_default();
+    let of = |source: &v1::Secret| followers.get(sources::name(source)).cloned().unwrap_or_default();
+    let is_held = session.cluster().await?.outside_held_since_ms > 0;
+    let waits = |source: &v1::Secret| is_held && ["postgres", "mariadb"].contains(&label(source, KIND_LABEL).as_str());
+    let document = |source: &v1::Secret| {
+        json!({
+            "name": sources::name(source),
+            "kind": label(source, KIND_LABEL),
+            "at": label(source, ADDRESS_LABEL),
+            "certificate": label(source, CERTIFICATE),
+            "followed_by": of(source),
+            "waits": waits(source),
+        })
+    };
+    let table = || {
+        let mut table = Table::new(&["NAME", "KIND", "AT", "FOLLOWED BY"]);
+        for source in &sources {
+            table.row([
+                sources::name(source),
+                &label(source, KIND_LABEL),
+                &label(source, ADDRESS_LABEL),
+                &of(source).join(", "),
+            ]);
+        }
+        table
+    };
+    session.output.list(&sources, list.quiet, sources::name, document, table)?;
+    let waiting: Vec<&str> = sources.iter().filter(|source| waits(source)).map(sources::name).collect();
+    if !waiting.is_empty() && !list.quiet && !session.output.is_json() {
+        session.output.note(&format!(
+            "note: {} changes no logins yet, because the old managers of this cluster may still run and use them; once \
+             they are gone, run `wardroom swarm update --old-cluster-gone`",
+            waiting.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+/// `vault: the login works`, or `vault:kv/app#password: 32 bytes`.
+async fn tested(from: &str, session: &Session) -> Result<(String, u32), Report> {
+    let answer = call_test(test_request(from), session).await?;
+    let text = match (from.contains(':'), answer.size) {
+        (false, _) => "the login works".to_owned(),
+        (true, 0) => "a value can be created".to_owned(),
+        (true, size) => format!("{size} bytes"),
+    };
+    let remark = if answer.remark.is_empty() { String::new() } else { format!("; {}", sanitize(&answer.remark)) };
+    Ok((format!("{from}: {text}{remark}"), answer.size))
+}
+
+fn test_request(from: &str) -> v1::TestSourceRequest {
+    v1::TestSourceRequest { from: from.to_owned(), ..Default::default() }
+}
+
+async fn call_test(message: v1::TestSourceRequest, session: &Session) -> Result<v1::TestSourceResponse, Report> {
+    Ok(session.call(message).await?)
+}

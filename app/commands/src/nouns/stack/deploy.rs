@@ -1,0 +1,499 @@
+//! `wardroom stack deploy`: reads and checks all files first, then executes the changes step by step. If a step fails,
+//! the error lists the completed and the missing steps. Another deployment continues from there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind};
+use wardroom_docker::earlier_values::{DEPLOYED, last_deployed};
+use wardroom_report::{Exit, Report};
+use wardroom_spec::compose::Stack;
+
+use super::check::check;
+use super::compare::{Comparison, summary};
+use super::steps::{ExistingObjects, LabelChange, Step, steps, unknown_networks};
+use super::{StepRow, check_name, files, remove, show_steps};
+use crate::arguments::StackDeploy;
+use crate::connection::endpoint;
+use crate::follow::rotation::ExpectedEnd;
+use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::inspect;
+use crate::nouns::service::image;
+use crate::session::Session;
+use crate::{batch, follow};
+
+const STILL_IN_USE: &str = "a service has it until its update is over; the next deployment with --prune removes it";
+
+pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
+    check_name(&deploy.name)?;
+    let (files, mut problems) = files::load(&deploy.files.paths, false)?;
+    let mut stack = files.stack(&deploy.name, &mut problems)?;
+    let values = files::values(&stack.secrets, &files.folder, &mut problems);
+    files::note_warnings(&problems, &mut session.output);
+    problems.check()?;
+
+    let services = session.services().await?;
+    let secrets = session.secrets().await?;
+    let present = ExistingObjects { services: &services, secrets: &secrets };
+    let resolves = deploy.resolve_image.as_deref() != Some("never");
+    if resolves {
+        let mut known: BTreeMap<String, String> = BTreeMap::new();
+        for service in &mut stack.services {
+            let name = &service.value.name;
+            let current = services.iter().filter_map(|service| service.spec.as_ref());
+            let current = current.filter(|spec| spec.name == *name).find_map(|spec| spec.run.as_ref());
+            let current = current.map_or("", |run| &run.image);
+            let Some(run) = &mut service.value.run else { continue };
+            let written = run.image.clone();
+            if let Some(image) = known.get(&written) {
+                run.image.clone_from(image);
+                continue;
+            }
+            let login = login(&written, deploy.with_registry_auth)?;
+            image::resolve(run, current, login.as_ref(), session).await;
+            known.insert(written, run.image.clone());
+        }
+    }
+    let steps = steps(&mut stack, &deploy.name, &present, deploy.prune, &mut problems);
+    problems.check()?;
+    for name in unknown_networks(&stack, &services, &session.cluster().await?) {
+        session.output.note(&format!(
+            "note: the cluster has no network {name}, so its tasks start only on machines whose engine has one; \
+             `docker network create --driver overlay {name}` at the cluster's docker.sock creates it for all"
+        ));
+    }
+    // The logins are read here, too, so that one that cannot be read stops the deployment before its first step.
+    for run in stack.services.iter().filter_map(|service| service.value.run.as_ref()).filter(|_| !resolves) {
+        login(&run.image, deploy.with_registry_auth)?;
+    }
+    let comparisons = check(&stack, &steps, &values, &secrets, session).await?;
+    let mut work = Deployment {
+        name: &deploy.name,
+        stack: &stack,
+        secrets: &secrets,
+        values,
+        comparisons,
+        done: Vec::new(),
+        kept: Vec::new(),
+        with_login: deploy.with_registry_auth,
+    };
+    if deploy.plan {
+        return work.show(&steps, session).await;
+    }
+    work.all(&steps, session).await?;
+    work.finish(deploy.detach, session).await
+}
+
+struct Deployment<'a> {
+    name: &'a str,
+    stack: &'a Stack,
+    /// The secrets in the cluster before the deployment.
+    secrets: &'a [v1::Secret],
+    /// The values, by the indexes of the stack's secrets. The step that sends a value takes it out.
+    values: Vec<Option<v1::Value>>,
+    /// How the values relate to the existing secrets, by the same indexes.
+    comparisons: BTreeMap<usize, Comparison>,
+    done: Vec<CompletedStep>,
+    /// The ids of services that need no change.
+    kept: Vec<String>,
+    /// Whether the workers get the caller's registry logins.
+    with_login: bool,
+}
+
+impl Deployment<'_> {
+    fn describe(&self, step: &Step) -> StepRow {
+        let secret = |index: &usize| format!("secret {}", self.stack.secrets[*index].name);
+        let service = |index: &usize| format!("service {}", self.stack.services[*index].value.name);
+        let row = |action, subject, detail: &str| StepRow { action, subject, detail: detail.to_owned() };
+        match step {
+            Step::CreateSecret(index) => row("create", secret(index), ""),
+            Step::CompareSecret(index) => row("compare", secret(index), "a new version if the value has changed"),
+            Step::LabelSecret(index, change) => row("label", secret(index), &change.describe()),
+            Step::CreateService(index) => row("create", service(index), ""),
+            Step::UpdateService { index, .. } => row("update", service(index), ""),
+            Step::KeepService(index, _) => row("keep", service(index), "no change"),
+            Step::RemoveService(name) => row("remove", format!("service {name}"), ""),
+            Step::RemoveSecret(name) => row("remove", format!("secret {name}"), ""),
+            Step::KeepSecret(name) => row("keep", format!("secret {name}"), STILL_IN_USE),
+        }
+    }
+
+    /// Prints the answer to `--plan`.
+    async fn show(&self, steps: &[Step], session: &mut Session) -> Result<(), Report> {
+        let mut rows = Vec::new();
+        for step in steps {
+            let mut row = self.describe(step);
+            match step {
+                Step::UpdateService { index, id, expected, .. } => {
+                    row.detail = self.planned(*index, id, *expected, session).await?;
+                }
+                Step::CompareSecret(index) => {
+                    let comparison = self.comparisons.get(index);
+                    row.action = if matches!(comparison, Some(Comparison::Changed(_))) { "rotate" } else { "keep" };
+                    row.detail = match comparison {
+                        None | Some(Comparison::Current) => "the value has not changed".to_owned(),
+                        Some(Comparison::Replaced(text)) => text.clone(),
+                        Some(Comparison::Changed(answer)) => summary(answer.plan.as_ref()),
+                    };
+                }
+                _ => {}
+            }
+            rows.push(row);
+        }
+        show_steps(self.name, &rows, session)
+    }
+
+    /// The manager's plan for an update. There is none if the service reads a secret that the deployment still has to
+    /// create, or to give a value again.
+    async fn planned(&self, index: usize, id: &str, expected: u64, session: &Session) -> Result<String, Report> {
+        let spec = &self.stack.services[index].value;
+        let is_known = |grant: &v1::Grant| self.secrets.iter().any(|it| it.name == grant.secret_name && it.current > 0);
+        if !spec.grants.iter().all(is_known) {
+            return Ok("with new secrets".to_owned());
+        }
+        let message = v1::UpdateServiceRequest { plan_only: true, ..update_request(spec, id, expected) };
+        let answer = session.call(message).await?;
+        Ok(summary(answer.plan.as_ref()))
+    }
+
+    async fn all(&mut self, steps: &[Step], session: &mut Session) -> Result<(), Report> {
+        for (at, step) in steps.iter().enumerate() {
+            if let Err(report) = self.one(step, session).await {
+                return Err(self.stopped(report, &steps[at..]));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the completed and the missing steps to an error.
+    fn stopped(&self, report: Report, left: &[Step]) -> Report {
+        let done: Vec<String> = self.done.iter().map(|done| format!("{} {}", done.what, done.name)).collect();
+        let left: Vec<String> = left
+            .iter()
+            .filter(|step| !matches!(step, Step::KeepService(..) | Step::KeepSecret(_)))
+            .map(|step| self.describe(step))
+            .map(|row| format!("{} {}", row.action, row.subject))
+            .collect();
+        let done = if done.is_empty() { "nothing".to_owned() } else { done.join(", ") };
+        let message = format!("{}\ndone: {done}\nnot done: {}", report.message, left.join(", "));
+        Report { message, ..report }.hint("resolve the cause and deploy again; completed steps are not repeated")
+    }
+
+    fn login(&self, spec: &v1::ServiceSpec) -> Result<Option<v1::Confidential>, Report> {
+        login(spec.run.as_ref().map_or("", |run| &run.image), self.with_login)
+    }
+
+    /// Waits unless `detach` is set, and prints the JSON document.
+    async fn finish(&self, detach: bool, session: &mut Session) -> Result<(), Report> {
+        let outcome = if detach {
+            if !self.done.is_empty() {
+                let command = format!("wardroom stack ps {}", self.name);
+                follow::service::accepted(session, &command, false);
+            }
+            None
+        } else {
+            Some(self.wait(session).await)
+        };
+        if session.output.is_json() {
+            let steps: Value = self.done.iter().map(CompletedStep::json).collect();
+            let document = json!({ "stack": self.name, "done": steps });
+            session.output.json(&follow::service::document(document, outcome.as_ref()))?;
+        }
+        outcome.unwrap_or(Ok(()))
+    }
+
+    /// Waits until the tasks have the new versions of secrets, and then until the services run. A failure does not hide
+    /// the others.
+    async fn wait(&self, session: &mut Session) -> Result<(), Report> {
+        let mut failed = Vec::new();
+        for done in self.done.iter().filter(|done| !done.rotation.is_empty()) {
+            let (followed, ended) =
+                follow::rotation::wait(&done.rotation, done.index, ExpectedEnd::Forward, session).await;
+            let is_over = followed.is_some_and(|followed| inspect::rotation::is_over(&followed.rotation));
+            let ended = ended.map_err(|report| match report.exit {
+                Exit::Failure if is_over => report.hint(format!(
+                    "find the cause with `wardroom secret holders {}`, correct the file, then deploy again",
+                    done.name
+                )),
+                // A paused rotation can still succeed.
+                Exit::Failure => Report { exit: Exit::Timeout, ..report },
+                _ => report,
+            });
+            batch::keep(&mut failed, ended)?;
+        }
+        let services = ["service created", "service updated"];
+        let changed = self.done.iter().filter(|done| services.contains(&done.what));
+        let changed = changed.map(|done| ServiceChange {
+            service_id: done.id.clone(),
+            index: done.index,
+            before: done.before.clone(),
+        });
+        // Services without a change may still not run.
+        let kept = self.kept.iter().map(|id| ServiceChange { service_id: id.clone(), index: 0, before: None });
+        let mut watch = ServiceWatch::default();
+        for change in changed.chain(kept) {
+            batch::keep(&mut failed, follow::service::wait(&change, &mut watch, false, session).await)?;
+        }
+        self.note_network_hosts(session).await?;
+        batch::combine_errors(failed)
+    }
+
+    /// Notes on which machines the services of each network run, because they can reach each other only on the same
+    /// machine.
+    async fn note_network_hosts(&self, session: &mut Session) -> Result<(), Report> {
+        let mut places: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let view = session.view(&[Kind::Task, Kind::Node, Kind::Service]).await?;
+        for service in self.stack.services.iter().map(|service| &service.value) {
+            let options = service.run.as_ref().and_then(|run| run.options.as_ref());
+            let own = options.into_iter().flat_map(|options| &options.networks);
+            let id = view.service_named(&service.name).map(|service| service.id.as_str());
+            let tasks = view.tasks.values().filter(|task| Some(task.service_id.as_str()) == id);
+            let hosts: BTreeSet<String> = tasks
+                .filter(|task| task.state() == v1::TaskState::Running)
+                .map(|task| view.hostname(&task.node_id).to_owned())
+                .collect();
+            for network in own.filter(|network| network.own.is_some()) {
+                places.entry(network.name.clone()).or_default().extend(hosts.clone());
+            }
+        }
+        for (network, hosts) in places.iter().filter(|(_, hosts)| !hosts.is_empty()) {
+            let hosts = hosts.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+            session.output.note(&format!("network {network}: on {hosts}"));
+        }
+        Ok(())
+    }
+
+    async fn one(&mut self, step: &Step, session: &mut Session) -> Result<(), Report> {
+        match step {
+            Step::CreateSecret(index) => self.create_secret(*index, session).await,
+            Step::CompareSecret(index) => self.compare_secret(*index, session).await,
+            Step::LabelSecret(index, change) => self.label_secret(*index, change, session).await,
+            Step::CreateService(index) => self.create_service(*index, session).await,
+            Step::UpdateService { index, id, expected, before } => {
+                let done = self.update_service(*index, id, *expected, session).await?;
+                self.done.push(CompletedStep { before: before.clone(), ..done });
+                Ok(())
+            }
+            Step::KeepService(index, id) => {
+                self.kept.push(id.clone());
+                let name = &self.stack.services[*index].value.name;
+                session.output.line_before_end(&format!("Service {name} is up to date"))
+            }
+            Step::KeepSecret(name) => {
+                session.output.note(&format!("note: secret {name} stays: {STILL_IN_USE}"));
+                Ok(())
+            }
+            Step::RemoveService(name) => {
+                remove::service(name, name, session).await?;
+                self.done.push(CompletedStep::of("service removed", name));
+                Ok(())
+            }
+            Step::RemoveSecret(name) => {
+                let removed = remove::secret(session.secret(name).await?, session).await?;
+                crate::nouns::secret::open_copies::warn_of_removed(vec![removed], session).await;
+                self.done.push(CompletedStep::of("secret removed", name));
+                Ok(())
+            }
+        }
+    }
+
+    async fn create_secret(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
+        let wanted = &self.stack.secrets[index];
+        session.output.line_before_end(&format!("Creating secret {}", wanted.name))?;
+        let mut labels = wanted.labels.clone();
+        labels.insert(DEPLOYED.to_owned(), "1".to_owned());
+        let message = v1::CreateSecretRequest {
+            name: wanted.name.clone(),
+            value: self.values[index].take(),
+            labels,
+            template_driver: wanted.template_driver.clone(),
+            ..Default::default()
+        };
+        let response = session.call(message).await.map_err(failed("create secret", &wanted.name))?;
+        self.done.push(CompletedStep {
+            id: response.id,
+            index: response.index,
+            version: 1,
+            ..CompletedStep::of("secret created", &wanted.name)
+        });
+        Ok(())
+    }
+
+    /// Creates a new version if the file has a new value. Docker refuses changed values here.
+    async fn compare_secret(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
+        let name = &self.stack.secrets[index].name;
+        let Some(before) = self.secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(name)) else {
+            return Ok(());
+        };
+        match self.comparisons.get(&index) {
+            Some(Comparison::Changed(_)) => {}
+            Some(Comparison::Current) if last_deployed(before) != before.current => {
+                return note_deployed(name, before.current, session).await;
+            }
+            _ => return Ok(()),
+        }
+        let message = v1::RotateSecretRequest {
+            reference: name.clone(),
+            value: self.values[index].take(),
+            if_changed: true,
+            ..Default::default()
+        };
+        let response = session.call(message).await.map_err(failed("update secret", name))?;
+        if response.version == 0 {
+            return Ok(());
+        }
+        session.output.line_before_end(&format!("Updating secret {name} (version {})", response.version))?;
+        self.done.push(CompletedStep {
+            index: response.index,
+            version: response.version,
+            rotation: response.rotation_id,
+            ..CompletedStep::of("secret updated", name)
+        });
+        note_deployed(name, response.version, session).await
+    }
+
+    async fn label_secret(&mut self, index: usize, change: &LabelChange, session: &mut Session) -> Result<(), Report> {
+        let name = &self.stack.secrets[index].name;
+        let message = v1::UpdateSecretRequest {
+            reference: name.clone(),
+            label_add: change.add.clone(),
+            label_rm: change.remove.clone(),
+            ..Default::default()
+        };
+        let response = session.call(message).await.map_err(failed("update secret", name))?;
+        self.done.push(CompletedStep {
+            id: response.id,
+            index: response.index,
+            ..CompletedStep::of("secret labelled", name)
+        });
+        Ok(())
+    }
+
+    async fn create_service(&mut self, index: usize, session: &mut Session) -> Result<(), Report> {
+        let spec = &self.stack.services[index].value;
+        session.output.line_before_end(&format!("Creating service {}", spec.name))?;
+        let message = v1::CreateServiceRequest {
+            spec: Some(spec.clone()),
+            registry_login: self.login(spec)?,
+            ..Default::default()
+        };
+        let response = session.call(message).await.map_err(failed("create service", &spec.name))?;
+        self.done.push(CompletedStep {
+            id: response.id,
+            index: response.index,
+            ..CompletedStep::of("service created", &spec.name)
+        });
+        Ok(())
+    }
+
+    async fn update_service(
+        &self,
+        index: usize,
+        id: &str,
+        expected: u64,
+        session: &mut Session,
+    ) -> Result<CompletedStep, Report> {
+        let spec = &self.stack.services[index].value;
+        session.output.line_before_end(&format!("Updating service {} (id: {id})", spec.name))?;
+        let message =
+            v1::UpdateServiceRequest { registry_login: self.login(spec)?, ..update_request(spec, id, expected) };
+        let response = session.call(message).await.map_err(failed("update service", &spec.name))?;
+        Ok(CompletedStep { id: response.id, index: response.index, ..CompletedStep::of("service updated", &spec.name) })
+    }
+}
+
+#[derive(Default)]
+struct CompletedStep {
+    /// What the step did, such as `secret created`. Also used in the JSON output.
+    what: &'static str,
+    name: String,
+    id: String,
+    index: u64,
+    /// The version of a secret, if the step created one.
+    version: u32,
+    /// The id of the rotation to that version.
+    rotation: String,
+    /// The status of a service's previous update.
+    before: Option<v1::UpdateStatus>,
+}
+
+impl CompletedStep {
+    fn of(what: &'static str, name: &str) -> Self {
+        Self { what, name: name.to_owned(), ..Self::default() }
+    }
+
+    fn json(&self) -> Value {
+        let mut document = json!({ "what": self.what, "name": self.name, "id": self.id, "index": self.index });
+        if self.version > 0 {
+            document["version"] = self.version.into();
+        }
+        document
+    }
+}
+
+fn update_request(spec: &v1::ServiceSpec, id: &str, expected: u64) -> v1::UpdateServiceRequest {
+    v1::UpdateServiceRequest {
+        reference: id.to_owned(),
+        spec: Some(spec.clone()),
+        expected: Some(expected),
+        ..Default::default()
+    }
+}
+
+/// Records the version that has the file's value, so that the next deployment knows whether the file has changed.
+pub async fn note_deployed(name: &str, version: u32, session: &Session) -> Result<(), Report> {
+    let message = v1::UpdateSecretRequest {
+        reference: name.to_owned(),
+        label_add: [(DEPLOYED.to_owned(), version.to_string())].into(),
+        ..Default::default()
+    };
+    session.call(message).await.map_err(failed("update secret", name))?;
+    Ok(())
+}
+
+/// Combines the beginning of Docker's message with the manager's error.
+fn failed<E: Into<Report>>(what: &str, name: &str) -> impl Fn(E) -> Report {
+    move |error| error.into().after(format!("failed to {what} {name}"))
+}
+
+fn login(image: &str, is_wanted: bool) -> Result<Option<v1::Confidential>, Report> {
+    if !is_wanted || image.is_empty() {
+        return Ok(None);
+    }
+    image::registry_login(image, &endpoint::environment)
+}
+
+impl LabelChange {
+    fn describe(&self) -> String {
+        let added = self.add.keys().map(|key| format!("+{key}"));
+        let removed = self.remove.iter().map(|key| format!("-{key}"));
+        added.chain(removed).collect::<Vec<_>>().join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_deployment_lists_finished_and_missing_steps() {
+        let work = Deployment {
+            name: "shop",
+            stack: &Stack::default(),
+            secrets: &[],
+            values: Vec::new(),
+            comparisons: BTreeMap::new(),
+            done: vec![
+                CompletedStep::of("secret created", "shop_db"),
+                CompletedStep::of("service created", "shop_web"),
+            ],
+            kept: Vec::new(),
+            with_login: false,
+        };
+        let left = [Step::RemoveService("shop_old".into()), Step::KeepSecret("shop_key".into())];
+        assert_eq!(
+            work.stopped(Report::failure("no leader"), &left).message,
+            "no leader\ndone: secret created shop_db, service created shop_web\nnot done: remove service shop_old"
+        );
+    }
+}

@@ -1,0 +1,178 @@
+//! Deploys a stack on a Docker Swarm with Docker's own client, and gives changed secrets new versions. Docker's client
+//! supports every key of a compose file, but cannot change a secret. So a changed secret gets a new version, and a
+//! second compose file that names it.
+
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
+use std::os::fd::AsRawFd;
+use std::process::{Command, Stdio};
+
+use rustix::fs::{MemfdFlags, memfd_create};
+use wardroom_api::EngineHost;
+use wardroom_engine::{Engine, escaped};
+use wardroom_report::{Exit, Report};
+use wardroom_spec::compose::{Problems, Stack, override_file};
+
+use super::steps::external_networks;
+use super::{StepRow, check_name, files, show_steps, swarm_versions};
+use crate::arguments::StackDeploy;
+use crate::session::Session;
+
+/// The first version of Docker's client that can wait for a stack.
+const FIRST_WITH_DETACH: u32 = 26;
+/// The first version of Docker's client that has `docker stack config`.
+const FIRST_WITH_CONFIG: u32 = 23;
+
+pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session) -> Result<(), Report> {
+    check_name(&deploy.name)?;
+    let client = version()?;
+    let mut input = stdin_kept(deploy)?;
+    let (files, mut problems) = files::load(&deploy.files.paths, false)?;
+    problems.check()?;
+    // Problems with other keys are ignored here, because Docker's client checks them.
+    let stack = files.stack(&deploy.name, &mut Problems::default())?;
+    let values = files::values(&stack.secrets, &files.folder, &mut problems);
+    files::note_warnings(&problems, &mut session.output);
+    problems.check()?;
+
+    let engine = session.target.engine()?;
+    check_networks(&stack, &engine).await?;
+    let (versions, mut steps) = swarm_versions::choose(&stack, &values, session).await?;
+    drop(values);
+    session.output.flush()?;
+    if let Some(input) = &mut input {
+        input.rewind().map_err(|error| Report::failure(format!("cannot read standard input again: {error}")))?;
+    }
+    if deploy.plan {
+        if client >= FIRST_WITH_CONFIG {
+            check_files(deploy)?;
+        }
+        let detail = "Docker checks the services and prints the changes only during the deployment";
+        steps.push(StepRow { action: "deploy", subject: format!("stack {}", deploy.name), detail: detail.to_owned() });
+        return show_steps(&deploy.name, &steps, session);
+    }
+    let tree = files.tree.as_ref();
+    let second = tree.and_then(|tree| override_file(tree, &files.folder, &versions));
+    let second = second.map(|text| in_memory(&text)).transpose()?;
+    let mut docker = command(deploy, host, client);
+    if let Some(second) = &second {
+        docker.arg("-c").arg(format!("/proc/self/fd/{}", second.as_raw_fd()));
+    }
+    if session.output.is_json() {
+        docker.stdout(Stdio::from(io::stderr()));
+    }
+    let ended = docker.arg(&deploy.name).status().map_err(|error| no_client(&error))?;
+    if !ended.success() {
+        return Err(Report::failure(format!("`docker stack deploy` failed: {ended}"))
+            .hint("see its output above; completed steps remain, and another deployment continues from there"));
+    }
+    wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
+    if session.output.is_json() {
+        return show_steps(&deploy.name, &steps, session);
+    }
+    if client < FIRST_WITH_DETACH && !deploy.detach {
+        let text = format!(
+            "this version of docker cannot wait for a stack; `wardroom stack ps {}` shows its tasks",
+            deploy.name
+        );
+        session.output.note(&text);
+    }
+    Ok(())
+}
+
+/// Refuses an external network that the swarm lacks, as Docker's client would.
+async fn check_networks(stack: &Stack, engine: &Engine) -> Result<(), Report> {
+    for name in external_networks(stack) {
+        if engine.get(&format!("/networks/{}", escaped(name))).await.is_err_and(|error| error.is_not_found()) {
+            return Err(Report::usage(format!("network not found: {name}")).hint(format!(
+                "nothing was changed; it is external, so create it with `docker network create --driver overlay {name}`"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Has Docker's client read the files, with which it also begins a deployment.
+fn check_files(deploy: &StackDeploy) -> Result<(), Report> {
+    let mut docker = Command::new("docker");
+    docker.args(["stack", "config"]).stdout(Stdio::null());
+    for path in &deploy.files.paths {
+        docker.arg("-c").arg(path);
+    }
+    if docker.status().map_err(|error| no_client(&error))?.success() {
+        return Ok(());
+    }
+    Err(Report::failure("Docker's client refuses the compose file").hint("correct what it names above"))
+}
+
+fn command(deploy: &StackDeploy, host: &EngineHost, client: u32) -> Command {
+    let mut docker = Command::new("docker");
+    for (name, value) in variables(host) {
+        docker.env(name, value);
+    }
+    docker.args(["stack", "deploy"]);
+    for path in &deploy.files.paths {
+        docker.arg("-c").arg(path);
+    }
+    let flags = [("--prune", deploy.prune), ("--with-registry-auth", deploy.with_registry_auth)];
+    docker.args(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag));
+    if let Some(when) = &deploy.resolve_image {
+        docker.args(["--resolve-image", when]);
+    }
+    if client >= FIRST_WITH_DETACH {
+        docker.arg(format!("--detach={}", deploy.detach));
+    }
+    docker
+}
+
+/// The variables that make Docker's client use the same engine.
+fn variables(host: &EngineHost) -> Vec<(&'static str, String)> {
+    match host {
+        EngineHost::Socket(path) => vec![("DOCKER_HOST", format!("unix://{}", path.display()))],
+        EngineHost::Context(name) => vec![("DOCKER_HOST", String::new()), ("DOCKER_CONTEXT", name.clone())],
+        EngineHost::Ssh(host) => vec![("DOCKER_HOST", format!("ssh://{host}"))],
+        EngineHost::Tcp(address) => {
+            vec![("DOCKER_HOST", format!("tcp://{address}")), ("DOCKER_TLS_VERIFY", "1".to_owned())]
+        }
+    }
+}
+
+/// Parses the major version: 28 for `Docker version 28.2.2, build e6534b4`.
+fn version() -> Result<u32, Report> {
+    let printed = Command::new("docker").arg("--version").output().map_err(|error| no_client(&error))?;
+    let printed = String::from_utf8_lossy(&printed.stdout).into_owned();
+    let number = printed.split_whitespace().nth(2).and_then(|version| version.split('.').next());
+    Ok(number.and_then(|number| number.parse().ok()).unwrap_or(0))
+}
+
+fn no_client(error: &io::Error) -> Report {
+    Report::new(
+        Exit::Failure,
+        format!("Docker's client is needed to deploy a stack on a Docker Swarm, but cannot be started: {error}"),
+    )
+    .hint("install the package docker-ce-cli, or docker-cli from your distribution")
+}
+
+/// Writes the text to a file in memory, which needs no cleanup. The names of versions are not secret.
+fn in_memory(text: &str) -> Result<File, Report> {
+    let failed = |error: io::Error| Report::failure(format!("cannot create a file in memory: {error}"));
+    // Without CLOEXEC, because Docker's client reads this file.
+    let mut file = File::from(memfd_create("versions.yml", MemfdFlags::empty()).map_err(|error| failed(error.into()))?);
+    file.write_all(text.as_bytes()).map_err(failed)?;
+    Ok(file)
+}
+
+/// Copies standard input, because Docker's client has to read it again.
+fn stdin_kept(deploy: &StackDeploy) -> Result<Option<File>, Report> {
+    if !deploy.files.paths.iter().any(|path| path.as_os_str() == "-") {
+        return Ok(None);
+    }
+    let mut text = String::new();
+    let failed = |error: io::Error| Report::failure(format!("cannot read standard input: {error}"));
+    // More than the largest compose file, so that the parser refuses it.
+    io::stdin().take(2 * 1024 * 1024).read_to_string(&mut text).map_err(failed)?;
+    let mut file = in_memory(&text)?;
+    file.rewind().map_err(failed)?;
+    rustix::stdio::dup2_stdin(&file).map_err(|error| failed(error.into()))?;
+    Ok(Some(file))
+}

@@ -1,0 +1,77 @@
+//! `wardroom stack ls`, `services` and `ps`: list stacks, their services and their tasks. The label of services and
+//! secrets tells their stack.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use wardroom_api::v1;
+use wardroom_report::{Exit, Report};
+use wardroom_spec::compose::NAMESPACE;
+
+use super::{check_name, labels, members};
+use crate::arguments::{List, TaskListing};
+use crate::filter::Filters;
+use crate::nouns::service::list::{self, StatusByService};
+use crate::output::{Table, natural_order};
+use crate::session::Session;
+use crate::tasks;
+
+/// Lists the stacks. A stack without services is listed as long as it has secrets.
+pub async fn stacks(session: &mut Session) -> Result<(), Report> {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for secret in session.secrets().await? {
+        if let Some(stack) = secret.labels.get(NAMESPACE) {
+            counts.entry(stack.clone()).or_default();
+        }
+    }
+    for service in session.services().await? {
+        if let Some(stack) = labels(&service).get(NAMESPACE) {
+            *counts.entry(stack.clone()).or_default() += 1;
+        }
+    }
+    let mut stacks: Vec<(String, usize)> = counts.into_iter().collect();
+    stacks.sort_by(|a, b| natural_order(&a.0, &b.0));
+    let document = |(name, services): &(String, usize)| json!({ "name": name, "services": services });
+    let table = || {
+        let mut table = Table::new(&["NAME", "SERVICES"]);
+        for (name, services) in &stacks {
+            table.row([name.as_str(), &services.to_string()]);
+        }
+        table
+    };
+    session.output.list(&stacks, false, |(name, _)| name, document, table)
+}
+
+pub async fn services(stack: &str, listing: &List, session: &mut Session) -> Result<(), Report> {
+    let filters = Filters::parse(&listing.filters, &list::FILTERS)?;
+    let services = of(stack, session).await?;
+    let columns = ["ID", "NAME", "MODE", "REPLICAS", "IMAGE", "PORTS"];
+    list::print(services, &filters, listing.quiet, &columns, document, session).await
+}
+
+pub async fn tasks(stack: &str, listing: &TaskListing, session: &mut Session) -> Result<(), Report> {
+    let mut found = Vec::new();
+    let services = of(stack, session).await?;
+    for service in &services {
+        let request = v1::ListRequest { service: service.id.clone(), ..Default::default() };
+        found.extend(tasks::listed(session, request).await?);
+    }
+    tasks::print(found, listing, !services.is_empty(), session).await
+}
+
+/// The services of a stack. Fails if the stack has neither services nor secrets.
+async fn of(stack: &str, session: &mut Session) -> Result<Vec<v1::Service>, Report> {
+    check_name(stack)?;
+    let (services, secrets) = members(stack, session).await?;
+    if services.is_empty() && secrets.is_empty() {
+        let report = Report::new(Exit::NotFound, format!("Nothing found in stack: {stack}"));
+        return Err(report.hint("`wardroom stack ls` lists all stacks"));
+    }
+    Ok(services)
+}
+
+fn document(service: &v1::Service, running: &StatusByService) -> Value {
+    let mut document = list::document(service, running);
+    document["image"] = list::image(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default())).into();
+    document
+}

@@ -1,0 +1,102 @@
+//! `wardroom stack rm`: removes the services of a stack, then its secrets and networks. If one cannot be removed, the
+//! others still are.
+
+use serde_json::{Value, json};
+use wardroom_api::v1;
+use wardroom_report::{Exit, Report};
+use wardroom_view::format::service_name;
+
+use super::{check_name, is_of, members};
+use crate::batch;
+use crate::nouns::secret::confirm_removal;
+use crate::nouns::secret::open_copies::{self, RemovedSecret};
+use crate::session::Session;
+
+pub async fn run(stacks: &[String], yes: bool, session: &mut Session) -> Result<(), Report> {
+    stacks.iter().try_for_each(|stack| check_name(stack))?;
+    let mut removed = Vec::new();
+    let outcome =
+        batch::each(stacks, session, async |session, stack| one(stack, yes, &mut removed, session).await).await;
+    if session.output.is_json() {
+        session.output.json(&Value::Array(removed))?;
+    }
+    outcome
+}
+
+async fn one(stack: &str, yes: bool, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
+    let (services, secrets) = members(stack, session).await?;
+    confirm_removal(&secrets, stack, yes, &mut session.output)?;
+    let mut failed: Vec<Report> = Vec::new();
+    for (name, id) in services.iter().map(|service| (service_name(service), &service.id)) {
+        match service(name, id, session).await {
+            Ok(()) => removed.push(json!({ "kind": "service", "name": name, "id": id })),
+            Err(report) => failed.push(report),
+        }
+    }
+    let mut removed_secrets = Vec::new();
+    for member in &secrets {
+        match secret(member.clone(), session).await {
+            Ok(gone) => {
+                removed.push(json!({ "kind": "secret", "name": member.name, "id": member.id }));
+                removed_secrets.push(gone);
+            }
+            Err(report) => failed.push(report),
+        }
+    }
+    match networks(stack, session).await {
+        Ok(networks) if networks.is_empty() && services.is_empty() && secrets.is_empty() => {
+            session.output.note(&format!("Nothing found in stack: {stack}"));
+        }
+        Ok(networks) => removed.extend(networks),
+        Err(report) => failed.push(report),
+    }
+    open_copies::warn_of_removed(removed_secrets, session).await;
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let exit = failed.first().map_or(Exit::Failure, |report| report.exit);
+    let messages: Vec<&str> = failed.iter().map(|report| report.message.as_str()).collect();
+    let text = format!("failed to remove some resources from stack: {stack}\n{}", messages.join("\n"));
+    Err(Report::new(exit, text)
+        .hint("everything else was removed; resolve the errors above, then remove the stack again"))
+}
+
+/// Removes the networks that `docker stack deploy` has created for a stack. Those of `wardroom stack deploy` belong to
+/// its services, and the workers remove them.
+async fn networks(stack: &str, session: &mut Session) -> Result<Vec<Value>, Report> {
+    let networks = if session.target.is_swarm() {
+        let engine = session.target.engine()?;
+        wardroom_docker::remove_stack_networks(&engine, stack)
+            .await
+            .map_err(|error| Report::failure(error.to_string()))?
+    } else {
+        let mut networks = session.cluster().await?.networks;
+        networks.retain(|created| created.network.as_ref().is_some_and(|network| is_of(&network.labels, stack)));
+        let names: Vec<String> = networks.into_iter().map(|network| network.name).collect();
+        if !names.is_empty() {
+            let message = v1::UpdateClusterRequest { network_rm: names.clone(), ..Default::default() };
+            session.call(message).await?;
+        }
+        names.into_iter().map(|name| (name.clone(), name)).collect()
+    };
+    for (_, name) in &networks {
+        session.output.line_before_end(&format!("Removing network {name}"))?;
+    }
+    Ok(networks.iter().map(|(id, name)| json!({ "kind": "network", "name": name, "id": id })).collect())
+}
+
+/// Removes a service, with Docker's message.
+pub async fn service(name: &str, reference: &str, session: &mut Session) -> Result<(), Report> {
+    session.output.line_before_end(&format!("Removing service {name}"))?;
+    let removed = session.call(v1::RemoveServiceRequest { reference: reference.to_owned() }).await;
+    removed.map(drop).map_err(|error| Report::from(error).after(format!("failed to remove service {name}")))
+}
+
+/// Removes a secret, with Docker's message.
+pub async fn secret(secret: v1::Secret, session: &mut Session) -> Result<RemovedSecret, Report> {
+    session.output.line_before_end(&format!("Removing secret {}", secret.name))?;
+    match session.call(v1::RemoveSecretRequest { reference: secret.id.clone() }).await {
+        Ok(answer) => Ok(RemovedSecret { secret, index: answer.index }),
+        Err(error) => Err(Report::from(error).after(format!("failed to remove secret {}", secret.name))),
+    }
+}

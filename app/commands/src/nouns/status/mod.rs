@@ -1,0 +1,361 @@
+//! `wardroom status` and `raft status`: print the state of the cluster with everything that needs attention, and each
+//! manager's position in the Raft log. [`metrics`] and [`version`] describe the whole cluster, too.
+
+pub mod findings;
+pub mod metrics;
+mod metrics_page;
+pub mod version;
+
+use std::fmt::Write as _;
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, HoldingState, Kind, NodeState, VersionState};
+use wardroom_api::{Client, ClusterView, NO_LEADER};
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_spec::enum_names;
+use wardroom_view::attention::{self, Attention};
+use wardroom_view::managers::Quorum;
+use wardroom_view::states::States;
+use wardroom_view::{copies, members, rotations};
+
+use crate::arguments::Status;
+use crate::nouns::swarm;
+use crate::output::{Table, natural_order};
+use crate::session::Session;
+use crate::{object, time};
+
+#[derive(Debug, Default)]
+pub struct ClusterStatus {
+    pub raft: v1::StatusResponse,
+    pub view: ClusterView,
+    /// Also those that are muted.
+    pub findings: Vec<Attention>,
+}
+
+/// Reads the state from the connected manager, even if the cluster has no leader.
+pub async fn read(session: &mut Session) -> Result<ClusterStatus, Report> {
+    let status = session.status().await?;
+    session.stale = may_be_old(&status);
+    let view = with_managers(session.summary(&attention::KINDS).await?, &status);
+    let now_ms = time::now_ms();
+    let findings = attention::findings(&view, &States::of(&view, now_ms), now_ms);
+    Ok(ClusterStatus { raft: status, view, findings })
+}
+
+pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report> {
+    let ClusterStatus { raft: status, view, findings } = read(session).await?;
+    if session.output.is_json() {
+        let mut document = json(&status, &view, &session.client);
+        findings::add_json(&mut document, &view, &findings, arguments.all);
+        session.output.json(&document)?;
+    } else {
+        let at = session.target.to_string();
+        let lines = if arguments.all { Vec::new() } else { findings::lines(&view, &findings) };
+        session.output.text(&page(&status, &view, &lines, &at))?;
+        if arguments.all {
+            session.output.text(&format!("\n{}", findings::table(&view, &findings, time::now_ms()).render()))?;
+        }
+    }
+    check_leader(&status)?;
+    arguments.fail_on.map_or(Ok(()), |least| findings::check(&view, &findings, least))
+}
+
+/// Adds the managers' status to the view. The console receives it as events; this command requests it once.
+fn with_managers(mut view: ClusterView, status: &v1::StatusResponse) -> ClusterView {
+    let managers = status.managers.iter();
+    view.managers = managers.map(|manager| (manager.node_id.clone(), manager.clone())).collect();
+    let lost = status.lost.iter();
+    view.lost_managers = lost.map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
+    view
+}
+
+struct Counts {
+    ready_workers: usize,
+    workers: usize,
+    running_tasks: usize,
+    /// The secret files in the memory of workers.
+    files: usize,
+}
+
+fn counts(view: &ClusterView) -> Counts {
+    Counts {
+        ready_workers: members::workers(view).filter(|node| node.state() == NodeState::Ready).count(),
+        workers: members::workers(view).count(),
+        running_tasks: view.tasks.values().filter(|task| members::is_running(view, task)).count(),
+        files: present_files(view).count(),
+    }
+}
+
+fn present_files(view: &ClusterView) -> impl Iterator<Item = &v1::Holding> {
+    view.holdings.values().filter(|holding| holding.state() == HoldingState::Present)
+}
+
+/// `at` is the address of the cluster.
+fn page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, String)], at: &str) -> String {
+    let name = view.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
+    let leader = if status.leader.is_empty() { "none" } else { view.hostname(&status.leader) };
+    let term = status.managers.iter().map(|manager| manager.term).max().unwrap_or(0);
+    let Counts { ready_workers, workers, running_tasks, files } = counts(view);
+    let usable = view.current_secret_count();
+    let revoked = view
+        .secrets
+        .values()
+        .flat_map(|secret| &secret.versions)
+        .filter(|v| v.state() == VersionState::Revoked)
+        .count();
+    let mut page = String::new();
+    let mut line = |label: &str, text: &str| {
+        // Writing to a string cannot fail.
+        let _ = writeln!(page, "{label:<10} {}", sanitize(text));
+    };
+    line("Cluster:", &format!("{name}, index {}", status.index));
+    line("Host:", at);
+    let term = if term == 0 { String::new() } else { format!(", term {term}") };
+    line("Leader:", &format!("{leader}{term}"));
+    line("Managers:", &format!("{} of {} answer", status.managers.len(), status.managers.len() + status.lost.len()));
+    if let Some(cluster) = &view.cluster {
+        line("Autolock:", &swarm::autolock(cluster));
+    }
+    line("Workers:", &format!("{ready_workers} of {workers} ready"));
+    let owing = if revoked == 0 {
+        String::new()
+    } else {
+        format!(", {} not yet erased", enum_names::count(revoked, "version"))
+    };
+    line("Secrets:", &format!("{usable} of {} have a current version{owing}", view.secret_count()));
+    line("Services:", &format!("{}, {} running", view.services.len(), enum_names::count(running_tasks, "task")));
+    let is_silent = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_none_or(|it| it.state() != NodeState::Ready);
+    let silent = match present_files(view).filter(is_silent).count() {
+        0 => String::new(),
+        silent => format!(", {silent} of them on nodes that do not answer"),
+    };
+    line("Files:", &format!("{} in workers' memory{silent}", enum_names::count(files, "file")));
+    let running = view.rotations.values().filter(|rotation| rotations::is_running(rotation));
+    let rotating: Vec<String> = running.map(|rotation| rotation.secret_name.clone()).collect();
+    if !rotating.is_empty() {
+        line("Rotating:", &copies::list(&rotating));
+    }
+    let quorum = Quorum::of(view);
+    if quorum.members > 0 && !quorum.holds() {
+        line("As of:", &format!("index {}; without a quorum, newer facts are not known", status.index));
+    }
+    for (label, text) in findings {
+        line(label, text);
+    }
+    page
+}
+
+fn json(status: &v1::StatusResponse, view: &ClusterView, client: &Client) -> Value {
+    let Counts { ready_workers, workers, running_tasks, files } = counts(view);
+    let mut document = status_json(status, view);
+    document["host"] = client.address().into();
+    document["cluster"] = view.cluster.as_ref().map_or(Value::Null, |cluster| {
+        object!(cluster =>
+            id, name, root_fingerprint, autolock,
+            unlock_key_epoch: cluster.keys.as_ref().map_or(0, |keys| keys.unlock_key_epoch),
+            audit_length, audit_head,
+        )
+    });
+    document["workers"] = json!({ "ready": ready_workers, "known": workers });
+    document["secrets"] = view.secret_count().into();
+    document["services"] = view.services.len().into();
+    document["tasks_running"] = running_tasks.into();
+    document["files_held"] = files.into();
+    document
+}
+
+pub async fn raft(session: &mut Session) -> Result<(), Report> {
+    let status = session.status().await?;
+    session.stale |= may_be_old(&status);
+    let nodes = session.view(&[Kind::Node]).await?;
+    if session.output.is_json() {
+        session.output.json(&status_json(&status, &nodes))?;
+    } else {
+        session.output.table(&raft_table(&status, &nodes))?;
+    }
+    check_leader(&status)
+}
+
+/// Whether the connected manager may have outdated data, because there is no leader or the manager reports problems.
+pub fn may_be_old(status: &v1::StatusResponse) -> bool {
+    let mut managers = status.managers.iter();
+    let own = managers.find(|manager| manager.node_id == status.answered_by);
+    status.leader.is_empty() || own.is_some_and(|own| !own.troubles.is_empty())
+}
+
+/// Fails if there is no leader. The answer is printed before, so that only the exit code differs.
+pub fn check_leader(status: &v1::StatusResponse) -> Result<(), Report> {
+    if !status.leader.is_empty() {
+        return Ok(());
+    }
+    let answering = status.managers.len();
+    let lost = status.lost.len();
+    let hint = if answering > lost {
+        "enough managers answer, so they elect a leader soon; repeat the command"
+    } else {
+        "start managers until more than half of them answer; if they are lost for good, \
+         `wardroom swarm init --force-new-cluster` continues with one manager"
+    };
+    Err(Report::new(Exit::NoQuorum, NO_LEADER).hint(hint))
+}
+
+const RAFT_HEADINGS: &[&str] =
+    &["MANAGER", "RAFT ID", "ROLE", "TERM", "LAST", "COMMITTED", "APPLIED", "SNAPSHOT", "FSYNC P50/P99", "DIGEST"];
+
+fn raft_table(status: &v1::StatusResponse, nodes: &ClusterView) -> Table {
+    let mut table = Table::new(RAFT_HEADINGS);
+    for manager in sorted(status) {
+        if manager.term == 0 {
+            // A Docker Swarm reports only the leader and which managers are reachable.
+            let mut cells = ["-"; 10];
+            cells[0] = &manager.hostname;
+            cells[2] = &manager.role;
+            table.row(cells);
+            continue;
+        }
+        let log = manager.log.unwrap_or_default();
+        table.row([
+            manager.hostname.clone(),
+            manager.raft_id.to_string(),
+            manager.role.clone(),
+            manager.term.to_string(),
+            manager.last_index.to_string(),
+            manager.committed.to_string(),
+            manager.applied.to_string(),
+            manager.snapshot_index.to_string(),
+            format!("{}/{} us", log.fsync_p50_us, log.fsync_p99_us),
+            Some(manager.digest.clone()).filter(|digest| !digest.is_empty()).unwrap_or_else(|| "-".to_owned()),
+        ]);
+    }
+    for lost in &status.lost {
+        table.row([nodes.hostname(&lost.node_id), "", "lost", "", "", "", "", "", "", &lost.reason]);
+    }
+    table
+}
+
+fn sorted(status: &v1::StatusResponse) -> Vec<&v1::ManagerStatus> {
+    let mut managers: Vec<&v1::ManagerStatus> = status.managers.iter().collect();
+    managers.sort_by(|a, b| natural_order(&a.hostname, &b.hostname));
+    managers
+}
+
+pub fn status_json(status: &v1::StatusResponse, nodes: &ClusterView) -> Value {
+    json!({
+        "index": status.index,
+        "answered_by": status.answered_by,
+        "leader": status.leader,
+        "leader_hostname": if status.leader.is_empty() { "" } else { nodes.hostname(&status.leader) },
+        "managers": sorted(status).into_iter().map(manager_json).collect::<Value>(),
+        "lost": status.lost.iter().map(|lost| json!({
+            "node_id": lost.node_id,
+            "hostname": nodes.hostname(&lost.node_id),
+            "reason": lost.reason,
+        })).collect::<Value>(),
+    })
+}
+
+fn manager_json(manager: &v1::ManagerStatus) -> Value {
+    object!(manager =>
+        node_id, troubles, hostname, raft_id, role, term, voted_for, leader, answer_us,
+        disk_full: manager.is_disk_full,
+        election_timeout_ms: manager.election_max_ms,
+        first_index, last_index, committed, applied, snapshot_index, digest,
+        followers: manager.followers.iter().map(|follower| json!({
+            "raft_id": follower.raft_id, "node_id": follower.node_id, "matched": follower.matched,
+        })).collect::<Value>(),
+        elections: manager.elections.iter().map(|election| json!({
+            "term": election.term, "leader": election.leader,
+            "at": time::rfc3339(election.at_ms), "gap_ms": election.gap_ms,
+        })).collect::<Value>(),
+        log: manager.log.as_ref().map(log_json),
+        keys: manager.keys.as_ref().map(keys_json),
+    )
+}
+
+fn log_json(log: &v1::LogStatus) -> Value {
+    object!(log =>
+        segments, bytes, appends, records, fsync_p50_us, fsync_p99_us, write_us, snapshot_bytes,
+        unsaved_snapshot_bytes,
+        snapshot_at: time::rfc3339(log.snapshot_at_ms),
+    )
+}
+
+/// Epochs, ages and check values. The API never returns these keys.
+fn keys_json(keys: &v1::KeyStatus) -> Value {
+    object!(keys =>
+        kek_epoch, autolock, kek_check, dek_epoch,
+        dek_created: time::rfc3339(keys.dek_created_at_ms),
+        dek_records, dek_check, certificate_fingerprint,
+        certificate_not_after: time::rfc3339(keys.certificate_not_after_ms),
+        dek_order, step, trouble, memory_locked, memory,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_attention_entry_names_the_command_that_helps() {
+        let status = v1::StatusResponse::default();
+        let mut view = ClusterView::default();
+        let worker = v1::Node {
+            id: "w".into(),
+            hostname: "worker-1".into(),
+            role: v1::Role::Worker.into(),
+            state: NodeState::Down.into(),
+            message: "no heartbeat".into(),
+            ..v1::Node::default()
+        };
+        view.nodes.insert("w".into(), worker);
+        let found = attention::attention(&view, 1);
+        let page = page(&status, &view, &findings::lines(&view, &found), "unix:///x");
+        assert!(page.contains("Host:      unix:///x\nLeader:    none\n"), "{page}");
+        assert!(page.contains("worker-1 down"), "{page}");
+        assert!(page.contains(" (wardroom node ps w) [failure "), "a name could mean another node later: {page}");
+        let mut document = json!({});
+        findings::add_json(&mut document, &view, &found, false);
+        let document = &document["needs"][0];
+        assert_eq!((&document["severity"], &document["what"]), (&"failure".into(), &"worker-1 down -".into()));
+    }
+}
+
+#[cfg(test)]
+mod raft_tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+    use crate::fixture::nodes;
+
+    #[test]
+    fn a_manager_that_does_not_answer_has_a_row() {
+        let status = v1::StatusResponse {
+            managers: vec![v1::ManagerStatus {
+                hostname: "manager-1".into(),
+                role: "leader".into(),
+                ..Default::default()
+            }],
+            lost: vec![v1::ManagerLost { node_id: "b".into(), reason: "connection refused".into() }],
+            ..v1::StatusResponse::default()
+        };
+        let text = raft_table(&status, &nodes(&[("b", "manager-2")])).render();
+        assert!(text.lines().nth(2).unwrap().starts_with("manager-2"), "{text}");
+        assert!(text.contains("connection refused"));
+        assert_eq!(check_leader(&status).unwrap_err().exit, Exit::NoQuorum);
+    }
+
+    #[test]
+    fn a_new_cluster_is_suggested_only_if_too_few_managers_answer() {
+        let hint = |answering: usize, lost: usize| {
+            let status = v1::StatusResponse {
+                managers: vec![v1::ManagerStatus::default(); answering],
+                lost: vec![v1::ManagerLost::default(); lost],
+                ..v1::StatusResponse::default()
+            };
+            check_leader(&status).unwrap_err().hint.unwrap()
+        };
+        assert!(hint(1, 2).contains("--force-new-cluster"));
+        assert!(hint(1, 1).contains("--force-new-cluster"));
+        assert!(hint(2, 1).contains("they elect a leader soon"));
+    }
+}

@@ -1,0 +1,262 @@
+//! `wardroom swarm ca`: shows the root certificate, or replaces it and waits for the nodes. Nodes that are down are
+//! named, but not waited for. They get new certificates when they return.
+
+use serde_json::{Value, json};
+use wardroom_api::v1::{self, Kind, NodeState};
+use wardroom_api::{ClusterView, WatchFeed};
+use wardroom_ca::key_id_of;
+use wardroom_report::Report;
+use wardroom_spec::duration;
+
+use crate::arguments::SwarmCa;
+use crate::follow::wait::next_message;
+use crate::plan;
+use crate::session::Session;
+use crate::time;
+
+const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node, Kind::Operator];
+
+pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
+    check(ca)?;
+    if !ca.rotate {
+        return show(session).await;
+    }
+    let mut request =
+        v1::RotateRootRequest { certificate_life_ms: ca.cert_expiry.map(duration::millis), ..Default::default() };
+    if !plan::approve(&mut request, ca.confirmation, "rotate the root of", (Kind::Cluster, ""), session).await? {
+        return Ok(());
+    }
+    let mut answer = session.call(request).await?;
+    if ca.detach {
+        session.output.note(
+            "note: nodes get new certificates one after another; `wardroom swarm ca --format json` shows how \
+                   many are left",
+        );
+        return finish(ca, &answer, None, session);
+    }
+    let progress = follow(ca, &answer, session).await?;
+    if answer.root_certificate.is_empty() {
+        let cluster = session.cluster().await?;
+        answer.fingerprint = cluster.root_fingerprint;
+        answer.root_certificate = cluster.root_certificate;
+    }
+    finish(ca, &answer, Some(&progress), session)
+}
+
+/// Refuses options that have no effect without `--rotate`, with Docker's message.
+fn check(ca: &SwarmCa) -> Result<(), Report> {
+    if ca.rotate || (ca.cert_expiry.is_none() && !ca.confirmation.plan) {
+        return Ok(());
+    }
+    let flag = if ca.confirmation.plan { "--plan" } else { "--cert-expiry" };
+    Err(Report::usage(format!("`{flag}` flag requires the `--rotate` flag to update the CA"))
+        .hint("to change the validity of certificates without a new root, use `wardroom swarm update --cert-expiry`"))
+}
+
+async fn show(session: &mut Session) -> Result<(), Report> {
+    let cluster = session.cluster().await?;
+    if session.output.is_json() {
+        return session.output.json(&root_json(&cluster));
+    }
+    session.output.text(&pem_text(&cluster.root_certificate))
+}
+
+/// PEM text contains only letters, digits and punctuation. Control characters are removed before it is printed.
+fn pem_text(pem: &str) -> String {
+    format!("{}\n", wardroom_report::sanitize::clean_lines(pem.trim_end()))
+}
+
+fn root_json(cluster: &v1::Cluster) -> Value {
+    let retiring = |root: &v1::RetiringRoot| {
+        let since = time::rfc3339(root.since_ms);
+        json!({ "fingerprint": root.fingerprint, "since": since, "remaining": root.remaining })
+    };
+    json!({
+        "fingerprint": cluster.root_fingerprint,
+        "certificate": cluster.root_certificate,
+        "not_after": time::rfc3339(cluster.root_not_after_ms),
+        "certificate_life_ms": cluster.certificate_life_ms,
+        "retiring": cluster.retiring.iter().map(retiring).collect::<Value>(),
+    })
+}
+
+/// The progress of a root rotation, with the hostnames of the nodes that are left.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Progress {
+    renewed: usize,
+    /// Nodes that are up, but still have a certificate of an older root.
+    waiting: Vec<String>,
+    /// Nodes that are down. They get new certificates when they return.
+    down: Vec<String>,
+    operators: usize,
+}
+
+impl Progress {
+    /// `issuers` are the issuers that a certificate under the new root may have.
+    fn of(view: &ClusterView, issuers: &[String]) -> Self {
+        let is_new = |issuer: &String| issuers.contains(issuer);
+        let mut progress = Self::default();
+        for node in view.nodes.values() {
+            if is_new(&node.certificate_issuer) {
+                progress.renewed += 1;
+            } else if node.state() == NodeState::Ready {
+                progress.waiting.push(node.hostname.clone());
+            } else {
+                progress.down.push(node.hostname.clone());
+            }
+        }
+        let operators = view.operators.values().filter(|operator| operator.unix_user.is_empty());
+        progress.operators = operators.filter(|operator| !is_new(&operator.certificate_issuer)).count();
+        progress.waiting.sort();
+        progress.down.sort();
+        progress
+    }
+
+    fn text(&self) -> String {
+        let all = self.renewed + self.waiting.len() + self.down.len();
+        let mut parts = vec![format!("rotated TLS certificates: {}/{all} nodes", self.renewed)];
+        for (word, names) in [("waiting for ", &self.waiting), ("down: ", &self.down)] {
+            if !names.is_empty() {
+                parts.push(format!("{word}{}", abbreviated(names)));
+            }
+        }
+        parts.join(", ")
+    }
+}
+
+/// The first names, and how many more there are.
+fn abbreviated(names: &[String]) -> String {
+    const NAMES_MAX: usize = 4;
+    let shown = names.iter().take(NAMES_MAX).cloned().collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMES_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
+/// Waits until every node that is up has a certificate of the new root. There is no deadline. If the command is
+/// interrupted, the rotation continues.
+async fn follow(ca: &SwarmCa, response: &v1::RotateRootResponse, session: &mut Session) -> Result<Progress, Report> {
+    let mut issuers = vec![response.fingerprint.clone()];
+    issuers.extend(key_id_of(&response.root_certificate));
+    // A Docker Swarm shows its new root only when the rotation has ended.
+    let is_shown = !response.root_certificate.is_empty();
+    if !ca.quiet && is_shown {
+        session.output.note(&format!("desired root digest: sha256:{}", response.fingerprint));
+    }
+    if !ca.quiet {
+        session.output.note("note: the rotation continues without this command; Ctrl-C ends only the command");
+    }
+    let mut feed = WatchFeed::new(session.client.clone(), WATCHED, false);
+    let mut view = ClusterView::default();
+    let mut shown = None;
+    loop {
+        let message = next_message(&mut feed, &mut session.output).await?;
+        if !view.apply(&message) || view.index < response.index {
+            continue;
+        }
+        if !is_shown {
+            issuers = view.cluster.iter().map(|cluster| cluster.root_fingerprint.clone()).collect();
+        }
+        let progress = Progress::of(&view, &issuers);
+        if !ca.quiet && shown.as_ref() != Some(&progress) {
+            session.output.progress(&progress.text());
+            shown = Some(progress.clone());
+        }
+        let is_over = is_shown || view.cluster.as_ref().is_some_and(|cluster| cluster.retiring.is_empty());
+        if progress.waiting.is_empty() && is_over {
+            session.output.end_progress();
+            return Ok(progress);
+        }
+    }
+}
+
+/// Names the nodes that are left, and prints the new root.
+fn finish(
+    ca: &SwarmCa,
+    response: &v1::RotateRootResponse,
+    progress: Option<&Progress>,
+    session: &mut Session,
+) -> Result<(), Report> {
+    if let Some(progress) = progress {
+        if !progress.down.is_empty() {
+            session.output.note(&format!(
+                "note: {} down, and will get new certificates on return: {}",
+                if progress.down.len() == 1 { "one node is" } else { "some nodes are" },
+                progress.down.join(", ")
+            ));
+        }
+        if progress.operators > 0 {
+            session.output.note(&format!(
+                "note: operators with a certificate of the old root: {}; the old root stays trusted until they expire \
+                 or are removed",
+                progress.operators
+            ));
+        }
+    }
+    if session.output.is_json() {
+        return session.output.json(&json!({
+            "fingerprint": response.fingerprint,
+            "certificate": response.root_certificate,
+            "index": response.index,
+            "renewed": progress.map(|progress| progress.renewed),
+            "down": progress.map(|progress| progress.down.clone()),
+            "operators_left": progress.map(|progress| progress.operators),
+        }));
+    }
+    if ca.quiet || ca.detach {
+        return Ok(());
+    }
+    session.output.text(&pem_text(&response.root_certificate))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    fn view(nodes: &[(&str, &str, NodeState)]) -> ClusterView {
+        let mut view = ClusterView::default();
+        for (hostname, issuer, state) in nodes {
+            let node = v1::Node {
+                id: (*hostname).into(),
+                hostname: (*hostname).into(),
+                certificate_issuer: (*issuer).into(),
+                state: (*state).into(),
+                ..v1::Node::default()
+            };
+            view.nodes.insert(node.id.clone(), node);
+        }
+        view
+    }
+
+    #[test]
+    fn only_nodes_that_are_up_are_waited_for() {
+        let issuers = ["new".to_owned()];
+        let nodes = [("m1", "new", NodeState::Ready), ("w1", "old", NodeState::Ready), ("w2", "old", NodeState::Down)];
+        let progress = Progress::of(&view(&nodes), &issuers);
+        assert_eq!(progress.text(), "rotated TLS certificates: 1/3 nodes, waiting for w1, down: w2");
+        let nodes = [("m1", "new", NodeState::Ready), ("w1", "new", NodeState::Down)];
+        let progress = Progress::of(&view(&nodes), &issuers);
+        assert!(progress.waiting.is_empty() && progress.down.is_empty());
+        assert_eq!(progress.text(), "rotated TLS certificates: 2/2 nodes");
+    }
+
+    #[test]
+    fn long_lists_of_names_are_shortened() {
+        let names: Vec<String> = (1..=6).map(|number| format!("w{number}")).collect();
+        assert_eq!(abbreviated(&names), "w1, w2, w3, w4 and 2 more");
+    }
+
+    #[test]
+    fn options_of_a_rotation_require_rotate() {
+        let ca = |rotate, cert_expiry| SwarmCa { rotate, cert_expiry, ..SwarmCa::default() };
+        let life = Some(std::time::Duration::from_secs(3600));
+        assert_eq!(
+            check(&ca(false, life)).unwrap_err().message,
+            "`--cert-expiry` flag requires the `--rotate` flag to update the CA"
+        );
+        assert!(check(&ca(true, life)).is_ok() && check(&ca(false, None)).is_ok());
+    }
+}

@@ -1,0 +1,151 @@
+//! `wardroom swarm init`, `join` and `leave`: call the daemon of this machine.
+
+use std::path::Path;
+
+use serde_json::json;
+use wardroom_api::{Word, manager_address, v1};
+use wardroom_report::{Report, sanitize};
+use wardroom_spec::duration;
+
+use super::{join_token, unlock_key};
+use crate::arguments::{SwarmInit, SwarmJoin};
+use crate::input::{extract_key, password_prompt};
+use crate::nouns::swarm;
+use crate::session::Session;
+
+/// Longer than every join token.
+const TOKEN_BYTES_MAX: usize = 16 * 1024;
+
+pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report> {
+    let message = v1::InitRequest {
+        listen: init.addresses.listen_addr.clone().unwrap_or_default(),
+        advertise: init.addresses.advertise_addr.clone().unwrap_or_default(),
+        availability: init.availability.into(),
+        force_new_cluster: init.force_new_cluster,
+        certificate_life_ms: init.cert_expiry.map_or(0, duration::millis),
+        heartbeat_ms: init.dispatcher_heartbeat.map_or(0, duration::millis),
+        task_history: init.task_history_limit.unwrap_or_default(),
+        snapshot_every: init.snapshot_interval.unwrap_or_default(),
+        name: init.name.clone().unwrap_or_default(),
+        autolock: init.autolock,
+    };
+    let answer = session.call_daemon(message).await?;
+    if session.output.is_json() {
+        let token = answer.worker_token.as_ref().map(swarm::text_of).transpose()?;
+        let document = json!({ "node_id": answer.node_id, "address": answer.address, "worker_token": token });
+        if init.autolock {
+            session.output.note(unlock_key::UNLOCK_KEY_NOTE);
+        }
+        return session.output.json(&document);
+    }
+    session.output.text(&init_message(&answer)?)?;
+    if init.autolock {
+        session.output.text("\n")?;
+        show_unlock_key(answer.unlock_key.as_ref(), session).await?;
+    }
+    Ok(())
+}
+
+/// Prints the cluster's first unlock key, and activates it.
+async fn show_unlock_key(key: Option<&v1::Confidential>, session: &mut Session) -> Result<(), Report> {
+    let Some(key) = key else { return unlock_key::show_new(session).await.map(drop) };
+    let printed = session.output.text(&unlock_key::unlock_text(swarm::text_of(key)?));
+    printed.map_err(unlock_key::unseen)?;
+    if let Some(epoch) = swarm::unseen_key(&session.cluster().await?) {
+        unlock_key::activate(epoch, session).await?;
+    }
+    Ok(())
+}
+
+/// Docker's text after `swarm init`.
+fn init_message(answer: &v1::InitResponse) -> Result<String, Report> {
+    let mut text = format!("Swarm initialized: current node ({}) is now a manager.\n\n", sanitize(&answer.node_id));
+    if let Some(worker_token) = &answer.worker_token {
+        text += &join_token::instruction("worker", swarm::text_of(worker_token)?, &answer.address);
+    }
+    text += "To add a manager to this swarm, run 'wardroom swarm join-token manager' and follow the instructions.\n";
+    Ok(text)
+}
+
+pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report> {
+    let message = v1::JoinRequest {
+        remotes: remotes(&join.remotes)?,
+        listen: join.addresses.listen_addr.clone().unwrap_or_default(),
+        advertise: join.addresses.advertise_addr.clone().unwrap_or_default(),
+        availability: join.availability.into(),
+        token: Some(join_token(join.token.as_deref(), join.token_file.as_deref())?),
+    };
+    let answer = session.call_daemon(message).await?;
+    let role = answer.role().word();
+    let document = json!({ "node_id": answer.node_id, "role": role });
+    session.output.line_or_json(&format!("This node joined a swarm as a {role}."), &document)
+}
+
+fn remotes(texts: &[String]) -> Result<Vec<String>, Report> {
+    let read = |text: &String| {
+        manager_address(text).ok_or_else(|| {
+            Report::usage(format!("`{}` is not the address of a manager", sanitize(text)))
+                .hint("write HOST:PORT, as `wardroom swarm join-token` shows it")
+        })
+    };
+    texts.iter().map(read).collect()
+}
+
+/// Reads the token from the argument, a file, standard input or a prompt.
+fn join_token(argument: Option<&str>, file: Option<&Path>) -> Result<v1::Confidential, Report> {
+    if let Some(token) = argument {
+        return Ok(token_in(token.as_bytes()));
+    }
+    let bytes = match file {
+        Some(file) => password_prompt::from_file(file, TOKEN_BYTES_MAX)?,
+        None => password_prompt::ask("Join token: ", "use --token-file FILE, or pipe the token into --token-file -")?,
+    };
+    Ok(token_in(bytes.expose()))
+}
+
+/// The token in the pasted text. Without one, the whole text is sent, so that the daemon explains the error.
+fn token_in(text: &[u8]) -> v1::Confidential {
+    let found = extract_key::find(text, extract_key::JOIN_TOKEN).codes;
+    let token = found.first().map_or(text.trim_ascii(), |token| token.expose());
+    v1::Confidential::new(token.to_vec())
+}
+
+pub async fn leave(force: bool, session: &mut Session) -> Result<(), Report> {
+    session.call_daemon(v1::LeaveRequest { force }).await?;
+    session.output.line_or_json("Node left the swarm.", &json!({ "left": true }))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use wardroom_report::Exit;
+
+    use super::*;
+
+    #[test]
+    fn a_new_cluster_is_reported_with_dockers_text() {
+        let answer = v1::InitResponse {
+            node_id: "n8kdc5qz2w0x4v6b7m1l3j9fp".into(),
+            worker_token: Some(v1::Confidential::new(b"SWMTKN-1-a-b".to_vec())),
+            address: "10.0.0.1:2377".into(),
+            unlock_key: None,
+        };
+        assert_eq!(
+            init_message(&answer).unwrap(),
+            "Swarm initialized: current node (n8kdc5qz2w0x4v6b7m1l3j9fp) is now a manager.\n\
+             \n\
+             To add a worker to this swarm, run the following command:\n\
+             \n    wardroom swarm join --token SWMTKN-1-a-b 10.0.0.1:2377\n\
+             \n\
+             To add a manager to this swarm, run 'wardroom swarm join-token manager' and follow the instructions.\n"
+        );
+    }
+
+    #[test]
+    fn remotes_without_a_port_get_the_default() {
+        let texts = |list: &[&str]| list.iter().map(|&text| text.to_owned()).collect::<Vec<_>>();
+        assert_eq!(remotes(&texts(&["10.0.0.1", "b:1"])).unwrap(), ["10.0.0.1:2377", "b:1"]);
+        assert_eq!(remotes(&texts(&["a b"])).unwrap_err().exit, Exit::Usage);
+    }
+}

@@ -1,0 +1,111 @@
+//! `wardroom swarm join-token`: shows the command that joins a machine, or rotates the token.
+
+use serde_json::{Value, json};
+use wardroom_api::{Word, v1};
+use wardroom_report::{Report, sanitize};
+use wardroom_spec::enum_names;
+
+use super::text_of;
+use crate::arguments::SwarmJoinToken;
+use crate::requests::swarm::{role, rotate_join_token_request};
+use crate::session::Session;
+use crate::time;
+
+pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<(), Report> {
+    let role = role(&arguments.role)?;
+    let answer = if arguments.rotate {
+        let message = rotate_join_token_request(arguments)?;
+        session.call(message).await?
+    } else {
+        let message = v1::GetJoinTokenRequest { role: role.into() };
+        session.call(message).await?
+    };
+    let word = role.word();
+    let token = answer.token.as_ref().map_or(Ok(""), text_of)?;
+    let facts = answer.facts.unwrap_or_default();
+    if arguments.quiet {
+        session.output.line(token)?;
+    } else if session.output.is_json() {
+        session.output.json(&document(word, token, &facts, &answer))?;
+    } else {
+        if arguments.rotate {
+            let rotated = format!("Successfully rotated {word} join token.\n\n");
+            session.output.text(&rotated)?;
+        }
+        let mut printed = instruction(word, token, &answer.address);
+        if session.target.is_swarm() {
+            printed = printed.replace("wardroom swarm join", "docker swarm join");
+        }
+        session.output.text(&printed)?;
+    }
+    match limits(&facts, time::now_ms()) {
+        Some(limits) if !arguments.quiet && !session.output.is_json() => {
+            session.output.note(&format!("note: this token {limits}"));
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Docker's text with the join command.
+pub fn instruction(role: &str, token: &str, address: &str) -> String {
+    format!(
+        "To add a {role} to this swarm, run the following command:\n\n    wardroom swarm join --token {token} {}\n\n",
+        sanitize(address)
+    )
+}
+
+fn document(role: &str, token: &str, facts: &v1::JoinTokenFacts, answer: &v1::JoinTokenResponse) -> Value {
+    json!({
+        "role": role,
+        "token": token,
+        "address": answer.address,
+        "created": time::rfc3339(facts.created_at_ms),
+        "expires": time::rfc3339(facts.expires_at_ms),
+        "max_uses": facts.max_uses,
+        "uses": facts.uses,
+        "index": answer.index,
+    })
+}
+
+/// The limits of a token; `None` without any, as in Docker.
+fn limits(facts: &v1::JoinTokenFacts, now_ms: i64) -> Option<String> {
+    let until = (facts.expires_at_ms != 0).then(|| {
+        if facts.expires_at_ms <= now_ms {
+            "has expired".to_owned()
+        } else {
+            let left = time::duration(facts.expires_at_ms - now_ms).to_lowercase();
+            format!("expires in {left}")
+        }
+    });
+    let uses = (facts.max_uses != 0).then(|| {
+        let left = facts.max_uses.saturating_sub(facts.uses);
+        match left {
+            0 => "is used up".to_owned(),
+            left => format!("is valid for {}", enum_names::count(left as usize, "more node")),
+        }
+    });
+    let limits: Vec<String> = until.into_iter().chain(uses).collect();
+    (!limits.is_empty()).then(|| limits.join(" and "))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn the_limits_of_a_token_are_described() {
+        let facts = |expires_at_ms, max_uses, uses| v1::JoinTokenFacts {
+            expires_at_ms,
+            max_uses,
+            uses,
+            ..v1::JoinTokenFacts::default()
+        };
+        assert_eq!(limits(&facts(0, 0, 9), 5), None);
+        assert_eq!(limits(&facts(3_600_005, 0, 0), 5).unwrap(), "expires in about an hour");
+        assert_eq!(limits(&facts(4, 1, 1), 5).unwrap(), "has expired and is used up");
+        assert_eq!(limits(&facts(0, 3, 1), 5).unwrap(), "is valid for 2 more nodes");
+    }
+}

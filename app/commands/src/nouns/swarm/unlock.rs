@@ -1,0 +1,223 @@
+//! `wardroom swarm unlock` and `lock`. An unlock takes a key or shares until all managers behind the socket are
+//! unlocked. Malformed keys, wrong keys, too many attempts and unlocked managers have different errors and exit codes.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use wardroom_api::{CallError, v1};
+use wardroom_report::sanitize::clean_lines;
+use wardroom_report::{Exit, Report};
+
+use super::unlock_key_input::KeySource;
+use crate::arguments::SwarmUnlock;
+use crate::output::natural_order;
+use crate::plan;
+use crate::session::{LONG_DEADLINE, Session};
+use crate::{object, time};
+
+/// Docker's error messages.
+const NOT_LOCKED: &str = "swarm is not locked";
+const NOT_PART: &str = "this node is not part of a swarm";
+const WRONG: &str = "swarm could not be unlocked: invalid key provided";
+
+pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Report> {
+    let mut source = KeySource::open(unlock)?;
+    let mut facts = facts(session).await?;
+    check_locked(&facts)?;
+    if source.is_interactive() {
+        session.output.note(&waits(&facts));
+    }
+    let mut is_begun = false;
+    while facts.locked {
+        let Some(key) = source.next(&prompt(&facts))? else {
+            return Err(ended(&facts, is_begun, source.is_interactive()));
+        };
+        is_begun = true;
+        let message = v1::UnlockRequest { key: Some(v1::Confidential::new(key.expose().to_vec())) };
+        match session.client.call_within(LONG_DEADLINE, message).await {
+            Ok(next) => {
+                // On a terminal, the next prompt shows the accepted shares.
+                let is_prompted = source.is_interactive() && next.shares_have > facts.shares_have;
+                if let Some(progress_note) = progress_note(&facts, &next).filter(|_| !is_prompted) {
+                    session.output.note(&progress_note);
+                }
+                facts = next;
+            }
+            // After the first accepted share, a typing error does not end the command, because other people may have
+            // entered their shares already.
+            Err(CallError::Invalid(text)) if source.is_interactive() && facts.shares_have > 0 => {
+                session.output.note(&text);
+            }
+            Err(refused) => return Err(refusal(refused, &self::facts(session).await.unwrap_or(facts))),
+        }
+    }
+    if session.output.is_json() {
+        return session.output.json(&facts_json(&facts));
+    }
+    Ok(())
+}
+
+/// The state of the managers behind the socket.
+pub async fn facts(session: &Session) -> Result<v1::LockFacts, Report> {
+    session.call_lock(v1::GetLockRequest {}).await
+}
+
+fn check_locked(facts: &v1::LockFacts) -> Result<(), Report> {
+    if facts.locked {
+        return Ok(());
+    }
+    if facts.cluster_id.is_empty() {
+        return Err(Report::new(Exit::Conflict, NOT_PART)
+            .hint("create a cluster with `wardroom swarm init`, or join one with `wardroom swarm join`"));
+    }
+    Err(Report::new(Exit::Conflict, NOT_LOCKED).hint("`wardroom swarm info` shows the state of this machine"))
+}
+
+/// `manager-1, manager-2 wait for the unlock key of epoch 2 (check 0a1b2c3d)`, with one part for each key.
+pub fn waits(facts: &v1::LockFacts) -> String {
+    let mut by_key: BTreeMap<(u32, &str), Vec<&str>> = BTreeMap::new();
+    for manager in &facts.managers {
+        let key = (manager.unlock_key_epoch, manager.unlock_key_check.as_str());
+        let name = if manager.hostname.is_empty() { &manager.node_id } else { &manager.hostname };
+        by_key.entry(key).or_default().push(name);
+    }
+    let part = |((epoch, check), mut names): ((u32, &str), Vec<&str>)| {
+        names.sort_by(|a, b| natural_order(a, b));
+        let verb = if names.len() == 1 { "waits" } else { "wait" };
+        let check = if check.is_empty() { String::new() } else { format!(" (check {check})") };
+        format!("{} {verb} for the unlock key of epoch {epoch}{check}", names.join(", "))
+    };
+    by_key.into_iter().map(part).collect::<Vec<_>>().join("; ")
+}
+
+fn prompt(facts: &v1::LockFacts) -> String {
+    if facts.shares_have == 0 {
+        return "Enter unlock key: ".to_owned();
+    }
+    format!("{}; Enter unlock key or share: ", accepted(facts))
+}
+
+fn accepted(facts: &v1::LockFacts) -> String {
+    format!("share {} of {} accepted", facts.shares_have, facts.shares_need)
+}
+
+/// Describes what an accepted key or share has changed.
+fn progress_note(before: &v1::LockFacts, now: &v1::LockFacts) -> Option<String> {
+    if !now.locked {
+        return None;
+    }
+    let is_open = |manager: &&v1::LockedManager| !now.managers.iter().any(|left| left.node_id == manager.node_id);
+    let opened: Vec<&str> = before.managers.iter().filter(is_open).map(|manager| manager.hostname.as_str()).collect();
+    if !opened.is_empty() {
+        return Some(format!("unlocked: {}; {}", opened.join(", "), waits(now)));
+    }
+    if now.shares_have > before.shares_have {
+        return Some(accepted(now));
+    }
+    Some("this share was accepted before".to_owned())
+}
+
+/// The error if the input ended before all managers were unlocked.
+fn ended(facts: &v1::LockFacts, is_begun: bool, is_interactive: bool) -> Report {
+    if !is_begun && is_interactive {
+        return Report::new(Exit::Locked, "cancelled, the swarm is still locked").hint(waits(facts));
+    }
+    if !is_begun {
+        return Report::usage("no unlock key was given")
+            .hint("write the key (SWMKEY-1-...) or each share (SWMSHARE-1-...) on its own line");
+    }
+    if facts.shares_have > 0 {
+        let text =
+            format!("the swarm is still locked: {} of {} shares were accepted", facts.shares_have, facts.shares_need);
+        return Report::new(Exit::Locked, text)
+            .hint("continue with `wardroom swarm unlock`; accepted shares are kept for 15 minutes after the last one");
+    }
+    Report::new(Exit::Locked, format!("the swarm is still locked: {}", waits(facts))).hint(EARLIER_KEY)
+}
+
+const EARLIER_KEY: &str =
+    "`wardroom swarm unlock-key --epoch N` shows the key of an earlier epoch, on an unlocked manager";
+
+/// Explains why a key was refused. `facts` is the state after the refusal.
+fn refusal(error: CallError, facts: &v1::LockFacts) -> Report {
+    let text = clean_lines(&error.to_string());
+    match error {
+        CallError::Invalid(_) => Report::usage(text).hint("a key begins with SWMKEY-1-, a share with SWMSHARE-1-"),
+        CallError::PermissionDenied(_) if text.starts_with(WRONG) => {
+            let waiting = if facts.managers.is_empty() { String::new() } else { waits(facts) + "; " };
+            Report::new(Exit::Permission, text).hint(waiting + EARLIER_KEY)
+        }
+        CallError::Unavailable(_) if facts.wait_ms > 0 => Report::new(Exit::Conflict, too_many(facts))
+            .hint("wait, then enter the correct key; until then, every key is refused"),
+        CallError::Precondition(_) => {
+            Report::new(Exit::Conflict, NOT_LOCKED).hint("another operator has unlocked it in the meantime")
+        }
+        other => other.into(),
+    }
+}
+
+fn too_many(facts: &v1::LockFacts) -> String {
+    // Rounded up, so that the next attempt after this time is accepted.
+    let left_ms = facts.wait_ms.saturating_add(999);
+    let left = time::duration(i64::try_from(left_ms).unwrap_or(i64::MAX)).to_lowercase();
+    format!("swarm could not be unlocked: too many wrong keys; try again in {left}")
+}
+
+pub fn facts_json(facts: &v1::LockFacts) -> Value {
+    let manager = |manager: &v1::LockedManager| {
+        object!(manager =>
+            node_id, hostname, unlock_key_epoch, unlock_key_check,
+        )
+    };
+    object!(facts =>
+        locked, cluster_id,
+        managers: facts.managers.iter().map(manager).collect::<Value>(),
+        shares_have, shares_need,
+        wrong_keys: facts.wrong,
+        wait_ms,
+    )
+}
+
+/// `wardroom swarm lock`: locks the managers behind this socket until an operator gives the unlock key.
+pub async fn lock(yes: bool, session: &mut Session) -> Result<(), Report> {
+    if plan::may_ask(yes) {
+        confirm(session).await?;
+    }
+    let facts = session.call_lock(v1::CloseRequest {}).await?;
+    if session.output.is_json() {
+        return session.output.json(&facts_json(&facts));
+    }
+    session.output.text(&closed(&facts))
+}
+
+/// Asks for confirmation, because an operator without the unlock key could not unlock the managers again.
+async fn confirm(session: &mut Session) -> Result<(), Report> {
+    let cluster = session.cluster().await?;
+    let target = session.target.to_string();
+    session.output.note(&format!("Cluster: {target}"));
+    session.output.note(&format!(
+        "The managers on this machine will erase their keys and stop until they are unlocked{}. Tasks of workers in \
+         the same process will end.",
+        epoch(&cluster)
+    ));
+    plan::confirm(&cluster.name, "lock the managers of")
+}
+
+fn epoch(cluster: &v1::Cluster) -> String {
+    match &cluster.keys {
+        Some(keys) if cluster.autolock => format!(" with the unlock key of epoch {}", keys.unlock_key_epoch),
+        _ => String::new(),
+    }
+}
+
+fn closed(facts: &v1::LockFacts) -> String {
+    let waits = waits(facts);
+    if waits.is_empty() {
+        return "Swarm locked.\n".to_owned();
+    }
+    format!("Swarm locked.\n{}\n", clean_lines(&waits))
+}
+
+#[cfg(test)]
+#[path = "unlock_tests.rs"]
+mod tests;

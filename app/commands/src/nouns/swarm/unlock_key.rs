@@ -1,0 +1,260 @@
+//! `wardroom swarm unlock-key`: shows the unlock key, whole or in shares, or rotates it. Keys are written only to
+//! standard output.
+
+use serde_json::{Value, json};
+use wardroom_api::CallError;
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::{Exit, Report};
+use zeroize::Zeroizing;
+
+use crate::arguments::SwarmUnlockKey;
+use crate::connection::endpoint::ClusterEndpoint;
+use crate::follow::keys::KeyTarget;
+use crate::nouns::swarm;
+use crate::session::Session;
+use crate::{follow, plan};
+
+/// The note in JSON output that does not contain the new unlock key.
+pub const UNLOCK_KEY_NOTE: &str =
+    "note: autolock takes effect once the unlock key is active; `wardroom swarm unlock-key` shows and activates it";
+
+pub async fn run(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
+    check(arguments)?;
+    if arguments.rotate {
+        return rotate(arguments, session).await;
+    }
+    let cluster = session.cluster().await?;
+    let answer = read(arguments, session).await?;
+    let shown = PrintedKey::of(&answer, arguments)?;
+    print(&answer, &shown, arguments, session)?;
+    if let Some(epoch) = swarm::unseen_key(&cluster).filter(|epoch| *epoch == answer.epoch) {
+        return activate_shown_key(epoch, arguments, session).await;
+    }
+    if !arguments.quiet && !session.output.is_json() {
+        note_older_keys(&cluster, answer.epoch, session).await;
+    }
+    Ok(())
+}
+
+/// Activates a key that was created by an interrupted command or in the console, and has now been shown.
+async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
+    if session.read_only {
+        session.output.note("note: this key is not active yet; run the command without --read-only to activate it");
+        return Ok(());
+    }
+    if !arguments.quiet {
+        session.output.note("note: this key is new; the managers need it from now on");
+    }
+    activate_and_wait(epoch, arguments.detach, arguments.quiet, session).await
+}
+
+fn check(arguments: &SwarmUnlockKey) -> Result<(), Report> {
+    if arguments.confirmation.plan && !arguments.rotate {
+        return Err(Report::usage("`--plan` flag requires the `--rotate` flag")
+            .hint("without --rotate the command only shows the key"));
+    }
+    match (arguments.shares, arguments.threshold) {
+        (Some(shares), Some(threshold)) if threshold > shares => {
+            Err(Report::usage(format!("--threshold {threshold} is larger than --shares {shares}"))
+                .hint("choose a --threshold that is not larger than --shares"))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn read(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::GetUnlockKeyResponse, CallError> {
+    let message = v1::GetUnlockKeyRequest {
+        epoch: arguments.epoch.unwrap_or_default(),
+        shares: arguments.shares.unwrap_or_default(),
+        threshold: arguments.threshold.unwrap_or_default(),
+    };
+    session.call(message).await
+}
+
+async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
+    let mut request = v1::RotateUnlockKeyRequest::default();
+    let about = (Kind::Cluster, "");
+    if !plan::approve(&mut request, arguments.confirmation, "rotate the unlock key of", about, session).await? {
+        return Ok(());
+    }
+    session.call(request).await?;
+    let answer = read(arguments, session).await;
+    let answer = answer.map_err(|error| unseen(error.into()))?;
+    let shown = PrintedKey::of(&answer, arguments).map_err(unseen)?;
+    print(&answer, &shown, arguments, session).map_err(unseen)?;
+    activate_and_wait(answer.epoch, arguments.detach, arguments.quiet, session).await
+}
+
+/// Prints and flushes the key, so that it is visible before it is activated.
+fn print(
+    answer: &v1::GetUnlockKeyResponse,
+    shown: &PrintedKey<'_>,
+    arguments: &SwarmUnlockKey,
+    session: &mut Session,
+) -> Result<(), Report> {
+    if arguments.quiet {
+        return session.output.text(&shown.bare());
+    }
+    if session.output.is_json() {
+        return session.output.json(&document(answer, shown));
+    }
+    if arguments.rotate {
+        session.output.text("Successfully rotated manager unlock key.\n\n")?;
+    }
+    session.output.text(&with_unlock_command(shown.page(), &session.target))?;
+    if let Some(threshold) = shown.threshold {
+        session
+            .output
+            .note(&format!("WARNING: give each share to another person; any {threshold} of them together are the key"));
+    }
+    Ok(())
+}
+
+/// Managers of a Docker Swarm are unlocked with Docker's client, so the text names its command.
+fn with_unlock_command(page: Zeroizing<String>, target: &ClusterEndpoint) -> Zeroizing<String> {
+    if target.is_swarm() {
+        return Zeroizing::new(page.replace("`wardroom swarm unlock`", "`docker swarm unlock`"));
+    }
+    page
+}
+
+/// Prints the unlock key after autolock was turned on, and activates it.
+pub async fn show_new(session: &mut Session) -> Result<KeyTarget, Report> {
+    let message = v1::GetUnlockKeyRequest::default();
+    let answer = session.call(message).await.map_err(|error| unseen(error.into()))?;
+    let key = answer.key.as_ref().ok_or_else(none_is_set).and_then(swarm::text_of);
+    let printed = key.and_then(|key| session.output.text(&with_unlock_command(unlock_text(key), &session.target)));
+    printed.map_err(unseen)?;
+    activate(answer.epoch, session).await
+}
+
+/// Names the managers that need another key than the printed one.
+async fn note_older_keys(cluster: &v1::Cluster, shown: u32, session: &mut Session) {
+    // Errors are ignored, because this is only a note.
+    let (Some(keys), Ok(nodes)) = (&cluster.keys, session.view(&[Kind::Node]).await) else {
+        return;
+    };
+    for manager in &keys.managers {
+        if let Some(remark) = other_key(manager, shown) {
+            session.output.note(&format!("note: {} {remark}", nodes.hostname(&manager.node_id)));
+        }
+    }
+}
+
+fn other_key(manager: &v1::ManagerKeys, shown: u32) -> Option<String> {
+    if !manager.locks {
+        return Some("does not need a key yet".to_owned());
+    }
+    (manager.unlock_key_epoch != shown).then(|| {
+        let epoch = manager.unlock_key_epoch;
+        format!("still needs the unlock key of epoch {epoch}; show it with `wardroom swarm unlock-key --epoch {epoch}`")
+    })
+}
+
+/// The only JSON document of the command line that contains a key.
+fn document(answer: &v1::GetUnlockKeyResponse, shown: &PrintedKey<'_>) -> Value {
+    let mut document = json!({ "epoch": answer.epoch, "index": answer.index });
+    if let Some(threshold) = shown.threshold {
+        document["shares"] = json!(shown.lines);
+        document["threshold"] = threshold.into();
+    } else {
+        document["unlock_key"] = shown.lines[0].into();
+    }
+    document
+}
+
+/// Activates the printed unlock key of this epoch. Returns the keys that the managers will have.
+///
+/// Until then, the managers' disks do not need the new key, so that a key that was never shown locks out no operator.
+pub async fn activate(epoch: u32, session: &Session) -> Result<KeyTarget, Report> {
+    let message = v1::KeepUnlockKeyRequest { epoch };
+    let kept = session.call(message).await.map_err(|error| {
+        let report = Report::from(error).after("the printed unlock key is not active yet");
+        report.hint("run `wardroom swarm unlock-key` to show and activate the new key")
+    })?;
+    Ok(KeyTarget { index: kept.index, order: kept.order, unlock_key_epoch: epoch, locks: Some(true) })
+}
+
+/// Activates the key like [`activate`], and waits until every manager needs it.
+pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &mut Session) -> Result<(), Report> {
+    let target = activate(epoch, session).await?;
+    if detach {
+        return Ok(());
+    }
+    let parts = follow::keys::wait(target, quiet, session).await;
+    follow::keys::check("the unlock key is active", &parts, session)
+}
+
+/// The error if a new key could not be read or printed. The key is not active, so no operator is locked out.
+pub fn unseen(mut report: Report) -> Report {
+    if report.quiet {
+        report = Report::failure("the output is closed");
+    }
+    let report = report.after("a new unlock key was created, but could not be shown and is not active");
+    report.hint("run `wardroom swarm unlock-key` to show and activate it")
+}
+
+/// The error if autolock is off, with Docker's message.
+pub fn none_is_set() -> Report {
+    Report::new(Exit::Conflict, "no unlock key is set").hint("`wardroom swarm update --autolock=true` sets one")
+}
+
+/// Docker's text for a new unlock key, for example after `swarm init --autolock`.
+pub fn unlock_text(key: &str) -> Zeroizing<String> {
+    text_with(key, "after it restarts")
+}
+
+fn text_with(key: &str, when: &str) -> Zeroizing<String> {
+    Zeroizing::new(format!(
+        "To unlock a swarm manager {when}, run the `wardroom swarm unlock`\n\
+         command and provide the following key:\n\n    {key}\n\n\
+         Remember to store this key in a password manager, since without it you\n\
+         will not be able to restart the manager.\n"
+    ))
+}
+
+pub struct PrintedKey<'a> {
+    /// The key, or its shares.
+    lines: Vec<&'a str>,
+    /// How many shares unlock a manager. `None` for the whole key.
+    threshold: Option<u32>,
+    /// The epoch of an earlier key.
+    earlier: Option<u32>,
+}
+
+impl<'a> PrintedKey<'a> {
+    pub fn of(answer: &'a v1::GetUnlockKeyResponse, arguments: &SwarmUnlockKey) -> Result<Self, Report> {
+        let is_whole = answer.shares.is_empty();
+        let parts = if is_whole { answer.key.as_slice() } else { &answer.shares };
+        let lines: Vec<&str> = parts.iter().map(swarm::text_of).collect::<Result<_, _>>()?;
+        if lines.concat().is_empty() {
+            return Err(none_is_set());
+        }
+        Ok(Self { lines, threshold: arguments.threshold.filter(|_| !is_whole), earlier: arguments.epoch })
+    }
+
+    /// Only the key, or one share a line, for programs.
+    pub fn bare(&self) -> Zeroizing<String> {
+        Zeroizing::new(self.lines.join("\n") + "\n")
+    }
+
+    pub fn page(&self) -> Zeroizing<String> {
+        let Some(threshold) = self.threshold else {
+            let earlier = self.earlier.map(|epoch| format!("that needs the unlock key of epoch {epoch}"));
+            return text_with(self.lines[0], earlier.as_deref().unwrap_or("after it restarts"));
+        };
+        let numbered = self.lines.iter().zip(1..).map(|(share, number)| format!("{number:>5}  {share}\n"));
+        Zeroizing::new(format!(
+            "To unlock a swarm manager after it restarts, any {threshold} of {} people run the `wardroom swarm \
+             unlock`\n\
+             command, one after another, and provide their share:\n\n{}\n\
+             These shares cannot be combined with shares from another call.\n",
+            self.lines.len(),
+            numbered.collect::<String>()
+        ))
+    }
+}
+
+#[cfg(test)]
+#[path = "unlock_key_tests.rs"]
+mod tests;

@@ -1,0 +1,218 @@
+//! Reads unlock keys and shares from a prompt, file, descriptor or standard input. They never come from arguments or
+//! the environment.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+use wardroom_keys::SecretBytes;
+use wardroom_report::{Report, sanitize};
+
+use crate::arguments::SwarmUnlock;
+use crate::input::{extract_key, password_prompt};
+
+/// Longer than every key and share. A longer line is refused.
+const LINE_BYTES_MAX: usize = 1024;
+const INSTEAD: &str = "pipe the key in, or use --key-file FILE|- or --key-fd N";
+
+pub enum KeySource {
+    Terminal,
+    Lines(Lines),
+}
+
+/// Text that is read line by line, and the keys found in it.
+pub struct Lines {
+    reader: Box<dyn Read>,
+    shown: String,
+    found: VecDeque<SecretBytes>,
+    /// The beginning of a key that continues on the next line.
+    begun: SecretBytes,
+}
+
+impl KeySource {
+    /// The source that the options name. Without options, a prompt on the terminal, or standard input.
+    pub fn open(unlock: &SwarmUnlock) -> Result<Self, Report> {
+        if !unlock.misplaced.is_empty() {
+            return Err(Report::usage("unlock keys cannot be given on the command line").hint(format!(
+                "if this was a key, rotate it, because other users and the shell's history may have it; {INSTEAD}"
+            )));
+        }
+        match (&unlock.key_file, unlock.key_fd) {
+            (Some(path), _) if path.as_os_str() == "-" => Self::stdin_unless_seen(),
+            (Some(path), _) => Self::file(path, sanitize(&path.to_string_lossy()).into_owned()),
+            (None, Some(0)) => Self::stdin_unless_seen(),
+            // Opens the caller's descriptor again by its path instead of taking ownership of a descriptor of unknown
+            // origin.
+            (None, Some(number)) => {
+                Self::file(&PathBuf::from(format!("/proc/self/fd/{number}")), format!("descriptor {number}"))
+            }
+            (None, None) if io::stdin().is_terminal() => Ok(Self::Terminal),
+            (None, None) => Ok(Self::stdin()),
+        }
+    }
+
+    pub fn is_interactive(&self) -> bool {
+        matches!(self, Self::Terminal)
+    }
+
+    /// The next key or share without surrounding white space, or `None` at the end.
+    pub fn next(&mut self, prompt: &str) -> Result<Option<SecretBytes>, Report> {
+        match self {
+            Self::Terminal => {
+                let line = password_prompt::ask_or_end(prompt, INSTEAD)?;
+                Ok(line.map(|line| {
+                    let found = extract_key::find(line.expose(), extract_key::UNLOCK).codes.into_iter().next();
+                    found.unwrap_or_else(|| trimmed(&line))
+                }))
+            }
+            Self::Lines(lines) => lines.next().map_err(|error| {
+                Report::failure(format!("cannot read {}: {error}", lines.shown)).hint("check the source of the key")
+            }),
+        }
+    }
+
+    fn stdin() -> Self {
+        Self::Lines(Lines::of(Box::new(Stdin), "standard input".to_owned()))
+    }
+
+    fn stdin_unless_seen() -> Result<Self, Report> {
+        if io::stdin().is_terminal() {
+            return Err(Report::usage("standard input is a terminal, which would show the typed text")
+                .hint("omit the option to get a prompt"));
+        }
+        Ok(Self::stdin())
+    }
+
+    fn file(path: &Path, shown: String) -> Result<Self, Report> {
+        let opened = File::open(path).map_err(|error| {
+            Report::failure(format!("cannot read {shown}: {error}")).hint("check the source of the key")
+        })?;
+        Ok(Self::Lines(Lines::of(Box::new(opened), shown)))
+    }
+}
+
+impl Lines {
+    fn of(reader: Box<dyn Read>, shown: String) -> Self {
+        Self { reader, shown, found: VecDeque::new(), begun: SecretBytes::default() }
+    }
+
+    /// The next key. Surrounding text is skipped. A single word that is not a key is returned, too, so that the manager
+    /// explains the error.
+    fn next(&mut self) -> io::Result<Option<SecretBytes>> {
+        loop {
+            if let Some(code) = self.found.pop_front() {
+                return Ok(Some(code));
+            }
+            let Some(line) = next_line(&mut self.reader)? else {
+                let begun = std::mem::take(&mut self.begun);
+                return Ok(Some(begun).filter(|begun| !begun.is_empty()));
+            };
+            let mut text = Vec::with_capacity(self.begun.len() + line.len());
+            text.extend_from_slice(self.begun.expose());
+            text.extend_from_slice(line.expose());
+            let text = SecretBytes::new(text);
+            let found = extract_key::find(text.expose(), extract_key::UNLOCK);
+            let begun = found.unfinished_at.filter(|_| text.len() <= LINE_BYTES_MAX);
+            self.begun = SecretBytes::new(begun.map_or(Vec::new(), |at| text.expose()[at..].to_vec()));
+            let is_prose = line.expose().iter().any(u8::is_ascii_whitespace);
+            if found.codes.is_empty() && begun.is_none() && !is_prose {
+                return Ok(Some(line));
+            }
+            self.found.extend(found.codes);
+        }
+    }
+}
+
+/// Standard input without the buffer of the standard library, because that buffer is not wiped.
+struct Stdin;
+
+impl Read for Stdin {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        Ok(rustix::io::read(io::stdin(), buffer)?)
+    }
+}
+
+fn trimmed(line: &SecretBytes) -> SecretBytes {
+    SecretBytes::new(line.expose().trim_ascii().to_vec())
+}
+
+/// The next line that is not blank. Reads single bytes, so that it does not wait for text after the key.
+fn next_line(reader: &mut dyn Read) -> io::Result<Option<SecretBytes>> {
+    loop {
+        let mut line = Vec::new();
+        let mut bytes = BufReader::with_capacity(1, &mut *reader).take(LINE_BYTES_MAX as u64 + 1);
+        let length = bytes.read_until(b'\n', &mut line)?;
+        let line = SecretBytes::new(line);
+        if length > LINE_BYTES_MAX && !line.expose().ends_with(b"\n") {
+            return Err(io::Error::other("a line is longer than any key"));
+        }
+        let line = trimmed(&line);
+        if length == 0 || !line.is_empty() {
+            return Ok(Some(line).filter(|_| length > 0));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    fn lines(text: &str) -> Vec<String> {
+        let mut reader = text.as_bytes();
+        let mut lines = Vec::new();
+        while let Some(line) = next_line(&mut reader).unwrap() {
+            lines.push(String::from_utf8(line.expose().to_vec()).unwrap());
+        }
+        lines
+    }
+
+    #[test]
+    fn each_line_that_is_not_blank_is_a_key() {
+        assert_eq!(lines("SWMKEY-1-a"), ["SWMKEY-1-a"]);
+        assert_eq!(lines(" SWMKEY-1-a \r\n"), ["SWMKEY-1-a"]);
+        assert_eq!(lines("\n \na\n\r\n\tb\n\n"), ["a", "b"]);
+        assert!(lines("").is_empty() && lines(" \n\n ").is_empty());
+    }
+
+    #[test]
+    fn reading_stops_at_the_end_of_the_key() {
+        struct Ends(usize);
+        impl Read for Ends {
+            fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+                let next = b"key\n".get(self.0).expect("nothing is read after the line");
+                self.0 += 1;
+                buffer[0] = *next;
+                Ok(1)
+            }
+        }
+        assert!(next_line(&mut Ends(0)).unwrap().unwrap().equals(b"key"));
+    }
+
+    #[test]
+    fn an_overlong_line_is_refused() {
+        assert_eq!(lines(&"k".repeat(LINE_BYTES_MAX)).len(), 1);
+        let error = next_line(&mut io::repeat(b'k')).err().unwrap();
+        assert_eq!(error.to_string(), "a line is longer than any key");
+    }
+
+    #[test]
+    fn files_and_descriptors_are_read_from_the_beginning() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        io::Write::write_all(&mut file, b"first\nsecond\n").unwrap();
+        let number = std::os::fd::AsRawFd::as_raw_fd(file.as_file());
+        for options in [
+            SwarmUnlock { key_file: Some(file.path().to_owned()), ..SwarmUnlock::default() },
+            SwarmUnlock { key_fd: Some(u16::try_from(number).unwrap()), ..SwarmUnlock::default() },
+        ] {
+            let mut source = KeySource::open(&options).unwrap();
+            assert!(source.next("").unwrap().unwrap().equals(b"first"));
+            assert!(source.next("").unwrap().unwrap().equals(b"second"));
+            assert!(source.next("").unwrap().is_none());
+        }
+        let report = KeySource::open(&SwarmUnlock { key_fd: Some(u16::MAX), ..SwarmUnlock::default() });
+        assert!(report.err().unwrap().message.starts_with("cannot read descriptor 65535: "));
+    }
+}

@@ -1,0 +1,92 @@
+//! `wardroom swarm update`: changes the cluster's settings, and asks before it turns autolock on or off. The question
+//! protects against surprises: with autolock, each restarted manager needs the unlock key; without it, a stolen disk
+//! can be decrypted.
+
+use serde_json::json;
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::Report;
+
+use super::unlock_key;
+use crate::arguments::{Confirmation, SwarmUpdate};
+use crate::follow::keys::KeyTarget;
+use crate::nouns::swarm;
+use crate::requests::swarm::update_request;
+use crate::session::Session;
+use crate::{follow, plan};
+
+pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Report> {
+    let mut request = update_request(update)?;
+    let autolock_change = autolock_change(update, session).await?;
+    let word = if autolock_change == Some(AutolockChange::Off) { "off" } else { "on" };
+    // Other settings need no confirmation.
+    let confirmation =
+        Confirmation { yes: update.confirmation.yes || autolock_change.is_none(), ..update.confirmation };
+    let verb = format!("turn autolock {word} for");
+    let about = (Kind::Cluster, "");
+    if !plan::approve(&mut request, confirmation, &verb, about, session).await? {
+        return Ok(());
+    }
+    let answer = session.call(request).await?;
+    session.output.line_or_json("Swarm updated.", &json!({ "index": answer.index }))?;
+    let target = match autolock_change {
+        None => return Ok(()),
+        // JSON output does not contain the key, so the key is not activated yet.
+        Some(AutolockChange::On) if session.output.is_json() => {
+            session.output.note(unlock_key::UNLOCK_KEY_NOTE);
+            return Ok(());
+        }
+        Some(AutolockChange::On) => unlock_key::show_new(session).await?,
+        Some(AutolockChange::Off) => KeyTarget { index: answer.index, locks: Some(false), ..KeyTarget::default() },
+    };
+    if update.detach {
+        return Ok(());
+    }
+    // Waits until every manager has applied the change to its disk.
+    let parts = follow::keys::wait(target, false, session).await;
+    follow::keys::check("the setting was changed", &parts, session)
+}
+
+/// Whether autolock is turned on or off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum AutolockChange {
+    On,
+    Off,
+}
+
+async fn autolock_change(update: &SwarmUpdate, session: &Session) -> Result<Option<AutolockChange>, Report> {
+    match update.autolock {
+        None => Ok(None),
+        Some(wanted) => Ok(change_towards(&session.cluster().await?, wanted)),
+    }
+}
+
+/// Compares the setting with the wanted one. If the unlock key was never shown, autolock counts as off.
+fn change_towards(cluster: &v1::Cluster, wanted: bool) -> Option<AutolockChange> {
+    match (cluster.autolock, wanted) {
+        (true, true) => swarm::unseen_key(cluster).map(|_| AutolockChange::On),
+        (false, true) => Some(AutolockChange::On),
+        (true, false) => Some(AutolockChange::Off),
+        (false, false) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn autolock_changes_only_if_the_setting_differs() {
+        let cluster = |autolock, unlock_key_kept_at_ms| v1::Cluster {
+            autolock,
+            keys: Some(v1::ClusterKeys { unlock_key_epoch: 2, unlock_key_kept_at_ms, ..v1::ClusterKeys::default() }),
+            ..v1::Cluster::default()
+        };
+        assert_eq!(change_towards(&cluster(false, 5), true), Some(AutolockChange::On));
+        assert_eq!(change_towards(&cluster(false, 5), false), None);
+        assert_eq!(change_towards(&cluster(true, 5), true), None);
+        assert_eq!(change_towards(&cluster(true, 5), false), Some(AutolockChange::Off));
+        assert_eq!(change_towards(&cluster(true, 0), true), Some(AutolockChange::On), "the key was never shown");
+    }
+}
