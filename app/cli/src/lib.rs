@@ -85,7 +85,7 @@ async fn run_program(command: &Noun, lender: Lender<'_>) -> Result<u8, Report> {
 pub fn resume_swarm_rotations() -> LocalBoxFuture<'static, Result<(), Report>> {
     Box::pin(async move {
         if wardroom_docker::active_rotations::is_busy() {
-            standard_output(arguments::Format::Table).note(
+            standard_output(arguments::Format::Table).info(
             "this program rotates secrets on the Docker Swarm, and exits when the rotation ends; Ctrl-C interrupts it",
         );
         }

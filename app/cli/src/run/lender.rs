@@ -107,8 +107,8 @@ impl<'a> Lender<'a> {
                 let mut spec = temporary_service::spec(program, wanted.grants.clone(), node.as_deref())?;
                 if !arguments.renders.is_empty() {
                     if session.view(&[Kind::Cluster]).await?.cluster.is_some_and(|it| it.format < MONITORING_FORMAT) {
-                        session.output.note(
-                            "warning: until all managers are upgraded, the cluster keeps no record of rendered files, \
+                        session.output.warn(
+                            "until all managers are upgraded, the cluster keeps no record of rendered files, \
                              and a revoke will not name them",
                         );
                     }

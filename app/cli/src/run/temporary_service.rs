@@ -114,7 +114,7 @@ impl TemporaryService {
             Err(error) if error.kind() == CallKind::NotFound => self.index,
             Err(error) => {
                 session.output.note(&format!(
-                    "note: the secrets are not erased yet: {error}; the worker erases them after this command, or \
+                    "the secrets are not erased yet: {error}; the worker erases them after this command, or \
                      remove service {}",
                     self.name
                 ));
@@ -127,9 +127,7 @@ impl TemporaryService {
         };
         let waited = wait::until_stalled(&session.client, WATCHED, index, erased, |_| {}).await;
         if waited.is_err() {
-            session
-                .output
-                .note("note: the erasure of the files is not confirmed yet; `wardroom secret holders` shows where");
+            session.output.note("the erasure of the files is not confirmed yet; `wardroom secret holders` shows where");
         }
     }
 }

@@ -241,7 +241,7 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
 fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Session) {
     let arrived = now.done().filter(|part| !before.done().any(|old| old.node_id == part.node_id));
     for part in arrived {
-        session.output.note(&part.arrived());
+        session.output.info(&part.arrived());
     }
     if Output::is_live() && !now.is_complete() {
         session.output.progress(&now.text());
@@ -256,7 +256,7 @@ pub fn check(what: &str, parts: &KeyProgress, session: &mut Session) -> Result<(
     }
     if parts.only_down_managers_left() {
         let owing = parts.owing_text();
-        session.output.note(&format!("note: these managers apply the change when they are back: {owing}"));
+        session.output.note(&format!("these managers apply the change when they are back: {owing}"));
         return Ok(());
     }
     Err(incomplete_error(&format!("{what}, but not every manager has applied the change yet"), parts))

@@ -76,7 +76,7 @@ pub async fn wait(
         }
     };
     if !quiet {
-        session.output.note(&message);
+        session.output.info(&message);
     }
     Ok(())
 }
@@ -85,7 +85,7 @@ pub async fn wait(
 pub fn accepted(session: &mut Session, command: &str, quiet: bool) {
     if !quiet {
         let text = format!("accepted; the change continues, and `{command}` shows its progress");
-        session.output.note(&text);
+        session.output.info(&text);
     }
 }
 

@@ -148,7 +148,7 @@ pub async fn next_message(feed: &mut WatchFeed, output: &mut Output) -> Result<W
             FeedEvent::Connected => {}
             // The operator was removed, or has lost the role. Another attempt gets the same answer.
             FeedEvent::Lost(refused @ CallError::PermissionDenied(_)) => return Err(refused.into()),
-            FeedEvent::Lost(reason) => output.note(&format!("note: {reason}; trying again")),
+            FeedEvent::Lost(reason) => output.note(&format!("{reason}; trying again")),
         }
     }
 }

@@ -42,12 +42,12 @@ pub fn read(source: &Source) -> Result<v1::Value, Report> {
 pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &mut Output) {
     let Some(v1::value::Source::Bytes(bytes)) = &value.source else { return };
     for warning in certificate_warnings(bytes, time::now_ms()) {
-        output.note(&format!("warning: {}", sanitize(&warning)));
+        output.warn(&format!("{}", sanitize(&warning)));
     }
     if is_swarm && ForeignCertificate::of(bytes).is_some() {
-        output.note("note: a Docker Swarm keeps no expiry date, so nothing will warn of this certificate's");
+        output.note("a Docker Swarm keeps no expiry date, so nothing will warn of this certificate's");
     } else if let Some(note) = date_note(bytes).filter(|_| !is_swarm) {
-        output.note(&format!("note: {}", sanitize(&note)));
+        output.note(&format!("{}", sanitize(&note)));
     }
 }
 

@@ -117,7 +117,7 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
         session.call(v1::MuteFindingRequest { name: name.clone(), reason: mute.reason.clone(), until_ms }).await?.index;
     let is_covered = |it: &wardroom_view::attention::Attention| it.mute.as_ref().is_some_and(|mute| mute.name == *name);
     if !status::read(session).await?.findings.iter().any(is_covered) {
-        session.output.note(&format!("note: no finding has the name {name} now; `wardroom status --all` lists them"));
+        session.output.note(&format!("no finding has the name {name} now; `wardroom status --all` lists them"));
     }
     let until = time::rfc3339(until_ms);
     let text = format!("{name} is muted until {} UTC", wardroom_view::time::date(until_ms));
@@ -167,7 +167,7 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
     }
     session.output.table(&table)?;
     for line in remarks(&session.view(&[Kind::Cluster]).await?, &monitoring) {
-        session.output.note(&sanitize(&line));
+        session.output.info(&sanitize(&line));
     }
     Ok(())
 }

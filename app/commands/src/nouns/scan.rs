@@ -89,14 +89,14 @@ fn show(
             session.output.table(&table)?;
         }
         for missed in seen.missed.iter().chain(&seen.left_out) {
-            session.output.note(&format!("note: not searched: {missed}"));
+            session.output.note(&format!("not searched: {missed}"));
         }
         if !too_plain.is_empty() {
             let names = too_plain.join(", ");
-            session.output.note(&format!("note: public, too short or too simple to search for: {names}"));
+            session.output.note(&format!("public, too short or too simple to search for: {names}"));
         }
     }
-    verdict(rows, seen).map(|clean| session.output.note(&clean))
+    verdict(rows, seen).map(|clean| session.output.info(&clean))
 }
 
 /// The result in words: an error if a value was found, or if a place was not searched completely.

@@ -86,8 +86,17 @@ impl Output {
         self.flush()
     }
 
-    /// Prints a note to standard error. Errors are ignored, because a note must not fail the command.
+    /// Something that the user may not expect.
     pub fn note(&mut self, text: &str) {
+        self.info(&format!("note: {text}"));
+    }
+
+    pub fn warn(&mut self, text: &str) {
+        self.info(&format!("warning: {text}"));
+    }
+
+    /// Prints a line to standard error. Errors are ignored, because it must not fail the command.
+    pub fn info(&mut self, text: &str) {
         self.end_progress();
         let _ = writeln!(self.notes, "{}", with_config_names(&advice::complete(&sanitize(text))));
     }
@@ -104,7 +113,7 @@ impl Output {
             let _ = self.notes.flush();
             self.progress = true;
         } else {
-            self.note(text);
+            self.info(text);
         }
     }
 

@@ -65,8 +65,8 @@ pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Repo
     }
     chain?;
     if !session.output.is_json() {
-        session.output.note(&kept.summary());
-        kept.reach().iter().for_each(|reach| session.output.note(reach));
+        session.output.info(&kept.summary());
+        kept.reach().iter().for_each(|reach| session.output.info(reach));
     }
     Ok(())
 }
@@ -85,7 +85,7 @@ async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(
     }
     session.output.table(&table(records.iter()))?;
     let found = wardroom_view::format::count(records.len(), "record");
-    session.output.note(&format!("{found}; with a filter the chain is not checked, `wardroom audit verify` does that"));
+    session.output.info(&format!("{found}; with a filter the chain is not checked, `wardroom audit verify` does that"));
     Ok(())
 }
 

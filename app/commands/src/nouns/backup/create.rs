@@ -39,7 +39,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     let size = count(written.bytes, "byte");
     let text = format!("backup as of index {}, {size}", written.index);
     if is_stdout {
-        session.output.note(&format!("note: {text}"));
+        session.output.note(&text);
         return Ok(());
     }
     let path = path.display().to_string();
@@ -47,7 +47,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
         return session.output.json(&json!({ "file": path, "index": written.index, "bytes": written.bytes }));
     }
     session.output.line(&format!("{path}: {text}"))?;
-    session.output.note("note: store the key or passphrase separately; check the backup with `wardroom backup verify`");
+    session.output.note("store the key or passphrase separately; check the backup with `wardroom backup verify`");
     Ok(())
 }
 

@@ -25,8 +25,8 @@ pub fn run(export: &BackupExport, output: &mut Output) -> Result<(), Report> {
     if export.folder.symlink_metadata().is_ok() {
         return Err(Report::new(Exit::Conflict, format!("{shown} exists already")).hint("name a new folder"));
     }
-    output.note(&format!(
-        "warning: every current value of the backup is written to {shown} in plain text. No audit chain records who \
+    output.warn(&format!(
+        "every current value of the backup is written to {shown} in plain text. No audit chain records who \
          reads these files, and no revocation erases them. Prefer a folder in memory, such as one below /dev/shm."
     ));
     if plan::may_ask(export.yes) {

@@ -38,7 +38,7 @@ pub async fn verify_and_record(verify: &BackupVerify, session: &mut Session) -> 
     print_contents(verify, &facts, &mut session.output)?;
     let backup = Some(v1::BackupRecord { index: facts.index, ..Default::default() });
     if let Err(error) = session.call(v1::RecordBackupRequest { backup, verified_cluster: facts.cluster_id }).await {
-        session.output.note(&format!("warning: the backup is good, but was not marked as verified: {error}"));
+        session.output.warn(&format!("the backup is good, but was not marked as verified: {error}"));
     }
     Ok(())
 }
@@ -116,10 +116,10 @@ fn send(path: &PathBuf, head: v1::RestoreHead, sender: &mpsc::Sender<v1::Restore
 
 fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(), Report> {
     for warning in restore_warnings(answer, time::now_ms()) {
-        session.output.note(&format!("warning: {warning}"));
+        session.output.warn(&warning);
     }
     session.output.note(
-        "note: services that fit this machine start here, with their real secrets. Alerts, hooks and new database \
+        "services that fit this machine start here, with their real secrets. Alerts, hooks and new database \
          logins wait until the old cluster is gone: `wardroom swarm update --old-cluster-gone`",
     );
     if session.output.is_json() {

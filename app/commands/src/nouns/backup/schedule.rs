@@ -25,7 +25,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     let before = monitoring.backup_schedule.clone();
     if arguments.off {
         session.call(v1::ScheduleBackupsRequest { schedule: None }).await?;
-        session.output.note("no more backups are written; the existing files stay");
+        session.output.info("no more backups are written; the existing files stay");
         return Ok(());
     }
     let BackupSchedule { recipients, every, folder, keep, off: _ } = arguments;
@@ -36,9 +36,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     if before.is_some_and(|before| v1::BackupSchedule { since_ms: 0, ..before } == schedule)
         && let Some(last) = monitoring.backups.iter().rfind(|backup| backup.scheduled)
     {
-        session
-            .output
-            .note(&format!("note: nothing has changed; backups are written {}", backups::schedule(&schedule)));
+        session.output.note(&format!("nothing has changed; backups are written {}", backups::schedule(&schedule)));
         return print(last, session);
     }
     let held_since_ms = session.cluster().await?.outside_held_since_ms;
@@ -53,10 +51,10 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     let first = tokio::time::timeout(FIRST_BACKUP_TIMEOUT, first_backup(index, session)).await.map_err(late)??;
     print(&first, session)?;
     for note in consequences(&monitoring, &schedule, held_since_ms) {
-        session.output.note(&sanitize(&note));
+        session.output.info(&sanitize(&note));
     }
     session.output.note(&format!(
-        "note: backups are written {}. Whichever manager leads writes them, so each needs that folder; copy them to \
+        "backups are written {}. Whichever manager leads writes them, so each needs that folder; copy them to \
          another machine, and keep the identity elsewhere",
         backups::schedule(&schedule)
     ));
@@ -145,14 +143,14 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
     }
     session.output.table(&table)?;
     let Some(schedule) = &monitoring.backup_schedule else {
-        session.output.note("note: there is no schedule; `wardroom backup schedule` sets one");
+        session.output.note("there is no schedule; `wardroom backup schedule` sets one");
         return Ok(());
     };
-    session.output.note(&format!("schedule: {}", backups::schedule(schedule)));
-    session.output.note(&format!("recipients: {}", schedule.recipients.join(", ")));
+    session.output.info(&format!("schedule: {}", backups::schedule(schedule)));
+    session.output.info(&format!("recipients: {}", schedule.recipients.join(", ")));
     if !schedule.error.is_empty() {
         let ago = time::ago(schedule.failed_at_ms, now_ms).to_lowercase();
-        session.output.note(&format!("warning: the last backup has failed ({ago}): {}", schedule.error));
+        session.output.warn(&format!("the last backup has failed ({ago}): {}", schedule.error));
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ pub fn run(command: &Context, selection: &Selection, output: &mut Output) -> Res
         Context::Use { name } => {
             context_store::change(&folder, |contexts| contexts.select(name))?;
             output.line(name)?;
-            output.note(&format!("Current context is now \"{name}\""));
+            output.info(&format!("Current context is now \"{name}\""));
             overridden(name, variable, output);
             Ok(())
         }
@@ -65,7 +65,7 @@ fn create(name: &str, selection: &Selection, folder: &Path, output: &mut Output)
     };
     context_store::change(folder, |contexts| contexts.add(name, &host, bundle.as_ref()))?;
     output.line(name)?;
-    output.note(&format!("Successfully created context \"{name}\""));
+    output.info(&format!("Successfully created context \"{name}\""));
     Ok(())
 }
 
@@ -73,7 +73,7 @@ fn create(name: &str, selection: &Selection, folder: &Path, output: &mut Output)
 fn overridden(name: &str, variable: Variable<'_>, output: &mut Output) {
     for nearer in ["WARDROOM_HOST", "WARDROOM_CONTEXT"] {
         if variable(nearer).is_some_and(|text| !text.is_empty()) {
-            output.note(&format!(
+            output.info(&format!(
                 "Warning: {nearer} environment variable overrides the active context. To use \"{name}\", either set \
                  the \
                  global --context flag, or unset {nearer} environment variable."

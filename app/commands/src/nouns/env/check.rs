@@ -30,7 +30,7 @@ pub fn run(template_file: &Path, files: &[PathBuf], output: &mut Output) -> Resu
     let files = files.iter().map(|path| Ok((path, read(path)?)));
     let files: Vec<_> = files.collect::<Result<_, Report>>()?;
     for warning in problems.warnings() {
-        output.note(&format!("note: {warning}"));
+        output.note(&warning.to_string());
     }
     problems.check_as("cannot read the file")?;
     let mut table = Table::new(&["FILE", "VARIABLE", "STATE"]);
@@ -47,7 +47,7 @@ pub fn run(template_file: &Path, files: &[PathBuf], output: &mut Output) -> Resu
     output.flush()?;
     match count {
         0 => {
-            output.note(&format!("note: all {} variables are set", template.len()));
+            output.note(&format!("all {} variables are set", template.len()));
             Ok(())
         }
         count => Err(Report::failure(format!("{count} variables do not match {}", template_file.display()))

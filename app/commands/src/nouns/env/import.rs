@@ -68,7 +68,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
             );
         }
     }
-    problems.warnings().for_each(|warning| session.output.note(&format!("note: {warning}")));
+    problems.warnings().for_each(|warning| session.output.note(&warning.to_string()));
     problems.check_as("cannot import the file")?;
     if variables.is_empty() {
         return Err(Report::usage(format!("{file} contains no variables"))
@@ -148,12 +148,12 @@ async fn import_one(
         ImportStep::Create => return create(env, secret, value, session).await.map(Some),
         ImportStep::Rotate => return import_value(secret, value, session).await.map(Some),
         ImportStep::Restore(version) => {
-            session.output.note(&format!("note: {secret} gets the value of its version {version} again"));
+            session.output.note(&format!("{secret} gets the value of its version {version} again"));
             return import_value(secret, value, session).await.map(Some);
         }
         ImportStep::Revive(version) => {
-            session.output.note(&format!(
-                "warning: {secret} gets the value of its version {version} again, which was revoked or destroyed; if \
+            session.output.warn(&format!(
+                "{secret} gets the value of its version {version} again, which was revoked or destroyed; if \
                  it has leaked, rotate the secret"
             ));
             return import_value(secret, value, session).await.map(Some);
@@ -168,7 +168,7 @@ async fn import_one(
         }
         ImportStep::Empty => "was not created, because the value is empty".to_owned(),
     };
-    session.output.note(&format!("note: {secret} {note}"));
+    session.output.note(&format!("{secret} {note}"));
     Ok(None)
 }
 
@@ -205,9 +205,8 @@ fn note_kept(env: &str, kept: &BTreeMap<String, Absence>, table: &mut Table, out
                 "not in the file"
             }
         };
-        output.note(&format!(
-            "note: {secret} is {reason}, and keeps its value; remove it with `wardroom secret rm {secret}`"
-        ));
+        output
+            .note(&format!("{secret} is {reason}, and keeps its value; remove it with `wardroom secret rm {secret}`"));
     }
 }
 

@@ -48,13 +48,13 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
     session.output.table(&table)?;
     session.output.flush()?;
     let owner = owner.map_or("No team".to_owned(), |team| format!("Team {team}"));
-    session.output.note(&format!("{owner} owns {}. Also admins: {}.", secret.name, access::unnamed_admins(&view)));
+    session.output.info(&format!("{owner} owns {}. Also admins: {}.", secret.name, access::unnamed_admins(&view)));
     if !former.is_empty() {
         let former: Vec<String> = former.iter().map(Reader::text).collect();
-        session.output.note(&format!("These could read its current value earlier: {}.", former.join(", ")));
+        session.output.info(&format!("These could read its current value earlier: {}.", former.join(", ")));
     }
     if !services.is_empty() {
-        session.output.note(&format!("Root on a node can read it while that runs {}.", services.join(", ")));
+        session.output.info(&format!("Root on a node can read it while that runs {}.", services.join(", ")));
     }
     Ok(())
 }

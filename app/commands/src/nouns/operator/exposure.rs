@@ -81,7 +81,7 @@ pub async fn mention(operators: &[&str], session: &mut Session) -> Result<(), Re
         let Some(known) = records.known_values(name).filter(|known| !known.is_empty()) else { continue };
         let names: Vec<String> = known.iter().map(|value| value.secret.name.clone()).collect();
         session.output.note(&format!(
-            "note: {name} has set or could read {}: {}; `wardroom operator exposure --rotate {name}` plans their \
+            "{name} has set or could read {}: {}; `wardroom operator exposure --rotate {name}` plans their \
              rotation",
             count(names.len(), "current value"),
             wardroom_view::copies::list(&names)
@@ -130,12 +130,11 @@ async fn rotate(
     .await?;
     let left = known.len() - automatic.len();
     let by_hand = if left == 0 { String::new() } else { format!("; {} must be rotated by hand", count(left, "value")) };
-    session.output.note(&format!(
-        "note: {} begun, which `wardroom rotation ls` shows{by_hand}",
-        count(automatic.len(), "rotation")
-    ));
-    session.output.note(&format!(
-        "warning: the values that {name} knows stay for a rollback; `wardroom secret prune --keep 0 NAME` destroys them"
+    session
+        .output
+        .note(&format!("{} begun, which `wardroom rotation ls` shows{by_hand}", count(automatic.len(), "rotation")));
+    session.output.warn(&format!(
+        "the values that {name} knows stay for a rollback; `wardroom secret prune --keep 0 NAME` destroys them"
     ));
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::{object, time};
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, &["id", "name"])?;
     if session.target.is_swarm() {
-        session.output.note("note: a Docker Swarm has no operators; whoever reaches a manager's engine is an admin");
+        session.output.note("a Docker Swarm has no operators; whoever reaches a manager's engine is an admin");
     }
     let mut operators = session.operators().await?;
     operators.retain(|operator| filters.named(&operator.id, &operator.name, &BTreeMap::new()));

@@ -80,8 +80,8 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
     }
     if !renew.yes {
         let old = if is_runner { "token" } else { "certificate" };
-        session.output.note(&format!("Cluster: {}", session.target));
-        session.output.note(&format!("The present {old} of {name} stops working at once."));
+        session.output.info(&format!("Cluster: {}", session.target));
+        session.output.info(&format!("The present {old} of {name} stops working at once."));
         plan::confirm(&renew.reference, "renew")?;
     }
     if is_runner {
@@ -136,7 +136,7 @@ fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Repor
     if Bundle::read(path).is_ok_and(|used| used.name == bundle.name) {
         let hint = "create the context again with the new file";
         bundle.write(path, true).map_err(|error| Report::failure(error.to_string()).hint(hint))?;
-        session.output.note(&format!("Context {context} has the new certificate."));
+        session.output.info(&format!("Context {context} has the new certificate."));
     }
     Ok(())
 }
@@ -164,17 +164,17 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
     session.output.line_or_json(&id, &document)?;
     session.output.flush()?;
     let team = add.team.as_ref().map(|team| format!(" of team {team}")).unwrap_or_default();
-    session.output.note(&format!(
+    session.output.info(&format!(
         "Unix user {user} is {role}{team} on every manager. The user must also be in the daemon's --group, which is \
          wardroom in the package."
     ));
     if matches!(nix::unistd::User::from_name(user), Ok(None)) {
-        session.output.note(&format!("warning: this machine has no user {user}; check the name"));
+        session.output.warn(&format!("this machine has no user {user}; check the name"));
     }
     if session.cluster().await.is_ok_and(|cluster| !cluster.refuses_group_admins) {
         session
             .output
-            .note("note: all other users of that group are admins, until `wardroom swarm update --group-admins=false`");
+            .note("all other users of that group are admins, until `wardroom swarm update --group-admins=false`");
     }
     Ok(())
 }
@@ -197,7 +197,7 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
         let _ = exposure::mention(&[&operator.name], session).await;
     } else if operator.role() == v1::OperatorRole::Operator {
-        session.output.note(&format!("note: no team limits {}, who can now read every value", operator.name));
+        session.output.note(&format!("no team limits {}, who can now read every value", operator.name));
     }
     Ok(())
 }
@@ -251,20 +251,20 @@ async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session
     session.output.flush()?;
     if let Some(identity) = &identity {
         let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();
-        session.output.note(&format!("A job needs all of these claims of {}: {}", identity.issuer, claims.join(", ")));
+        session.output.info(&format!("A job needs all of these claims of {}: {}", identity.issuer, claims.join(", ")));
         if identity.takes_tag_for_branch() {
-            session.output.note(
-                "warning: ref also matches a tag with that name; use --claim ref_path=refs/heads/NAME and \
+            session.output.warn(
+                "ref also matches a tag with that name; use --claim ref_path=refs/heads/NAME and \
                  --claim ref_protected=true instead",
             );
         }
-        session.output.note(
+        session.output.info(
             "This token is no secret, because jobs also have to prove their identity. Set it as the variable \
              WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
         );
         return Ok(());
     }
-    session.output.note(&format!(
+    session.output.info(&format!(
         "This token is shown only once. Whoever has it gets the secrets of runner {}. Store it as a secret variable \
          WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
         add.name
@@ -373,10 +373,10 @@ fn print_result(
         ),
     };
     let done = if occasion == Occasion::New { "was added" } else { "was renewed, and the old certificate is rejected" };
-    session.output.note(&format!("{} ({role}) {done}. Key and certificate are in {}.", add.name, out.display()));
-    next.lines().for_each(|line| session.output.note(line));
+    session.output.info(&format!("{} ({role}) {done}. Key and certificate are in {}.", add.name, out.display()));
+    next.lines().for_each(|line| session.output.info(line));
     if occasion == Occasion::Renewal {
-        session.output.note("`wardroom context rm NAME` first removes a context that has the old certificate.");
+        session.output.info("`wardroom context rm NAME` first removes a context that has the old certificate.");
     }
     Ok(())
 }
@@ -384,7 +384,7 @@ fn print_result(
 pub async fn remove(references: &[String], yes: bool, session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
         if plan::may_ask(yes) {
-            session.output.note(&format!("Cluster: {}", session.target));
+            session.output.info(&format!("Cluster: {}", session.target));
             plan::confirm(reference, "remove")?;
         }
         let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);

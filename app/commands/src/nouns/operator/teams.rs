@@ -48,16 +48,14 @@ async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(
     let services = access::services(&view, team);
     let own = view.secrets.values().filter(|secret| owns(&team.patterns, &secret.name)).count();
     let owned = format!("{} and {}", count(own, "secret"), count(services.len(), "service"));
-    session.output.note(&format!("Team {name} ({}) owns {owned}.", team.patterns.join(" ")));
+    session.output.info(&format!("Team {name} ({}) owns {owned}.", team.patterns.join(" ")));
     let granted = services.into_iter().flat_map(access::granted).filter_map(|id| view.secrets.get(id));
     let mut shared: Vec<String> =
         granted.filter(|secret| !owns(&team.patterns, &secret.name)).map(|secret| secret.name.clone()).collect();
     shared.sort();
     shared.dedup();
     if !shared.is_empty() {
-        session
-            .output
-            .note(&format!("note: through its services, its members can also read {}", copies::list(&shared)));
+        session.output.note(&format!("through its services, its members can also read {}", copies::list(&shared)));
     }
     Ok(())
 }

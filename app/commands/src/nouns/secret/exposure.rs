@@ -148,12 +148,12 @@ pub(super) async fn warn_of_backups(secret_id: &str, version: u32, session: &mut
     match backups_with(secret_id, version, session).await {
         Ok(all) => {
             if let Some(sentence) = backups::sentence(&all) {
-                session.output.note(&format!("warning: the old value is not erased from backups. {sentence}."));
+                session.output.warn(&format!("the old value is not erased from backups. {sentence}."));
             }
             all.iter().map(backup).collect()
         }
         Err(report) => {
-            session.output.note(&format!("warning: cannot tell which backups contain the value: {}", report.message));
+            session.output.warn(&format!("cannot tell which backups contain the value: {}", report.message));
             Value::Null
         }
     }

@@ -71,7 +71,7 @@ async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(
 
 fn note_past(end: Option<time::End>, output: &mut Output) {
     if let Some(at_ms) = end.map(time::End::at_ms).filter(|at_ms| (1..time::now_ms()).contains(at_ms)) {
-        output.note(&format!("note: {} UTC is in the past", wardroom_view::time::date(at_ms)));
+        output.note(&format!("{} UTC is in the past", wardroom_view::time::date(at_ms)));
     }
 }
 
@@ -159,7 +159,7 @@ pub fn confirm_removal(secrets: &[v1::Secret], name: &str, yes: bool, output: &m
         return Ok(());
     }
     output.flush()?;
-    output.note(&format!("The value of {} was generated, and may exist nowhere else.", copies::list(&generated)));
+    output.info(&format!("The value of {} was generated, and may exist nowhere else.", copies::list(&generated)));
     plan::confirm(name, "remove")
 }
 
@@ -176,9 +176,9 @@ pub async fn remove(arguments: &SecretRm, session: &mut Session) -> Result<(), R
         let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
         let answer = session.call_about(message, Kind::Secret, reference).await?;
         if !before.is_empty() {
-            session.output.note(&format!(
-                "note: can no longer be rolled back, because the previous spec used {reference}: {before}"
-            ));
+            session
+                .output
+                .note(&format!("can no longer be rolled back, because the previous spec used {reference}: {before}"));
         }
         removed.push(RemovedSecret { secret, index: answer.index });
         Ok(answer.id)
@@ -208,7 +208,7 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     {
         if let Some(span_ms) = span.and_then(|span| i64::try_from(span.as_millis()).ok()).filter(|span_ms| *span_ms > 0)
         {
-            session.output.note(&format!("{what}: {}", wardroom_view::time::long(span_ms)));
+            session.output.info(&format!("{what}: {}", wardroom_view::time::long(span_ms)));
         }
     }
     if update.lease.is_some() {
@@ -224,7 +224,7 @@ async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> 
     let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
     if !places.is_empty() {
         let places = copies::list(&places);
-        session.output.note(&format!("warning: the new lease does not reach {places} while its node is down"));
+        session.output.warn(&format!("the new lease does not reach {places} while its node is down"));
     }
     Ok(())
 }
@@ -278,19 +278,19 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
     }
     session.output.table(&table)?;
     for version in secret.versions.iter().filter(|version| version.same_as != 0) {
-        session.output.note(&format!("v{} has the value of v{}", version.number, version.same_as));
+        session.output.info(&format!("v{} has the value of v{}", version.number, version.same_as));
     }
     if secret.keep_ms > 0 {
         let keep = duration::text(secret.keep_ms);
-        session.output.note(&format!("kept for: old versions are destroyed after {keep}"));
+        session.output.info(&format!("kept for: old versions are destroyed after {keep}"));
     }
     if !secret.schedule_error.is_empty() {
         let ago = time::ago(secret.schedule_error_at_ms, now).to_lowercase();
-        session.output.note(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
+        session.output.info(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
     }
     if secret.lease_ms > 0 {
         let lease = duration::text(secret.lease_ms);
-        session.output.note(&format!("lease: a disconnected worker erases the secret after {lease}"));
+        session.output.info(&format!("lease: a disconnected worker erases the secret after {lease}"));
     }
     Ok(())
 }
@@ -321,15 +321,15 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let mut nodes = session.view(&[Kind::Cluster, Kind::Node]).await?;
     nodes.secrets.insert(secret.id.clone(), secret.clone());
     for machine in Copies::of(&nodes, &secret.id, 0).machines {
-        session.output.note(&format!("warning: it may also be in {}", machine.place));
+        session.output.warn(&format!("it may also be in {}", machine.place));
     }
     let rows = holders::sorted(holdings, &nodes);
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
     if !secret.driver.is_empty() {
-        session.output.note(&format!("note: the driver {} gives each task its value", sanitize(&secret.driver)));
+        session.output.note(&format!("the driver {} gives each task its value", sanitize(&secret.driver)));
     } else if session.target.is_swarm() && !stored.is_empty() {
-        session.output.note(&format!("note: Docker's store on every manager has {}", stored.join(", ")));
+        session.output.note(&format!("Docker's store on every manager has {}", stored.join(", ")));
     }
     if session.output.is_json() {
         return session.output.json(&holders::json(&secret, &rows, &nodes));

@@ -36,7 +36,7 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
     if arguments.confirmation.yes {
         let checks = answer.plan.iter().flat_map(|plan| &plan.checks);
         for warning in checks.filter(|check| check.level() == v1::CheckLevel::Warn) {
-            session.output.note(&format!("warning: {}", warning.text));
+            session.output.warn(&warning.text);
         }
     }
     if session.output.is_json() {
@@ -202,8 +202,8 @@ pub async fn warn_of_removed(mut removed: Vec<RemovedSecret>, session: &mut Sess
         let has_holders = !left.awaited.is_empty() || !left.lost.is_empty();
         let command =
             if has_holders { format!("wardroom secret holders {name}") } else { "wardroom status".to_owned() };
-        session.output.note(&format!(
-            "warning: {name} is removed, but its erasure is not confirmed: {}; `{command}` shows what is left",
+        session.output.warn(&format!(
+            "{name} is removed, but its erasure is not confirmed: {}; `{command}` shows what is left",
             copies::list(&left.all_places(&view))
         ));
     }

@@ -51,7 +51,7 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
         session.output.line(version)?;
     }
     if done.destroyed.is_empty() {
-        session.output.note("note: no version can be deleted: each is current, kept or still needed; --plan says why");
+        session.output.note("no version can be deleted: each is current, kept or still needed; --plan says why");
     }
     Ok(())
 }

@@ -199,7 +199,7 @@ impl Outcome {
         if self.is_complete {
             session.output.line_or_json(&self.text(typed), &self.document)?;
             if !self.readers.is_empty() {
-                session.output.note(
+                session.output.info(
                     "restart a service with `wardroom service update --force SERVICE`, and a program of `run` where it \
                      was started",
                 );

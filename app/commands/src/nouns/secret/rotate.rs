@@ -68,9 +68,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         let text = format!("{name}: the value in {from} has not changed");
         if arguments.erase_old {
             open_copies::check_earlier_values(&secret.id, &text, session).await?;
-            session
-                .output
-                .note("note: nothing was erased; if the current value has leaked, change it at its source first");
+            session.output.note("nothing was erased; if the current value has leaked, change it at its source first");
         }
         return session.output.line_or_json(&text, &json!({ "version": 0, "index": answer.index }));
     }
@@ -97,7 +95,7 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
         plan::ask(&mut request, &plan, &text, name, "roll back", session)?;
     }
     let answer = session.call_about(request, about.0, about.1).await?;
-    session.output.note(&format!("v{} gets the value of v{earlier}", answer.version));
+    session.output.info(&format!("v{} gets the value of v{earlier}", answer.version));
     report(name, &answer, change.detach, session).await
 }
 
@@ -108,7 +106,7 @@ async fn report(
     session: &mut Session,
 ) -> Result<(), Report> {
     for warning in answer.plan.iter().flat_map(plan_text::value_warnings) {
-        session.output.note(&format!("warning: {}", sanitize(&warning)));
+        session.output.warn(&format!("{}", sanitize(&warning)));
     }
     if detach {
         return session.output.line_or_json(
@@ -163,7 +161,7 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
         document["backups"] = super::exposure::warn_of_backups(&rotation.secret_id, rotation.from, session).await;
         if !old.kept.is_empty() {
             session.output.note(&format!(
-                "note: other earlier values stay for a rollback, as {}; `wardroom secret prune --keep 0 {name}` \
+                "other earlier values stay for a rollback, as {}; `wardroom secret prune --keep 0 {name}` \
                  destroys them",
                 secrets::version_names(old.kept)
             ));
@@ -182,7 +180,7 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
         session.output.line(&format!("{done}, {}{erased}", proof.proven_text()))?;
         if !proof.unreachable.is_empty() {
             session.output.note(&format!(
-                "note: the rotation did not wait for {}; a node that is down catches up when it is back, and a failure \
+                "the rotation did not wait for {}; a node that is down catches up when it is back, and a failure \
                  then is not rolled back",
                 copies::list(&proof.unreachable)
             ));

@@ -51,9 +51,7 @@ pub async fn resolve(run: &mut v1::RunSpec, current: &str, login: Option<&v1::Co
             let is_kept = names_digest_of(current, &run.image);
             let instead =
                 if is_kept { "the service keeps its current digest" } else { "each node resolves the tag itself" };
-            session
-                .output
-                .note(&format!("note: image {} cannot be resolved to a digest, so {instead}: {reason}", run.image));
+            session.output.note(&format!("image {} cannot be resolved to a digest, so {instead}: {reason}", run.image));
             if is_kept {
                 current.clone_into(&mut run.image);
             }

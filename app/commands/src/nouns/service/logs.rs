@@ -113,7 +113,7 @@ fn ending(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
 
 fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Result<(), Report> {
     if line.lost && !session.output.is_json() {
-        session.output.note(&format!("note: older lines of {} are no longer available", line.task_name));
+        session.output.note(&format!("older lines of {} are no longer available", line.task_name));
     }
     if session.output.is_json() {
         return session.output.json_line(&json!({
@@ -133,7 +133,7 @@ fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Resu
     if line.ended {
         // Prints the earlier lines first.
         session.output.flush()?;
-        session.output.note(&ending(line, prefix));
+        session.output.info(&ending(line, prefix));
         return Ok(());
     }
     let mut text = prefix.text(line).into_bytes();

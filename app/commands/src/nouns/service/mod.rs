@@ -23,13 +23,13 @@ use crate::session::Session;
 pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(), Report> {
     let mut spec = create_spec::spec(create)?;
     let name = spec.name.clone();
-    create.settings.notes.iter().for_each(|note| session.output.note(note));
+    create.settings.notes.iter().for_each(|note| session.output.info(note));
     let options = &create.image;
     let run = spec.run.get_or_insert_default();
     let mut problems = Problems::default();
     let in_files = parse_options::env_files(&create.env_files, &|name| std::env::var(name).ok(), &mut problems)?;
     let warnings = problems.warnings();
-    warnings.for_each(|warning| session.output.note(&format!("note: {warning}")));
+    warnings.for_each(|warning| session.output.note(&warning.to_string()));
     run.env = parse_options::last_of_each([in_files, std::mem::take(&mut run.env)].concat());
     let login = options.with_registry_auth.then(|| image::registry_login(&run.image, &endpoint::environment));
     let login = login.transpose()?.flatten();

@@ -45,7 +45,7 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
     };
     // Boxed, because a session and a spec would take too much of the stack.
     let (change, plan) = Box::pin(update_with_retry(session, &update.reference, update.plan, login, change)).await?;
-    notes.take().iter().for_each(|note| session.output.note(note));
+    notes.take().iter().for_each(|note| session.output.info(note));
     if update.plan {
         let plan = plan.unwrap_or_default();
         return plan::show(&plan, &plan::plain_text(&plan), session);
@@ -82,7 +82,7 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     // On a Docker Swarm, old versions of secrets come back with the previous spec.
     let warnings = answer.plan.iter().flat_map(|plan| &plan.checks).filter(|_| session.target.is_swarm());
     for warning in warnings {
-        session.output.note(&format!("note: {}", warning.text));
+        session.output.note(&warning.text);
     }
     session.output.line_before_end(&rollback.reference)?;
     let change = ServiceChange { service_id: answer.id, index: answer.index, before: before.update_status };

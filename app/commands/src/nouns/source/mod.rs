@@ -56,7 +56,7 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     let endpoint = definition.get(Key::Endpoint).or(definition.get(Key::Program));
     let endpoint = endpoint.unwrap_or_default().to_owned();
     if definition.is_unencrypted() {
-        session.output.note("note: the login and all values are sent without encryption; use https:// if possible");
+        session.output.note("the login and all values are sent without encryption; use https:// if possible");
     }
     let bytes = || v1::Value::from_bytes(definition.to_bytes().expose().to_vec());
     let message = v1::TestSourceRequest { definition: Some(bytes()), ..test_request(&add.name) };
@@ -117,7 +117,7 @@ async fn one(name: &str, session: &Session) -> Result<v1::Secret, Report> {
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, NAMED)?;
     if session.target.is_swarm() {
-        session.output.note("note: a Docker Swarm has no sources");
+        session.output.note("a Docker Swarm has no sources");
     }
     let mut followers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for secret in session.secrets().await? {
@@ -157,7 +157,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let waiting: Vec<&str> = sources.iter().filter(|source| waits(source)).map(sources::name).collect();
     if !waiting.is_empty() && !list.quiet && !session.output.is_json() {
         session.output.note(&format!(
-            "note: {} changes no logins yet, because the old managers of this cluster may still run and use them; once \
+            "{} changes no logins yet, because the old managers of this cluster may still run and use them; once \
              they are gone, run `wardroom swarm update --old-cluster-gone`",
             waiting.join(", ")
         ));

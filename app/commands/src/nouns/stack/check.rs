@@ -77,7 +77,7 @@ async fn check_with_managers(
             Ok(_) => {}
             Err(error) if error.to_string().starts_with(UNKNOWN_CALL) => {
                 let text = "note: this manager is too old to check a deployment first, so a step may still be refused";
-                session.output.note(text);
+                session.output.info(text);
                 break;
             }
             Err(error) => {

@@ -63,7 +63,7 @@ pub async fn compare(
                 let is_gone = secret.version(version).is_some_and(|it| !it.has_value());
                 let gone = if is_gone { "; it was revoked or destroyed, so rotate it if it has leaked" } else { "" };
                 let text = format!("the file has the value of version {version} again, which becomes current{gone}");
-                session.output.note(&format!("note: {subject}: {text}"));
+                session.output.note(&format!("{subject}: {text}"));
             }
             return Ok(Comparison::Changed(Box::new(answer)));
         }
@@ -77,7 +77,7 @@ pub async fn compare(
         0 => format!("{text}; the secret is revoked"),
         current => format!("{text}; version {current} stays"),
     };
-    session.output.note(&format!("note: {subject}: {text}; to use the file's value, run {rotate}"));
+    session.output.note(&format!("{subject}: {text}; to use the file's value, run {rotate}"));
     Ok(Comparison::Replaced(text))
 }
 
@@ -101,7 +101,7 @@ pub async fn note_removed(new_names: &[&str], session: &mut Session) -> Result<(
         let Some(record) = last.filter(|record| record.action != "secret.create") else { continue };
         let verb = if record.action == "secret.revoke" { "revoked" } else { "rotated" };
         session.output.note(&format!(
-            "note: secret {name} was {verb} at {} and then removed; it is created again from the file, and it is \
+            "secret {name} was {verb} at {} and then removed; it is created again from the file, and it is \
              unknown whether that still has the old value",
             time::rfc3339(record.at_ms)
         ));

@@ -58,7 +58,7 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
     problems.check()?;
     for name in unknown_networks(&stack, &services, &session.cluster().await?) {
         session.output.note(&format!(
-            "note: the cluster has no network {name}, so its tasks start only on machines whose engine has one; \
+            "the cluster has no network {name}, so its tasks start only on machines whose engine has one; \
              `docker network create --driver overlay {name}` at the cluster's docker.sock creates it for all"
         ));
     }
@@ -258,7 +258,7 @@ impl Deployment<'_> {
         }
         for (network, hosts) in places.iter().filter(|(_, hosts)| !hosts.is_empty()) {
             let hosts = hosts.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-            session.output.note(&format!("network {network}: on {hosts}"));
+            session.output.info(&format!("network {network}: on {hosts}"));
         }
         Ok(())
     }
@@ -280,7 +280,7 @@ impl Deployment<'_> {
                 session.output.line_before_end(&format!("Service {name} is up to date"))
             }
             Step::KeepSecret(name) => {
-                session.output.note(&format!("note: secret {name} stays: {STILL_IN_USE}"));
+                session.output.note(&format!("secret {name} stays: {STILL_IN_USE}"));
                 Ok(())
             }
             Step::RemoveService(name) => {

@@ -75,7 +75,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
             "this version of docker cannot wait for a stack; `wardroom stack ps {}` shows its tasks",
             deploy.name
         );
-        session.output.note(&text);
+        session.output.info(&text);
     }
     Ok(())
 }

@@ -45,7 +45,7 @@ async fn one(stack: &str, yes: bool, removed: &mut Vec<Value>, session: &mut Ses
     }
     match networks(stack, session).await {
         Ok(networks) if networks.is_empty() && services.is_empty() && secrets.is_empty() => {
-            session.output.note(&format!("Nothing found in stack: {stack}"));
+            session.output.info(&format!("Nothing found in stack: {stack}"));
         }
         Ok(networks) => removed.extend(networks),
         Err(report) => failed.push(report),

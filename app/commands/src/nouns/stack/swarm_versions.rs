@@ -37,7 +37,7 @@ pub async fn choose(
         let is_used = is_used(stack, &wanted.name);
         let choice = match (value, present.iter().find(|secret| secret.name == wanted.name)) {
             (None, _) if !is_used => continue,
-            (None, _) => external(wanted, stack, &present, &mut |text| session.output.note(text))?,
+            (None, _) => external(wanted, stack, &present, &mut |text| session.output.info(text))?,
             (Some(value), Some(secret)) => with_value(secret, value, is_used, session).await?,
             (Some(_), None) => {
                 new_names.push(wanted.name.as_str());

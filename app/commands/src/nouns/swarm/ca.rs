@@ -29,7 +29,7 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
     let mut answer = session.call(request).await?;
     if ca.detach {
         session.output.note(
-            "note: nodes get new certificates one after another; `wardroom swarm ca --format json` shows how \
+            "nodes get new certificates one after another; `wardroom swarm ca --format json` shows how \
                    many are left",
         );
         return finish(ca, &answer, None, session);
@@ -142,10 +142,10 @@ async fn follow(ca: &SwarmCa, response: &v1::RotateRootResponse, session: &mut S
     // A Docker Swarm shows its new root only when the rotation has ended.
     let is_shown = !response.root_certificate.is_empty();
     if !ca.quiet && is_shown {
-        session.output.note(&format!("desired root digest: sha256:{}", response.fingerprint));
+        session.output.info(&format!("desired root digest: sha256:{}", response.fingerprint));
     }
     if !ca.quiet {
-        session.output.note("note: the rotation continues without this command; Ctrl-C ends only the command");
+        session.output.note("the rotation continues without this command; Ctrl-C ends only the command");
     }
     let mut feed = WatchFeed::new(session.client.clone(), WATCHED, false);
     let mut view = ClusterView::default();
@@ -181,14 +181,14 @@ fn finish(
     if let Some(progress) = progress {
         if !progress.down.is_empty() {
             session.output.note(&format!(
-                "note: {} down, and will get new certificates on return: {}",
+                "{} down, and will get new certificates on return: {}",
                 if progress.down.len() == 1 { "one node is" } else { "some nodes are" },
                 progress.down.join(", ")
             ));
         }
         if progress.operators > 0 {
             session.output.note(&format!(
-                "note: operators with a certificate of the old root: {}; the old root stays trusted until they expire \
+                "operators with a certificate of the old root: {}; the old root stays trusted until they expire \
                  or are removed",
                 progress.operators
             ));

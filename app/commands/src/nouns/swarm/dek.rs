@@ -37,7 +37,7 @@ async fn show(session: &mut Session) -> Result<(), Report> {
     }
     session.output.table(&deks.table(time::now_ms()))?;
     for owed in deks.owed() {
-        session.output.note(&format!("note: {owed}"));
+        session.output.note(&owed);
     }
     Ok(())
 }

@@ -40,7 +40,7 @@ pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<()
     }
     match limits(&facts, time::now_ms()) {
         Some(limits) if !arguments.quiet && !session.output.is_json() => {
-            session.output.note(&format!("note: this token {limits}"));
+            session.output.note(&format!("this token {limits}"));
         }
         _ => {}
     }

@@ -25,7 +25,7 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
     let mut facts = facts(session).await?;
     check_locked(&facts)?;
     if source.is_interactive() {
-        session.output.note(&waits(&facts));
+        session.output.info(&waits(&facts));
     }
     let mut is_begun = false;
     while facts.locked {
@@ -39,14 +39,14 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
                 // On a terminal, the next prompt shows the accepted shares.
                 let is_prompted = source.is_interactive() && next.shares_have > facts.shares_have;
                 if let Some(progress_note) = progress_note(&facts, &next).filter(|_| !is_prompted) {
-                    session.output.note(&progress_note);
+                    session.output.info(&progress_note);
                 }
                 facts = next;
             }
             // After the first accepted share, a typing error does not end the command, because other people may have
             // entered their shares already.
             Err(CallError::Invalid(text)) if source.is_interactive() && facts.shares_have > 0 => {
-                session.output.note(&text);
+                session.output.info(&text);
             }
             Err(refused) => return Err(refusal(refused, &self::facts(session).await.unwrap_or(facts))),
         }
@@ -194,8 +194,8 @@ pub async fn lock(yes: bool, session: &mut Session) -> Result<(), Report> {
 async fn confirm(session: &mut Session) -> Result<(), Report> {
     let cluster = session.cluster().await?;
     let target = session.target.to_string();
-    session.output.note(&format!("Cluster: {target}"));
-    session.output.note(&format!(
+    session.output.info(&format!("Cluster: {target}"));
+    session.output.info(&format!(
         "The managers on this machine will erase their keys and stop until they are unlocked{}. Tasks of workers in \
          the same process will end.",
         epoch(&cluster)

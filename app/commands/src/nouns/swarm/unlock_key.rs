@@ -39,11 +39,11 @@ pub async fn run(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<()
 /// Activates a key that was created by an interrupted command or in the console, and has now been shown.
 async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     if session.read_only {
-        session.output.note("note: this key is not active yet; run the command without --read-only to activate it");
+        session.output.note("this key is not active yet; run the command without --read-only to activate it");
         return Ok(());
     }
     if !arguments.quiet {
-        session.output.note("note: this key is new; the managers need it from now on");
+        session.output.note("this key is new; the managers need it from now on");
     }
     activate_and_wait(epoch, arguments.detach, arguments.quiet, session).await
 }
@@ -105,7 +105,7 @@ fn print(
     if let Some(threshold) = shown.threshold {
         session
             .output
-            .note(&format!("WARNING: give each share to another person; any {threshold} of them together are the key"));
+            .info(&format!("WARNING: give each share to another person; any {threshold} of them together are the key"));
     }
     Ok(())
 }
@@ -136,7 +136,7 @@ async fn note_older_keys(cluster: &v1::Cluster, shown: u32, session: &mut Sessio
     };
     for manager in &keys.managers {
         if let Some(remark) = other_key(manager, shown) {
-            session.output.note(&format!("note: {} {remark}", nodes.hostname(&manager.node_id)));
+            session.output.note(&format!("{} {remark}", nodes.hostname(&manager.node_id)));
         }
     }
 }

@@ -32,7 +32,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
         None => return Ok(()),
         // JSON output does not contain the key, so the key is not activated yet.
         Some(AutolockChange::On) if session.output.is_json() => {
-            session.output.note(unlock_key::UNLOCK_KEY_NOTE);
+            session.output.info(unlock_key::UNLOCK_KEY_NOTE);
             return Ok(());
         }
         Some(AutolockChange::On) => unlock_key::show_new(session).await?,

@@ -68,7 +68,7 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
                     feed = match catch_up(&mut forwarder.unsent, session).await {
                         Ok(feed) => feed,
                         Err(report) => {
-                            session.output.note(&format!("note: {}; trying again", report.message));
+                            session.output.note(&format!("{}; trying again", report.message));
                             tokio::time::sleep(FIRST_PAUSE).await;
                             // The new feed begins with a snapshot, which leads to another attempt.
                             WatchFeed::new(session.client.clone(), &[Kind::Audit], false)
@@ -263,7 +263,7 @@ async fn catch_up(unsent: &mut UnsentRecords, session: &mut Session) -> Result<W
 /// Reports a message to standard error, and to systemd, whose `systemctl status` shows it.
 fn notify(text: &str, session: &mut Session) {
     let text = sanitize(text);
-    session.output.note(&format!("note: {text}"));
+    session.output.note(&text);
     // Ignore errors: the process may not run under systemd.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Status(&text)]);
 }
