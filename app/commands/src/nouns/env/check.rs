@@ -30,7 +30,7 @@ pub fn run(template_file: &Path, files: &[PathBuf], output: &mut Output) -> Resu
     let files = files.iter().map(|path| Ok((path, read(path)?)));
     let files: Vec<_> = files.collect::<Result<_, Report>>()?;
     for warning in problems.warnings() {
-        output.note(&warning.to_string());
+        output.note(&warning);
     }
     problems.check_as("cannot read the file")?;
     let mut table = Table::new(&["FILE", "VARIABLE", "STATE"]);

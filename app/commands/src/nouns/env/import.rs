@@ -68,7 +68,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
             );
         }
     }
-    problems.warnings().for_each(|warning| session.output.note(&warning.to_string()));
+    problems.warnings().for_each(|warning| session.output.note(&warning));
     problems.check_as("cannot import the file")?;
     if variables.is_empty() {
         return Err(Report::usage(format!("{file} contains no variables"))

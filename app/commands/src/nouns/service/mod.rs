@@ -29,7 +29,7 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     let mut problems = Problems::default();
     let in_files = parse_options::env_files(&create.env_files, &|name| std::env::var(name).ok(), &mut problems)?;
     let warnings = problems.warnings();
-    warnings.for_each(|warning| session.output.note(&warning.to_string()));
+    warnings.for_each(|warning| session.output.note(&warning));
     run.env = parse_options::last_of_each([in_files, std::mem::take(&mut run.env)].concat());
     let login = options.with_registry_auth.then(|| image::registry_login(&run.image, &endpoint::environment));
     let login = login.transpose()?.flatten();

@@ -109,7 +109,7 @@ fn variable(name: &str) -> Option<String> {
 
 pub fn note_warnings(problems: &Problems, output: &mut Output) {
     for warning in problems.warnings() {
-        output.note(&warning.to_string());
+        output.note(&warning);
     }
 }
 
