@@ -3,15 +3,15 @@
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
+use wardroom_cli::standard_output;
 use wardroom_commands::arguments::{Arguments, Demo, Learn};
-use wardroom_commands::go_template::standard_output;
 use wardroom_console::lesson::{self, LESSONS, Opened};
 use wardroom_report::{Exit, Report};
 
 use crate::open_demo;
 
 pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
-    let mut output = standard_output(arguments.format.clone());
+    let output = standard_output(arguments);
     if let Some(path) = &learn.check {
         let lesson = lesson::read_file(path, lesson::file::check)?;
         output.line(&format!("{}: no mistakes, {} goals", path.display(), lesson.goals.len()))?;
@@ -19,7 +19,7 @@ pub fn run(learn: &Learn, arguments: &Arguments) -> Result<u8, Report> {
         return Ok(Exit::Ok as u8);
     }
     if learn.list || (learn.lesson.is_none() && !io::stdout().is_terminal()) {
-        lesson::list(&mut output)?;
+        lesson::list(&output)?;
         return Ok(Exit::Ok as u8);
     }
     let demo = Demo {

@@ -1,14 +1,14 @@
 //! The `wardroom` program: parses the command line, runs the command, and prints errors with the next step.
 //!
 //! Most commands are run by `wardroom_cli`. The modules here have those that need the console or a manager as well:
-//! `own_cluster` and `share` (`wardroom`, `demo`), `demo_fault`, `learn`, `offer_docker_swarm` and `open_backup`.
+//! `own_cluster` and `share` (`wardroom`, `demo`),  `learn`, `offer_docker_swarm` and `open_backup`.
 //! `c_library` has settings of the process.
 #![allow(unreachable_pub)] // in a binary, `pub` means "for the other modules"
 
 #[cfg(target_env = "gnu")]
 #[cfg_attr(not(feature = "embedded"), allow(dead_code, reason = "only a daemon needs all of it"))]
 mod c_library;
-mod demo_fault;
+
 mod learn;
 mod offer_docker_swarm;
 #[cfg(feature = "embedded")]
@@ -24,14 +24,14 @@ use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 
 use wardroom_api::Client;
+use wardroom_cli::standard_output;
 use wardroom_commands::advice;
-use wardroom_commands::arguments::{self, Arguments, Demo, DemoCommand, Noun, Selection};
+use wardroom_commands::arguments::{self, Arguments, Demo, Noun, Selection};
 use wardroom_commands::command::Command;
 use wardroom_commands::connection::context_store::{self, Contexts};
 #[cfg(feature = "embedded")]
 use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
-use wardroom_commands::go_template::standard_output;
 #[cfg(feature = "embedded")]
 use wardroom_commands::nouns::backup::credential::OPEN_BACKUP;
 use wardroom_commands::output::config_names;
@@ -118,12 +118,11 @@ fn check_read_only(arguments: &Arguments, change: Option<&Command>) -> Result<()
 fn run(arguments: &Arguments) -> Result<u8, Report> {
     match &arguments.command {
         None => open_console(arguments),
-        Some(Noun::Demo(Demo { command: Some(DemoCommand::Fault(fault)), .. })) => demo_fault::run(fault, arguments),
-        Some(Noun::Demo(demo)) => open_demo(demo, arguments, None),
+        Some(Noun::Demo(demo @ Demo { command: None, .. })) => open_demo(demo, arguments, None),
         Some(Noun::Learn(learn)) => learn::run(learn, arguments),
         Some(Noun::Daemon(daemon)) => run_daemon(daemon),
         Some(Noun::Settings) => {
-            settings::show(&settings::load(&endpoint::environment)?, &mut standard_output(arguments.format.clone()))?;
+            settings::show(&settings::load(&endpoint::environment)?, &standard_output(arguments))?;
             Ok(Exit::Ok as u8)
         }
         Some(command) => one_thread()?.block_on(wardroom_cli::run(command, arguments)),
@@ -160,8 +159,12 @@ fn start_instead(command: &str, arguments: &Arguments) -> Report {
 fn console_on(selection: &Selection, arguments: &Arguments) -> Result<wardroom_console::Exit, Report> {
     let chosen = ClusterEndpoint::choose(selection, &endpoint::environment)?;
     let target = offer_docker_swarm::offer(&chosen)?.unwrap_or(chosen);
-    let bundle = selection.bundle.clone();
-    let options = TuiOptions { myself: myself(&target), bundle, ..console_options(arguments, target.context.clone())? };
+
+    let options = TuiOptions {
+        myself: myself(&target),
+        target: Some(target.clone()),
+        ..console_options(arguments, target.context.clone())?
+    };
     #[cfg(feature = "embedded")]
     if let EndpointKind::Own(_) = target.place {
         return own_cluster::run_own_cluster(|client, is_own| {
@@ -171,7 +174,7 @@ fn console_on(selection: &Selection, arguments: &Arguments) -> Result<wardroom_c
     one_thread()?.block_on(async {
         let ended = console(target.client()?, options).await?;
         if !matches!(ended, wardroom_console::Exit::Signal(_)) {
-            wardroom_cli::resume_swarm_rotations().await?;
+            wardroom_cli::resume_swarm_rotations(&standard_output(arguments)).await?;
         }
         Ok(ended)
     })
@@ -216,12 +219,12 @@ fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opene
     if !demo.headless {
         check_terminal()?;
     }
-    let mut output = standard_output(arguments.format.clone());
+    let output = standard_output(arguments);
     let shared = demo.sharing.share.then(share::SharedFolder::create).transpose()?;
     let notice = shared.as_ref().map_or_else(Vec::new, share::SharedFolder::lines);
     let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
     follow_switches(
-        own_cluster::demo(demo, shared.as_ref(), &mut output, |client, is_own| {
+        own_cluster::demo(demo, shared.as_ref(), &output, |client, is_own| {
             console(client, TuiOptions { is_own, ..options })
         })?,
         arguments,

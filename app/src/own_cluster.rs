@@ -45,7 +45,7 @@ pub fn run_own_cluster<F: Future<Output = Ended>>(console: impl FnOnce(Client, b
 pub fn demo<F: Future<Output = Ended>>(
     demo: &Demo,
     shared: Option<&SharedFolder>,
-    output: &mut Output,
+    output: &Output,
     console: impl FnOnce(Client, bool) -> F,
 ) -> Ended {
     process_hardening::lock_all_memory();
@@ -193,7 +193,7 @@ async fn headless(
     options: DemoOptions,
     with_samples: bool,
     shared: Option<&SharedFolder>,
-    output: &mut Output,
+    output: &Output,
 ) -> Result<(), Report> {
     logging::to_stderr();
     let stop_signal = asked_to_end()?;

@@ -65,7 +65,7 @@ fn the_picture_in_the_readme_matches_the_console() {
     recording.terminal.keys(":db_password\r");
     recording.keep("Who reads it", 3, "One secret: its versions, and which task has which");
     recording.terminal.keys("r");
-    recording.keep("y rotate now", 4, "r plans a rotation");
+    recording.keep("y rotate it", 4, "r plans a rotation");
     recording.terminal.press_until("y", "Rotation to v4");
     recording.keep("Rotation to v4", 2, "y runs it");
     recording.keep("5 of 5 tasks, done", 4, "Every worker has proved the new value, and the erasure of the old one");

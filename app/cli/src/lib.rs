@@ -1,34 +1,40 @@
 //! Runs a command from a shell. [`run()`] is the entry.
 //!
 //! The commands are in `wardroom_commands`, except those that start a program: [`mod@run`], with `build` and `render`.
-//! [`completion`] answers shells.
+//! [`completion`] answers shells. `terminal` is the front end that prints and asks, and `plan` formats plans for it.
 #![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
 
 pub mod completion;
+mod plan;
 pub mod run;
+mod terminal;
 
 use futures_util::future::LocalBoxFuture;
 use wardroom_ca::RunnerToken;
-use wardroom_commands::arguments::{self, Arguments, Noun, Render};
+use wardroom_commands::arguments::{Arguments, Noun, Render};
 use wardroom_commands::connection::endpoint;
 use wardroom_commands::follow::wait::swarm_rotation_interrupted;
-use wardroom_commands::go_template::standard_output;
+
+use wardroom_commands::input::Input;
 use wardroom_commands::nouns;
+use wardroom_commands::output::Output;
 use wardroom_commands::session::Session;
 use wardroom_report::{Exit, Report};
 
 use crate::run::lender::Lender;
 
+pub use terminal::standard_output;
+
 /// Runs one command, against the selected cluster or without any, and returns its exit code. `demo`, `learn` and
 /// `daemon` are not run here, because they start their own cluster, nor `settings`, which belongs to the console.
 pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a, Result<u8, Report>> {
     Box::pin(async move {
-        let mut output = standard_output(arguments.format.clone());
+        let output = standard_output(arguments);
         let without_cluster = match command {
             Noun::Render(render @ Render { secrets_dir: Some(dir), .. }) => {
                 Some(run::render::from_files(render, dir).await)
             }
-            _ => nouns::without_cluster(command, arguments, &mut output).await,
+            _ => nouns::without_cluster(command, arguments, &Input::Standard, &output).await,
         };
         if let Some(ended) = without_cluster {
             output.flush()?;
@@ -38,7 +44,7 @@ pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a
             return run_program(command, Lender::Runner(token)).await;
         }
         let target = nouns::target(command, arguments)?;
-        let mut session = Session::new(target, output)?;
+        let mut session = Session::connect(target, output)?;
         session.stale = arguments.stale;
         session.read_only = arguments.read_only;
         let ran = match command {
@@ -52,7 +58,7 @@ pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a
         match ran {
             Err(interrupted) if interrupted.exit == Exit::Interrupted => Err(interrupted),
             ran => {
-                let carried = resume_swarm_rotations().await;
+                let carried = resume_swarm_rotations(&session.output).await;
                 // The error of the command itself has more detail than that of the rotation.
                 ran.and_then(|code| carried.map(|()| code))
             }
@@ -82,10 +88,10 @@ async fn run_program(command: &Noun, lender: Lender<'_>) -> Result<u8, Report> {
 
 /// Docker Swarm has no rotations, so this program executes them. Waits until the rotations that it started have ended,
 /// or until Ctrl-C leaves them in their current state.
-pub fn resume_swarm_rotations() -> LocalBoxFuture<'static, Result<(), Report>> {
+pub fn resume_swarm_rotations(output: &Output) -> LocalBoxFuture<'_, Result<(), Report>> {
     Box::pin(async move {
         if wardroom_docker::active_rotations::is_busy() {
-            standard_output(arguments::Format::Table).info(
+            output.info(
             "this program rotates secrets on the Docker Swarm, and exits when the rotation ends; Ctrl-C interrupts it",
         );
         }

@@ -35,19 +35,20 @@ pub async fn inspect(
 }
 
 /// Changes objects. Prints each changed one with the name that was given, or as JSON with the id that `change` returns.
+/// It returns none if the change was only planned.
 pub async fn change(
     references: &[String],
     session: &mut Session,
-    mut change: impl AsyncFnMut(&mut Session, &str) -> Result<String, Report>,
+    mut change: impl AsyncFnMut(&mut Session, &str) -> Result<Option<String>, Report>,
 ) -> Result<(), Report> {
     let mut changed = Vec::new();
     let outcome = each(references, session, async |session, reference| {
-        let id = change(session, reference).await?;
+        let Some(id) = change(session, reference).await? else { return Ok(()) };
         changed.push(json!({ "reference": reference, "id": id }));
         if session.output.is_json() { Ok(()) } else { session.output.line(reference) }
     })
     .await;
-    if session.output.is_json() {
+    if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(changed))?;
     }
     outcome

@@ -1,6 +1,11 @@
 //! Builds what the tests of several commands need.
 
+use std::rc::Rc;
+
 use wardroom_api::{ClusterView, v1};
+
+use crate::arguments::Format;
+use crate::output::{Output, Recorder, Stage};
 
 /// A view of nodes with these ids and hostnames.
 pub fn nodes(names: &[(&str, &str)]) -> ClusterView {
@@ -10,4 +15,10 @@ pub fn nodes(names: &[(&str, &str)]) -> ClusterView {
         view.nodes.insert(node.id.clone(), node);
     }
     view
+}
+
+/// An output, and the recorder of what it gets.
+pub fn output() -> (Output, Rc<Recorder>) {
+    let recorder = Rc::new(Recorder::new(Stage::Run(None), |_| {}));
+    (Output { format: Format::Table, frontend: recorder.clone() }, recorder)
 }

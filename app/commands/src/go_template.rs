@@ -2,21 +2,11 @@
 //! after its headings, for example `.DesiredState` for DESIRED STATE.
 
 use std::borrow::Borrow;
-use std::io;
 
 use gotmpl::{Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
 use wardroom_agent::template_engine::{Budget, LimitedTemplate, VALUE_BYTES, binary};
 use wardroom_report::Report;
-
-use crate::arguments::Format;
-use crate::output::Output;
-
-/// Writes answers to standard output, and notes to standard error.
-pub fn standard_output(format: Format) -> Output {
-    // Not locked, because the output of an attached container is written by another thread.
-    Output::to(format, |source, documents| render(source, documents), io::stdout(), io::stderr())
-}
 
 /// Renders a template for each row or document. They share the limits, which grow with each row.
 pub fn render<D: Borrow<Json>>(source: &str, documents: impl IntoIterator<Item = D>) -> Result<Vec<String>, Report> {

@@ -24,13 +24,13 @@ mod filter;
 mod fixture;
 pub mod follow;
 pub mod go_template;
-mod input;
+pub mod input;
 pub mod inspect;
 pub mod limited_read;
 pub mod manual;
 pub mod nouns;
 pub mod output;
-mod plan;
+
 pub mod requests;
 pub mod secret_value;
 pub mod session;

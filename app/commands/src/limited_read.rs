@@ -11,7 +11,7 @@ pub fn read(path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     if path.as_os_str() == "-" { take(io::stdin().lock(), limit) } else { take(File::open(path)?, limit) }
 }
 
-fn take(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+pub fn take(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     reader.take(limit as u64 + 1).read_to_end(&mut bytes)?;
     Ok(bytes)

@@ -7,17 +7,16 @@ use std::path::PathBuf;
 use wardroom_api::v1::{Confidential, LogsRequest};
 
 use crate::lesson;
-use crate::operations::Call;
+use crate::operations::{Call, Job};
 
 /// Matches an answer with its request. An answer that no page waits for is dropped.
 pub type Ticket = u64;
 
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "there are few at a time, and each is executed at once")]
 pub enum Effect {
     Call(Ticket, Call),
-    /// Reads a value from a file on this machine.
-    ReadFile(Ticket, String),
+    /// Runs commands, or makes their plans.
+    Run(Ticket, Job),
     /// Finds out what is at a path on this machine, and how the path could go on.
     LookAtPath(Ticket, String),
     /// Reads the output of tasks until `StopLogs`. Only one stream runs at a time.
@@ -51,7 +50,7 @@ pub struct PathFacts {
     pub names: Vec<String>,
 }
 
-/// Why [`Effect::ReadFile`] has no content.
+/// Why a file cannot be described.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFileError {
     #[error("cannot read {path}: {source}; check the path, it is read on this machine")]

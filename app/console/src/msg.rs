@@ -4,15 +4,15 @@
 use ratatui::layout::{Position, Size};
 use wardroom_api::v1::{Confidential, LogLine};
 use wardroom_api::{CallError, FeedEvent};
+use wardroom_commands::output::Transcript;
 
-use crate::effect::{EditorError, PathFacts, ReadFileError, Ticket};
+use crate::effect::{EditorError, PathFacts, Ticket};
 use crate::input::Key;
 use crate::input::burst::Keys;
 use crate::lesson;
 use crate::operations::Response;
 
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "few wait at a time")]
 pub enum Msg {
     Key(Key),
     /// Keys that arrived together: a paste that the terminal has not marked, or keys that were typed ahead.
@@ -24,7 +24,8 @@ pub enum Msg {
     Tick,
     Feed(Box<FeedEvent>),
     Response(Ticket, Result<Response, CallError>),
-    FileRead(Ticket, Result<Confidential, ReadFileError>),
+    /// What each command of a job has reported. A change stops at the first that fails.
+    Ran(Ticket, Vec<Transcript>),
     PathSeen(Ticket, PathFacts),
     /// How far a long change is.
     Progress(Ticket, String),

@@ -1,8 +1,7 @@
 //! Defines the options with which the program starts the console.
 
-use std::path::PathBuf;
-
 use wardroom_commands::arguments::Background;
+use wardroom_commands::connection::endpoint::ClusterEndpoint;
 
 use crate::input::KeyOverrides;
 use crate::lesson::Opened;
@@ -27,8 +26,8 @@ pub struct TuiOptions {
     pub is_own: bool,
     /// Whether an empty cluster offers the demo and the lessons.
     pub offers_demo: bool,
-    /// The operator's bundle, if an option has named it. Commands that the console runs need it too.
-    pub bundle: Option<PathBuf>,
+    /// The cluster, for the commands that the console runs. `None` for one in this process.
+    pub target: Option<ClusterEndpoint>,
     /// The operator that the session's certificate names; `None` on a socket.
     pub myself: Option<OperatorIdentity>,
     pub lesson: Option<Opened>,

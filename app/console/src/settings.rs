@@ -144,7 +144,7 @@ fn names_of_keys(item: &Item) -> Option<Vec<Key>> {
 }
 
 /// Runs `wardroom settings`.
-pub fn show(settings: &Settings, output: &mut Output) -> Result<(), Report> {
+pub fn show(settings: &Settings, output: &Output) -> Result<(), Report> {
     if output.is_json() {
         let setting = |it: &ShownSetting| json!({ "name": it.name, "value": it.value, "from": it.origin });
         output.json(&settings.shown.iter().map(setting).collect::<Value>())?;

@@ -114,16 +114,21 @@ pub struct PassagePlaces {
     pub named: Vec<String>,
 }
 
-/// Searches paths, images and standard input (`-`), and sends the passages that match a mark, at most `PASSAGES_MAX` at
+/// Searches paths, images and `input` (`-`), and sends the passages that match a mark, at most `PASSAGES_MAX` at
 /// a time.
-pub fn find_passages<'a>(marks: Marks, places: &[String], send: &'a mut Send<'a>) -> io::Result<PassagePlaces> {
+pub fn find_passages<'a>(
+    marks: Marks,
+    places: &[String],
+    input: &mut dyn io::Read,
+    send: &'a mut Send<'a>,
+) -> io::Result<PassagePlaces> {
     let mut passages = Passages { marks, known: HashMap::new(), places: Vec::new(), waiting: Vec::new(), send };
     let mut look = |place: &str, text: &[u8]| passages.look(place, text);
     let mut search = Search::new(&mut look);
     let mut named = Vec::new();
     for place in places {
         let (kind, found) = match Path::new(place) {
-            _ if place == "-" => ("", search.input("standard input", &mut io::stdin().lock())),
+            _ if place == "-" => ("", search.input("standard input", input)),
             // Includes paths that exist but cannot be read.
             path if path.try_exists().unwrap_or(true) => {
                 (if path.is_dir() { "folder " } else { "file " }, search.path(path))

@@ -90,9 +90,6 @@ pub struct BackupSchedule {
 pub struct BackupExport {
     #[command(flatten)]
     pub opening: Opening,
-    /// Skip the confirmation prompt
-    #[arg(short = 'y', long)]
-    pub yes: bool,
     /// Backup file
     pub file: PathBuf,
     /// New folder for the values

@@ -24,11 +24,7 @@ pub enum Swarm {
     Update(SwarmUpdate),
     Unlock(SwarmUnlock),
     UnlockKey(SwarmUnlockKey),
-    Lock {
-        /// Skip the confirmation prompt
-        #[arg(short = 'y', long)]
-        yes: bool,
-    },
+    Lock,
     Dek(SwarmDek),
     Ca(SwarmCa),
     StepDown {
@@ -153,8 +149,6 @@ pub struct SwarmUpdate {
     /// Confirm that the cluster from before a restore does not run any more
     #[arg(long)]
     pub old_cluster_gone: bool,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
     /// Return without waiting for all managers to apply the change
     #[arg(short, long)]
     pub detach: bool,
@@ -165,8 +159,6 @@ pub struct SwarmCa {
     /// Replace the root certificate without disconnecting nodes
     #[arg(long)]
     pub rotate: bool,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
     /// With --rotate: set the validity of node certificates, at least 1h
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub cert_expiry: Option<Duration>,
@@ -208,8 +200,6 @@ pub struct SwarmUnlockKey {
     /// Show the unlock key with this number
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub epoch: Option<u32>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
     /// Return without waiting for all managers to use the new key
     #[arg(short, long)]
     pub detach: bool,
@@ -220,8 +210,6 @@ pub struct SwarmDek {
     /// Replace the key of every manager and destroy the old one
     #[arg(long)]
     pub rotate: bool,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
     /// Return without waiting for the managers
     #[arg(short, long, requires = "rotate")]
     pub detach: bool,
@@ -278,21 +266,9 @@ pub struct NodeUpdate {
     /// Promote or demote the node
     #[arg(long, value_parser = choice(ROLES))]
     pub role: Option<v1::Role>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
     /// Id, hostname or unique id prefix
     #[arg(value_name = "NODE")]
     pub reference: String,
-}
-
-#[derive(Clone, Copy, Debug, Default, Args)]
-pub struct Confirmation {
-    /// Show the plan without changing anything
-    #[arg(long)]
-    pub plan: bool,
-    /// Skip the confirmation prompt
-    #[arg(short = 'y', long)]
-    pub yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -300,8 +276,6 @@ pub struct NodeChange {
     /// Id, hostname or unique id prefix
     #[arg(value_name = "NODE", required = true)]
     pub references: Vec<String>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
 }
 
 #[derive(Debug, Args)]
@@ -355,7 +329,4 @@ pub struct ContextImport {
     /// Set the image of the temporary service; it needs only cat
     #[arg(long, value_name = "IMAGE", default_value = "busybox", requires = "read_values")]
     pub image: String,
-    /// Show the plan without changing anything
-    #[arg(long)]
-    pub plan: bool,
 }

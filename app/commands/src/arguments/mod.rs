@@ -7,6 +7,7 @@ mod alert;
 mod audit;
 mod backup;
 mod cluster;
+mod demo;
 mod learn;
 mod on_change;
 mod operator;
@@ -20,6 +21,7 @@ pub use alert::*;
 pub use audit::*;
 pub use backup::*;
 pub use cluster::*;
+pub use demo::*;
 pub use learn::*;
 pub use on_change::*;
 pub use operator::*;
@@ -35,7 +37,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use wardroom_report::{EXIT_CODES, Report};
 
-use crate::command::{COMMANDS, Changes, Command, NOUNS, NounHelp};
+use crate::command::{COMMANDS, Changes, Command, NOUNS, NounHelp, Review};
 use crate::manual;
 
 const EXAMPLES: &str = "\
@@ -75,6 +77,7 @@ pub enum Background {
 /// Manage secrets for clusters. Without a command: open the console, on a running cluster or a local one.
 #[derive(Debug, Parser)]
 #[command(name = "wardroom", version, propagate_version = true, disable_help_subcommand = true)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct Arguments {
     #[command(flatten)]
     pub selection: Selection,
@@ -101,6 +104,14 @@ pub struct Arguments {
     /// Whether `--stale` accepts answers that may be out of date.
     #[arg(skip)]
     pub stale: bool,
+
+    /// Whether `--plan` shows the change instead of making it.
+    #[arg(skip)]
+    pub plan: bool,
+
+    /// Whether `--yes` has confirmed the change.
+    #[arg(skip)]
+    pub yes: bool,
 }
 
 #[derive(Clone, Debug, Default, Args)]
@@ -222,88 +233,6 @@ pub enum Noun {
 }
 
 #[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
-pub struct Demo {
-    #[command(subcommand)]
-    pub command: Option<DemoCommand>,
-    /// Run without the console until SIGINT or SIGTERM
-    #[arg(long)]
-    pub headless: bool,
-    /// Store the cluster in this directory instead of a temporary one
-    #[arg(long, value_name = "DIR")]
-    pub dir: Option<PathBuf>,
-    /// Set the number of managers in a new cluster
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
-    pub managers: u8,
-    /// Set the number of workers in a new cluster
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(0..=32))]
-    pub workers: u8,
-    /// Create no sample secrets and services
-    #[arg(long)]
-    pub empty: bool,
-    /// Derive ids and sample values from this seed; not for real secrets
-    #[arg(long, value_name = "S")]
-    pub seed: Option<u64>,
-    /// Keep the temporary directory afterwards
-    #[arg(long)]
-    pub keep: bool,
-    #[command(flatten)]
-    pub sharing: Sharing,
-}
-
-/// The option `--share` of commands that start a temporary cluster.
-#[derive(Clone, Copy, Debug, Args)]
-pub struct Sharing {
-    /// Let other users of this machine watch, without any changes
-    #[arg(long)]
-    pub share: bool,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum DemoCommand {
-    Fault(DemoFault),
-}
-
-const FAULTS: [&str; 8] = ["stop", "start", "freeze", "thaw", "cut", "join", "fill-disk", "free-disk"];
-
-#[derive(Debug, Args)]
-pub struct DemoFault {
-    /// What happens to the node
-    #[arg(value_name = "FAULT", value_parser = FAULTS)]
-    pub fault: String,
-    /// The node's name, such as manager-1
-    pub node: String,
-}
-
-#[derive(Debug, Args)]
-pub struct Daemon {
-    /// Set the state directory
-    #[arg(long, value_name = "DIR", default_value = crate::daemon_paths::DAEMON_STATE)]
-    pub state_dir: PathBuf,
-    /// Set the path of the control socket
-    #[arg(long, value_name = "PATH", default_value = crate::daemon_paths::DAEMON_SOCKET)]
-    pub socket: PathBuf,
-    /// Do not serve the Docker API on docker.sock
-    #[arg(long)]
-    pub no_docker_socket: bool,
-    /// Allow users of this group to use the socket
-    #[arg(long, value_name = "GROUP")]
-    pub group: Option<String>,
-    /// Set the node's name (default: the hostname of this machine)
-    #[arg(long, value_name = "NAME")]
-    pub hostname: Option<String>,
-    /// Set the directory of rotation hooks (default: hooks in the state directory)
-    #[arg(long, value_name = "DIR")]
-    pub hooks_dir: Option<PathBuf>,
-    /// Change the address that other nodes connect to
-    #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
-    pub advertise_addr: Option<String>,
-    /// End the tasks that a crashed daemon has left running, erase their files, and exit
-    #[arg(long)]
-    pub end_tasks: bool,
-}
-
-#[derive(Debug, Args)]
 pub struct List {
     /// Filter by id=, name=, label= or another key (repeatable)
     #[arg(short, long = "filter", value_name = "K=V")]
@@ -376,6 +305,16 @@ fn stale_flag() -> clap::Arg {
     clap::Arg::new("stale").long("stale").action(ArgAction::SetTrue).help(help)
 }
 
+fn review_flags(review: Review) -> Vec<clap::Arg> {
+    let flag = |name| clap::Arg::new(name).long(name).action(ArgAction::SetTrue);
+    let plan = flag("plan").help("Show the plan without changing anything");
+    match review {
+        Review::None => Vec::new(),
+        Review::Plan => vec![plan],
+        Review::PlanAndPrompt => vec![plan, flag("yes").short('y').help("Skip the confirmation prompt")],
+    }
+}
+
 fn prints_objects(command: &Command) -> bool {
     let verbs = ["ls", "inspect", "ps", "services", "versions", "holders"];
     (verbs.contains(&command.verb) && command.noun != "context") || command.path() == "audit verify"
@@ -399,6 +338,8 @@ pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
     let is_set = |option| levels().any(|level| matches!(level.try_get_one::<bool>(option), Ok(Some(true))));
     arguments.read_only = is_set(READ_ONLY);
     arguments.stale = is_set("stale");
+    arguments.plan = is_set("plan");
+    arguments.yes = is_set("yes");
     if let Some(format) = levels().find_map(|level| level.try_get_one::<Format>("as_format").ok()?) {
         arguments.format = format.clone();
     }
@@ -440,7 +381,7 @@ pub fn parser() -> clap::Command {
     }
     for command in COMMANDS {
         let describe = |node: clap::Command| {
-            let node = node.about(command.help);
+            let node = node.about(command.help).args(review_flags(command.review));
             let means_another = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
             let node = if means_another { node } else { node.arg(read_only_flag()) };
             let node = if prints_objects(command) { node.arg(stale_flag()) } else { node };
@@ -473,8 +414,8 @@ pub fn parser() -> clap::Command {
     overview::grouped(parser)
 }
 
-/// The command of a parsed line, if that line would change the cluster.
-pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
+/// The command of a parsed line, and whether the line would change the cluster.
+pub fn command(matches: &ArgMatches) -> Option<(&'static Command, bool)> {
     let (first, below) = matches.subcommand()?;
     let noun = if below.subcommand().is_some() { first } else { "" };
     let (verb, options) = below.subcommand().unwrap_or((first, below));
@@ -482,10 +423,18 @@ pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
     let is_set = |option: &str| matches!(options.try_get_one::<bool>(option), Ok(Some(true)));
     let changes = match command.changes {
         Changes::Never => false,
-        Changes::Always => !is_set("plan"),
-        Changes::With(option) => is_set(option) && !is_set("plan"),
+        Changes::Always => true,
+        Changes::With(option) => is_set(option),
     };
-    changes.then_some(command)
+    Some((command, changes && !is_set("plan")))
+}
+
+/// The command of a parsed line, if that line would change the cluster.
+pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
+    match command(matches) {
+        Some((command, true)) => Some(command),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use wardroom_api::v1;
 use wardroom_spec::duration;
 
-use super::{Choice, Confirmation, List, References, choice};
+use super::{Choice, List, References, choice};
 
 #[derive(Debug, Subcommand)]
 pub enum Operator {
@@ -20,13 +20,7 @@ pub enum Operator {
     },
     Update(OperatorUpdate),
     Renew(OperatorRenew),
-    Rm {
-        #[command(flatten)]
-        of: References,
-        /// Skip the confirmation prompt
-        #[arg(short = 'y', long)]
-        yes: bool,
-    },
+    Rm(References),
     Exposure(OperatorExposure),
 }
 
@@ -37,8 +31,6 @@ pub struct OperatorExposure {
     /// Rotate those of the values that the managers can generate
     #[arg(long)]
     pub rotate: bool,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
 }
 
 const OPERATOR_ROLES: &[Choice<v1::OperatorRole>] = &[
@@ -110,9 +102,6 @@ pub struct OperatorRenew {
     /// Set how long the certificate or token is valid (default: as long as before)
     #[arg(long, visible_alias = "ttl", value_name = "DURATION", value_parser = duration::parse_positive)]
     pub expiry: Option<Duration>,
-    /// Skip the confirmation prompt
-    #[arg(short = 'y', long)]
-    pub yes: bool,
 }
 
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{Confirmation, OnChange};
+use super::OnChange;
 
 #[derive(Debug, Default, Args)]
 pub struct Run {
@@ -128,8 +128,6 @@ pub struct EnvImport {
     /// Set how a dollar sign in a value is read
     #[arg(long, value_enum, value_name = "MEANING")]
     pub dollar: Option<DollarChoice>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

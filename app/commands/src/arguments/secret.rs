@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use wardroom_spec::duration;
 
-use super::{Confirmation, Inspect, List, References};
+use super::{Inspect, List, References};
 use crate::time::End;
 
 #[derive(Debug, Subcommand)]
@@ -15,7 +15,7 @@ pub enum Secret {
     Ls(List),
     Inspect(Inspect),
     Update(SecretUpdate),
-    Rm(SecretRm),
+    Rm(References),
     Rotate(SecretRotate),
     Rollback(SecretRollback),
     Revoke(SecretRevoke),
@@ -38,15 +38,6 @@ pub struct Source {
     /// Strip one trailing newline and a leading byte order mark
     #[arg(long, conflicts_with = "generate")]
     pub trim: bool,
-}
-
-#[derive(Debug, Args)]
-pub struct SecretRm {
-    /// Do not ask before a generated value is destroyed
-    #[arg(short, long)]
-    pub yes: bool,
-    #[command(flatten)]
-    pub of: References,
 }
 
 #[derive(Debug, Args)]
@@ -89,16 +80,6 @@ pub struct RotationSchedule {
     pub rotate_hook: Option<String>,
 }
 
-/// How a change is confirmed, and whether the command waits for it.
-#[derive(Clone, Debug, Args)]
-pub struct Change {
-    #[command(flatten)]
-    pub confirmation: Confirmation,
-    /// Return without waiting for the tasks to confirm
-    #[arg(short, long)]
-    pub detach: bool,
-}
-
 #[derive(Debug, Args)]
 pub struct SecretRotate {
     /// Id, name or unique id prefix
@@ -111,8 +92,9 @@ pub struct SecretRotate {
     /// Set when the value ends (default: as its certificate says)
     #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
     pub expires: Option<End>,
-    #[command(flatten)]
-    pub change: Change,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
 }
 
 #[derive(Debug, Args)]
@@ -122,8 +104,9 @@ pub struct SecretRollback {
     /// Return to this version (default: the one before the current)
     #[arg(long, value_name = "N", value_parser = version_number)]
     pub to: Option<u32>,
-    #[command(flatten)]
-    pub change: Change,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
 }
 
 /// Accepts `3`, and `v3` as lists print it.
@@ -149,8 +132,9 @@ pub struct SecretRevoke {
     /// Also make old copies on the managers' disks unreadable
     #[arg(long)]
     pub shred: bool,
-    #[command(flatten)]
-    pub change: Change,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
 }
 
 /// The labels and policy to change. Omitted options change nothing.
@@ -195,8 +179,6 @@ pub struct SecretPrune {
     /// Delete only versions that were replaced longer ago, e.g. 30d
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub older_than: Option<Duration>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
     /// Ids or names of secrets (default: all)
     #[arg(value_name = "SECRET")]
     pub references: Vec<String>,
@@ -210,8 +192,6 @@ pub struct SecretWriteOff {
     /// Record why in the audit chain
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
     /// Name of a secret, also of a removed one; NAME@N for one version. Without it, every secret on that machine
     #[arg(required_unless_present = "node")]
     pub name: Option<String>,
@@ -255,8 +235,9 @@ pub struct ConfigRotate {
     /// File with the data (- for stdin)
     #[arg(value_name = "FILE|-")]
     pub file: PathBuf,
-    #[command(flatten)]
-    pub change: Change,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
 }
 
 #[derive(Debug, Subcommand)]

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use wardroom_sources::Kind;
 use wardroom_spec::duration;
 
-use super::{Choice, Confirmation, List, References, choice};
+use super::{Choice, List, References, choice};
 
 #[derive(Debug, Subcommand)]
 pub enum Sources {
@@ -130,6 +130,4 @@ pub struct SourceImport {
     /// Set how often the source is checked
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub check_every: Option<Duration>,
-    #[command(flatten)]
-    pub confirmation: Confirmation,
 }

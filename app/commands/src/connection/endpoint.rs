@@ -153,6 +153,15 @@ impl ClusterEndpoint {
         }
     }
 
+    /// The options that select this cluster.
+    pub fn selection(&self) -> Selection {
+        if self.context.is_some() {
+            return Selection { context: self.context.clone(), ..Selection::default() };
+        }
+        let bundle = if let EndpointKind::Managers { bundle, .. } = &self.place { Some(bundle.clone()) } else { None };
+        Selection { host: Some(self.to_string()), context: None, bundle }
+    }
+
     pub fn is_swarm(&self) -> bool {
         matches!(self.place, EndpointKind::Swarm(_))
     }

@@ -10,7 +10,7 @@ use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
 
 use super::wait::{self, Observation};
-use crate::output::{Output, natural_order};
+use crate::output::natural_order;
 use crate::session::Session;
 use crate::time;
 
@@ -243,7 +243,7 @@ fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Sessio
     for part in arrived {
         session.output.info(&part.arrived());
     }
-    if Output::is_live() && !now.is_complete() {
+    if session.output.is_live() && !now.is_complete() {
         session.output.progress(&now.text());
     }
 }

@@ -60,6 +60,18 @@ impl Proof {
         )
     }
 
+    /// Says that a finished rotation has not reached some tasks.
+    pub fn unreachable_text(&self) -> Option<String> {
+        if self.unreachable.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "the rotation did not wait for {}; a node that is down catches up when it is back, and a failure then is \
+             not rolled back",
+            copies::list(&self.unreachable)
+        ))
+    }
+
     /// The tasks that have not confirmed the version yet.
     pub fn waiting_text(&self) -> String {
         if self.waiting.is_empty() {

@@ -12,7 +12,6 @@ use wardroom_view::{rotations, service_status};
 use super::proof::Proof;
 use super::wait::{self, Observation};
 use crate::inspect::rotation::is_over;
-use crate::output::Output;
 use crate::session::Session;
 
 /// On a Docker Swarm this program runs the rotation itself, and ends it after ten minutes without progress.
@@ -42,7 +41,7 @@ pub async fn wait(
 ) -> (Option<RotationState>, Result<(), Report>) {
     let client = session.client.clone();
     let is_swarm = session.target.is_swarm();
-    let output = &mut session.output;
+    let output = &session.output;
     let seen;
     let mut steps: Vec<String> = Vec::new();
     // A task that fails again and again moves the numbers back and forth, which is no progress.
@@ -56,7 +55,7 @@ pub async fn wait(
         done @ Observation::Done(_) => done,
     };
     let following = wait::until_stalled(&client, WATCHED, index, observe_new, |word| {
-        if Output::is_live() {
+        if output.is_live() {
             output.progress(word);
         }
     });

@@ -11,7 +11,6 @@ use wardroom_report::{Exit, Report};
 use wardroom_view::service_status::{self, ServiceStatus, Wait};
 
 use super::wait::{self, LiveView, Observation};
-use crate::output::Output;
 use crate::session::Session;
 use crate::time;
 
@@ -46,9 +45,9 @@ pub async fn wait(
     // Without a change there may be no event that tells the managers' time, so this machine's clock is used.
     let mut local_clock = ClusterClock(Some((time::now_ms(), Instant::now())));
     let clock = if change.index == 0 { &mut local_clock } else { clock };
-    let output = &mut session.output;
+    let output = &session.output;
     let on_progress = |wait: &Wait| {
-        if !quiet && Output::is_live() {
+        if !quiet && output.is_live() {
             output.progress(&wait.what);
         }
     };

@@ -141,7 +141,7 @@ impl LiveView {
 
 /// The next message of a feed that is read for as long as it takes. A lost connection is restored, and reported in a
 /// note.
-pub async fn next_message(feed: &mut WatchFeed, output: &mut Output) -> Result<WatchMessage, Report> {
+pub async fn next_message(feed: &mut WatchFeed, output: &Output) -> Result<WatchMessage, Report> {
     loop {
         match feed.event().await {
             FeedEvent::Message(message) => return Ok(message),

@@ -1,20 +1,20 @@
 //! Reads the data of a config from a file or standard input.
 
-use std::io::{self, Write};
 use std::path::Path;
 
 use wardroom_api::v1;
 use wardroom_report::Report;
 
-use crate::limited_read;
+use super::Input;
+use crate::output::Output;
 use crate::secret_value::{Addition, additions};
 
 /// The smallest length of a config's data that is refused, 1,000 KiB as in Docker.
 const TOO_LONG: usize = 1_024_000;
 
 /// Reads the data of a config. It is not secret, and can be larger than a secret.
-pub fn read(path: &Path) -> Result<v1::Value, Report> {
-    let mut bytes = limited_read::read(path, TOO_LONG).map_err(|error| {
+pub fn read(path: &Path, input: &Input, output: &Output) -> Result<v1::Value, Report> {
+    let mut bytes = input.read(path, TOO_LONG).map_err(|error| {
         let text = format!("cannot read the config from {}: {error}", path.display());
         Report::failure(text).hint("name a file, or use - for standard input")
     })?;
@@ -23,8 +23,7 @@ pub fn read(path: &Path) -> Result<v1::Value, Report> {
             .hint("mount a larger file as a volume"));
     }
     for addition in additions(&bytes).into_iter().filter(|addition| *addition != Addition::Newline) {
-        // An error while writing a note must not stop the command.
-        let _ = writeln!(io::stderr(), "note: {addition}, which is kept; if its program needs plain UTF-8, save it so");
+        output.note(&format!("{addition}, which is kept; if its program needs plain UTF-8, save it so"));
     }
     Ok(v1::Value::from_bytes(std::mem::take(&mut *bytes)))
 }

@@ -6,3 +6,48 @@ pub mod extract_key;
 pub mod password_prompt;
 pub mod secret_value;
 pub mod text_file;
+
+use std::io::{self, IsTerminal};
+use std::path::Path;
+
+use wardroom_api::v1::Confidential;
+use zeroize::Zeroizing;
+
+use crate::limited_read;
+
+/// What a command reads for the file name `-`, and as the answer to a prompt.
+pub enum Input {
+    /// The standard input of this process.
+    Standard,
+    /// The hidden field of a form in the console, whose terminal no command may read. `None` if the form has no such
+    /// field, or while the plan is made.
+    Form(Option<Confidential>),
+}
+
+impl Input {
+    /// Reads a file, or this input for `-`: at most one byte more than the limit.
+    pub fn read(&self, path: &Path, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
+        match self {
+            Self::Form(Some(typed)) if is_dash(path) => limited_read::take(typed.bytes.as_slice(), limit),
+            Self::Form(None) if is_dash(path) => Err(io::Error::other("nothing was typed or pasted")),
+            // A pipe might never end, and a device might be the console's terminal.
+            Self::Form(_) if path.metadata().is_ok_and(|file| !file.is_file() && !file.is_dir()) => {
+                Err(io::Error::other("it is not a regular file"))
+            }
+            _ => limited_read::read(path, limit),
+        }
+    }
+
+    pub fn is_terminal(&self) -> bool {
+        matches!(self, Self::Standard) && io::stdin().is_terminal()
+    }
+
+    /// Whether the path stands for something that a person has yet to type. Nobody types a value for a plan.
+    pub fn is_typed_later(&self, path: &Path) -> bool {
+        is_dash(path) && (self.is_terminal() || matches!(self, Self::Form(None)))
+    }
+}
+
+fn is_dash(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}

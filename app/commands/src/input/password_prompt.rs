@@ -9,23 +9,23 @@ use wardroom_keys::{SecretBytes, saved_text};
 use wardroom_report::{Report, sanitize};
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::limited_read;
+use super::Input;
 
 /// The longest line that can be typed on a terminal.
 const LINE_BYTES_MAX: usize = 1024;
 
 /// Reads a file, or standard input for `-`, and removes the line end. More than `limit` bytes are refused.
-pub fn from_file(path: &Path, limit: usize) -> Result<SecretBytes, Report> {
+pub fn from_file(path: &Path, limit: usize, input: &Input) -> Result<SecretBytes, Report> {
     let is_stdin = path.as_os_str() == "-";
     let shown = if is_stdin { "standard input".to_owned() } else { sanitize(&path.to_string_lossy()).into_owned() };
-    if is_stdin && io::stdin().is_terminal() {
+    if is_stdin && input.is_terminal() {
         return Err(Report::usage("standard input is a terminal, which would show the typed text")
             .hint("pipe the text in, name a file, or omit the option to get a prompt"));
     }
     let unreadable = |error: io::Error| {
         Report::failure(format!("cannot read {shown}: {error}")).hint("check the path and its permissions")
     };
-    let bytes = limited_read::read(path, limit).map_err(unreadable)?;
+    let bytes = input.read(path, limit).map_err(unreadable)?;
     if bytes.len() > limit {
         return Err(
             Report::usage(format!("{shown} contains more than {limit} bytes")).hint("check that it is the right file")
@@ -38,7 +38,12 @@ pub fn from_file(path: &Path, limit: usize) -> Result<SecretBytes, Report> {
 
 /// Prompts for one line on the terminal; `hint` is the hint if there is no terminal. Pasted text with several lines,
 /// such as a key, is refused, because its first line alone is useless.
-pub fn ask(prompt: &str, hint: &str) -> Result<SecretBytes, Report> {
+pub fn ask(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Report> {
+    match input {
+        Input::Standard => {}
+        Input::Form(Some(typed)) => return Ok(SecretBytes::new(typed.bytes.clone())),
+        Input::Form(None) => return Err(Report::usage("this command asks for hidden input").hint(hint)),
+    }
     let (typed, has_more) = typed(prompt, hint)?;
     if has_more {
         return Err(Report::usage("only one line is accepted here, but several were pasted").hint(hint));
@@ -76,12 +81,12 @@ fn typed(prompt: &str, hint: &str) -> Result<(Option<SecretBytes>, bool), Report
 }
 
 /// Prompts twice, for values that a typing error would lose.
-pub fn ask_twice(prompt: &str, hint: &str) -> Result<SecretBytes, Report> {
-    let first = ask(prompt, hint)?;
+pub fn ask_twice(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Report> {
+    let first = ask(prompt, hint, input)?;
     if first.is_empty() {
         return Err(Report::usage("the input is empty").hint(hint));
     }
-    let again = ask("Once more: ", hint)?;
+    let again = ask("Once more: ", hint, input)?;
     if again.equals(first.expose()) {
         return Ok(first);
     }
@@ -219,10 +224,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("token");
         std::fs::write(&path, " correct horse \r\n").unwrap();
-        assert!(from_file(&path, 100).unwrap().equals(b" correct horse "));
+        assert!(from_file(&path, 100, &Input::Standard).unwrap().equals(b" correct horse "));
         std::fs::write(&path, "x".repeat(101)).unwrap();
-        assert_eq!(from_file(&path, 100).err().unwrap().exit, Exit::Usage);
-        let report = from_file(&folder.path().join("none"), 100).err().unwrap();
+        assert_eq!(from_file(&path, 100, &Input::Standard).err().unwrap().exit, Exit::Usage);
+        let report = from_file(&folder.path().join("none"), 100, &Input::Standard).err().unwrap();
         assert!(report.message.contains("none"), "{}", report.message);
     }
 }

@@ -1,7 +1,7 @@
 //! Reads a secret's value from a file, standard input or a prompt, into memory that is wiped. The bytes are kept
 //! unchanged unless `--trim` is given. Values never come from arguments, because other users can read those.
 
-use std::io::{self, IsTerminal, Write};
+use std::io;
 use std::path::Path;
 
 use wardroom_api::v1;
@@ -11,35 +11,41 @@ use wardroom_report::{Report, sanitize};
 use wardroom_sources::trimmed;
 use zeroize::Zeroizing;
 
+use super::Input;
 use super::password_prompt;
 use crate::arguments::Source;
 use crate::output::Output;
 use crate::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, checked, date_note};
-use crate::{limited_read, time};
+use crate::time;
 
 const NO_ARGUMENT: &str = "values cannot be given on the command line: use a file, or pipe the value into -";
 
-pub fn read(source: &Source) -> Result<v1::Value, Report> {
+pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value, Report> {
     if let Some(length) = source.generate {
         return Ok(v1::Value::generated(length));
     }
     let Some(path) = &source.file else {
         return Err(Report::usage("secret file is required").hint("give a file, - for standard input, or --generate N"));
     };
-    if path.as_os_str() == "-" && io::stdin().is_terminal() {
+    if path.as_os_str() == "-" && input.is_terminal() {
         const INSTEAD: &str = "pipe the value in, name a file, or use --generate N";
-        let typed = password_prompt::ask_twice("Value (hidden): ", INSTEAD)?;
+        let typed = password_prompt::ask_twice("Value (hidden): ", INSTEAD, input)?;
         return Ok(v1::Value::from_bytes(typed.expose().to_vec()));
     }
-    let (bytes, origin) = open(path)?;
+    let (bytes, origin) = open(path, input)?;
     let value = checked(bytes, &origin)?;
-    note_additions(value.expose(), source.trim, &mut io::stderr());
+    // The form has warned of them while the value was typed.
+    if !matches!(input, Input::Form(_)) || path.as_os_str() != "-" {
+        for note in addition_notes(value.expose(), source.trim) {
+            output.note(&note);
+        }
+    }
     let value = if source.trim { trimmed(&value) } else { value };
     Ok(v1::Value::from_bytes(value.expose().to_vec()))
 }
 
 /// Warns of a certificate that programs will not accept, and says what becomes of its date.
-pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &mut Output) {
+pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &Output) {
     let Some(v1::value::Source::Bytes(bytes)) = &value.source else { return };
     for warning in certificate_warnings(bytes, time::now_ms()) {
         output.warn(&format!("{}", sanitize(&warning)));
@@ -52,8 +58,8 @@ pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &mut Output) 
 }
 
 /// Reads a file unchanged. Also returns what [`additions`] finds in it.
-pub fn of_file(path: &Path) -> Result<(v1::Value, Vec<Addition>), Report> {
-    let (bytes, shown) = open(path)?;
+pub fn of_file(path: &Path, input: &Input) -> Result<(v1::Value, Vec<Addition>), Report> {
+    let (bytes, shown) = open(path, input)?;
     whole(bytes, &shown)
 }
 
@@ -70,9 +76,9 @@ fn whole(bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<(v1::Value, Vec<Addi
     Ok((v1::Value::from_bytes(value.expose().to_vec()), additions(value.expose())))
 }
 
-fn open(path: &Path) -> Result<(Zeroizing<Vec<u8>>, String), Report> {
+fn open(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Report> {
     let shown = if path.as_os_str() == "-" { "STDIN".to_owned() } else { shown(path) };
-    match limited_read::read(path, TOO_LONG) {
+    match input.read(path, TOO_LONG) {
         Ok(bytes) => Ok((bytes, shown)),
         Err(error) => Err(match error.kind() {
             io::ErrorKind::NotFound => {
@@ -95,26 +101,33 @@ fn shown(path: &Path) -> String {
     if is_path { sanitize(&text).into_owned() } else { "the given file (name hidden, as it may be a value)".to_owned() }
 }
 
-fn note_additions(value: &[u8], trim: bool, notes: &mut dyn Write) {
+fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
     let kept = format!("(kept: {} bytes); use --trim to", value.len());
+    let mut notes = Vec::new();
     for addition in additions(value) {
-        // An error while writing a note must not stop the command.
-        let _ = match addition {
-            Addition::Newline if trim => Ok(()),
-            Addition::Newline => writeln!(notes, "note: {addition} {kept} strip it"),
+        match addition {
+            Addition::Newline if trim => {}
+            Addition::Newline => notes.push(format!("{addition} {kept} strip it")),
             _ if trim && saved_text(value).is_some() => {
-                writeln!(notes, "note: {addition}; it was converted to plain UTF-8")
+                notes.push(format!("{addition}; it was converted to plain UTF-8"));
             }
-            _ => writeln!(notes, "note: {addition} {kept} convert it to plain UTF-8"),
-        };
+            _ => notes.push(format!("{addition} {kept} convert it to plain UTF-8")),
+        }
     }
+    notes
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+    use std::io::Write;
+
     use super::*;
+
+    fn read(source: &Source) -> Result<v1::Value, Report> {
+        super::read(source, &Input::Standard, &crate::fixture::output().0)
+    }
 
     fn source(path: &Path, trim: bool) -> Source {
         Source { file: Some(path.to_owned()), generate: None, trim }
@@ -142,24 +155,18 @@ mod tests {
 
     #[test]
     fn a_note_reports_a_trailing_newline_and_the_length() {
-        let mut notes = Vec::new();
-        note_additions(b"sixteen-letters.\n", false, &mut notes);
         assert_eq!(
-            String::from_utf8(notes).unwrap(),
-            "note: the value ends with a newline (kept: 17 bytes); use --trim to strip it\n"
+            addition_notes(b"sixteen-letters.\n", false),
+            ["the value ends with a newline (kept: 17 bytes); use --trim to strip it"]
         );
-        let mut silent = Vec::new();
-        note_additions(b"no newline", false, &mut silent);
-        assert!(silent.is_empty());
+        assert!(addition_notes(b"no newline", false).is_empty());
     }
 
     #[test]
     fn byte_order_marks_and_utf_16_are_reported_and_trimmed() {
         let wide: Vec<u8> = "\u{feff}pw\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (saved, word) in [(b"\xef\xbb\xbfpw\r\n".to_vec(), "byte order mark"), (wide, "UTF-16")] {
-            let mut notes = Vec::new();
-            note_additions(&saved, false, &mut notes);
-            assert!(String::from_utf8(notes).unwrap().contains(word));
+            assert!(addition_notes(&saved, false).concat().contains(word));
             let file = file_with(&saved);
             assert_eq!(bytes_of(read(&source(file.path(), false)).unwrap()), saved);
             assert_eq!(bytes_of(read(&source(file.path(), true)).unwrap()), b"pw");

@@ -6,16 +6,16 @@ use wardroom_keys::saved_text;
 use wardroom_report::Report;
 use zeroize::Zeroizing;
 
-use crate::limited_read;
+use super::Input;
 
 /// The size limit of a file with a login or with certificates.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Reads a text file in any encoding that editors use, without surrounding white space.
-pub fn read(path: &Path) -> Result<Zeroizing<String>, Report> {
+pub fn read(path: &Path, input: &Input) -> Result<Zeroizing<String>, Report> {
     let shown = path.display();
     let failed = |reason: &str| Report::failure(format!("cannot read {shown}: {reason}")).hint("name a text file");
-    let bytes = limited_read::read(path, FILE_BYTES_MAX).map_err(|error| failed(&error.to_string()))?;
+    let bytes = input.read(path, FILE_BYTES_MAX).map_err(|error| failed(&error.to_string()))?;
     if bytes.len() > FILE_BYTES_MAX {
         return Err(failed("it is larger than 1 MiB"));
     }

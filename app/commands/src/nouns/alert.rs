@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, ReceiverKind};
 use wardroom_api::{ClusterView, Word};
 use wardroom_keys::SecretBytes;
@@ -12,9 +13,13 @@ use wardroom_view::alerts;
 
 use crate::arguments::{AlertAdd, AlertMute, AlertUpdate};
 use crate::batch;
+use crate::input::Input;
 use crate::input::{password_prompt, text_file};
 use crate::nouns::status;
 use crate::object;
+use crate::output::Ask;
+use crate::output::CreatedKind;
+use crate::output::Plan;
 use crate::output::Table;
 use crate::session::Session;
 use crate::time::{self, End};
@@ -33,18 +38,44 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
     if add.key_file.is_some() && add.kind != ReceiverKind::Webhook {
         return Err(Report::usage("only the messages of a webhook are signed").hint("leave out --key-file"));
     }
+    let name = &add.name;
+    let kind = add.kind.word();
+    let plan = if known.is_some() {
+        Plan::new(format!("Edit receiver {name}"), "test it, and store it", name).with_step(
+            PlanAction::Swap,
+            name,
+            format!("{kind}; changes only if a test message arrives"),
+        )
+    } else {
+        Plan::new(format!("New receiver {name}"), "test it, and store it", name).with_step(
+            PlanAction::Create,
+            name,
+            format!("{kind}; is stored only if a test message arrives"),
+        )
+    };
+    if !session.approve_plan(Ask::Never, plan).await? {
+        return Ok(());
+    }
+    let input = &session.input;
     let request = v1::AddReceiverRequest {
         name: add.name.clone(),
         kind: add.kind.into(),
-        address: if keeps_address(add, known) { None } else { Some(address(add)?) },
-        key: add.key_file.as_deref().map(line_of).transpose()?,
-        ca_pem: add.ca_file.as_deref().map(text_file::read).transpose()?.map(|pem| pem.to_string()).unwrap_or_default(),
+        address: if keeps_address(add, known) { None } else { Some(address(add, input)?) },
+        key: add.key_file.as_deref().map(|file| line_of(file, input)).transpose()?,
+        ca_pem: add
+            .ca_file
+            .as_deref()
+            .map(|file| text_file::read(file, input))
+            .transpose()?
+            .map(|pem| pem.to_string())
+            .unwrap_or_default(),
         heartbeat_ms: add.heartbeat.map(duration::millis),
         replace: add.replace,
     };
     let kept = if request.address.is_none() { " at the same address" } else { "" };
     let index = session.call(request).await?.index;
     let text = format!("{} has accepted a test message{kept}, and gets alerts from now on", add.name);
+    session.output.created(CreatedKind::Receiver, name, &text);
     session.output.line_or_json(&text, &json!({ "name": add.name, "index": index }))
 }
 
@@ -55,7 +86,7 @@ fn keeps_address(add: &AlertAdd, known: Option<&v1::Receiver>) -> bool {
     known.is_some_and(|known| known.kind() == add.kind) && has_setting && !has_address
 }
 
-fn address(add: &AlertAdd) -> Result<v1::Confidential, Report> {
+fn address(add: &AlertAdd, input: &Input) -> Result<v1::Confidential, Report> {
     let given = |text: &str| Ok(v1::Confidential::new(text.trim().as_bytes().to_vec()));
     match (add.kind, &add.program, &add.url, &add.url_file) {
         (ReceiverKind::Hook, Some(program), ..) => given(program),
@@ -64,13 +95,13 @@ fn address(add: &AlertAdd) -> Result<v1::Confidential, Report> {
         }
         (_, Some(_), ..) => Err(Report::usage("--program is only for a hook").hint("give --url-file FILE instead")),
         (_, _, Some(url), _) => given(url),
-        (_, _, _, Some(file)) => line_of(file),
-        _ => Ok(bare(&password_prompt::ask("Address (not shown): ", "give --url-file FILE|- or --url URL")?)),
+        (_, _, _, Some(file)) => line_of(file, input),
+        _ => Ok(bare(&password_prompt::ask("Address (not shown): ", "give --url-file FILE|- or --url URL", input)?)),
     }
 }
 
-fn line_of(file: &Path) -> Result<v1::Confidential, Report> {
-    Ok(bare(&password_prompt::from_file(file, LINE_BYTES_MAX)?))
+fn line_of(file: &Path, input: &Input) -> Result<v1::Confidential, Report> {
+    Ok(bare(&password_prompt::from_file(file, LINE_BYTES_MAX, input)?))
 }
 
 /// The line without the blanks and quotes around it.
@@ -96,10 +127,25 @@ pub async fn test(names: &[String], session: &mut Session) -> Result<(), Report>
 }
 
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
-    session.monitoring(FEATURE).await?;
+    let receivers = session.monitoring(FEATURE).await?.receivers;
     batch::change(names, session, async |session, name| {
+        let mut plan = Plan::new(format!("Remove receiver {name}"), "remove it", name);
+        match receivers.iter().find(|receiver| receiver.name == name) {
+            Some(receiver) => {
+                plan.step(PlanAction::Cut, name, format!("no more messages go to {}", receiver.target));
+                plan.step(PlanAction::Destroy, "its address", "you need it to add the receiver again");
+            }
+            None => plan.refuse(format!("receiver {name} not found")),
+        }
+        if receivers.iter().all(|receiver| names.contains(&receiver.name)) {
+            plan.warn("no other receiver is left: nobody will be told of a problem");
+        }
+        if !session.approve_plan(Ask::Never, plan).await? {
+            return Ok(None);
+        }
         session.call(v1::RemoveReceiverRequest { name: name.to_owned() }).await?;
-        Ok(name.to_owned())
+        session.output.done(format!("removed receiver {name}"));
+        Ok(Some(name.to_owned()))
     })
     .await
 }
@@ -113,6 +159,12 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
     }
     let name = &mute.name;
     let until_ms = mute.until.at_ms();
+    let date = wardroom_view::time::date(until_ms);
+    let effect = format!("is hidden from the overview, the metrics and the alerts until {date} UTC");
+    let plan = Plan::new(format!("Mute {name}"), "mute it", name).with_step(PlanAction::Swap, name, effect);
+    if !session.approve_plan(Ask::Never, plan).await? {
+        return Ok(());
+    }
     let index =
         session.call(v1::MuteFindingRequest { name: name.clone(), reason: mute.reason.clone(), until_ms }).await?.index;
     let is_covered = |it: &wardroom_view::attention::Attention| it.mute.as_ref().is_some_and(|mute| mute.name == *name);
@@ -120,14 +172,22 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
         session.output.note(&format!("no finding has the name {name} now; `wardroom status --all` lists them"));
     }
     let until = time::rfc3339(until_ms);
-    let text = format!("{name} is muted until {} UTC", wardroom_view::time::date(until_ms));
+    let text = format!("{name} is muted until {date} UTC");
+    session.output.done(&text);
     session.output.line_or_json(&text, &json!({ "name": name, "until": until, "index": index }))
 }
 
 pub async fn unmute(name: &str, session: &mut Session) -> Result<(), Report> {
     session.monitoring(FEATURE).await?;
+    let plan =
+        Plan::new(format!("Unmute {name}"), "unmute it", name).with_step(PlanAction::Swap, name, "is reported again");
+    if !session.approve_plan(Ask::Never, plan).await? {
+        return Ok(());
+    }
     let index = session.call(v1::MuteFindingRequest { name: name.to_owned(), ..Default::default() }).await?.index;
-    session.output.line_or_json(&format!("{name} is no longer muted"), &json!({ "name": name, "index": index }))
+    let text = format!("{name} is no longer muted");
+    session.output.done(&text);
+    session.output.line_or_json(&text, &json!({ "name": name, "index": index }))
 }
 
 pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), Report> {
@@ -141,9 +201,36 @@ pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), R
     if request == v1::UpdateMonitoringRequest::default() {
         return Err(Report::usage("nothing to change").hint("give --delay, --hours, --networks or --forwarder-gone"));
     }
-    session.monitoring(FEATURE).await?;
+    let before = session.monitoring(FEATURE).await?;
+    if !session.approve_plan(Ask::Never, update_plan(&before, &request)).await? {
+        return Ok(());
+    }
     let index = session.call(request).await?.index;
-    session.output.line_or_json("the settings of alerts are changed", &json!({ "index": index }))
+    let text = "the settings of alerts are changed";
+    session.output.done(text);
+    session.output.line_or_json(text, &json!({ "index": index }))
+}
+
+fn update_plan(before: &v1::Monitoring, request: &v1::UpdateMonitoringRequest) -> Plan {
+    let mut plan = Plan::new("Settings of alerts", "change them", "");
+    let settings = [
+        ("delay", duration::text(before.delay_ms), request.delay_ms.map(duration::text)),
+        ("hours", before.hours.clone(), request.hours.clone()),
+        ("networks", before.networks.join(","), request.networks.clone()),
+    ];
+    for (setting, before, after) in settings {
+        if let Some(after) = after.filter(|after| *after != before) {
+            plan.step(
+                PlanAction::Swap,
+                setting,
+                format!("{}, instead of {}", alerts::or_any(&after), alerts::or_any(&before)),
+            );
+        }
+    }
+    for name in &request.forwarders_gone {
+        plan.step(PlanAction::Cut, name, "nobody is told any more if this audit forwarder is silent");
+    }
+    plan
 }
 
 pub async fn list(session: &mut Session) -> Result<(), Report> {

@@ -9,7 +9,7 @@ use crate::manual::{PAGES, page};
 use crate::output::Output;
 
 /// `wardroom help`: lists commands and pages, or shows a page of the manual or the help of a command.
-pub fn help(about: &[String], output: &mut Output) -> Result<(), Report> {
+pub fn help(about: &[String], output: &Output) -> Result<(), Report> {
     let mut parser = arguments::parser();
     // Without this call, the usage line of a subcommand lacks the names of its parents.
     parser.build();

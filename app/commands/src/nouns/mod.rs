@@ -5,6 +5,7 @@ mod audit;
 pub mod backup;
 mod config;
 mod context;
+pub mod demo;
 mod doctor;
 mod env;
 mod help;
@@ -13,7 +14,7 @@ mod operator;
 mod rotation;
 mod scan;
 mod secret;
-mod service;
+pub mod service;
 mod source;
 mod stack;
 mod status;
@@ -27,21 +28,28 @@ use crate::arguments::{
     Alert, Arguments, Audit, Backup, Config, Context, Env, Node, Noun, Operator, Raft, Rotation, Secret, Service,
     Sources, Stack, Swarm, Team,
 };
+use crate::arguments::{Demo, DemoCommand};
 use crate::connection::endpoint::{self, ClusterEndpoint};
+use crate::input::Input;
 use crate::output::Output;
 use crate::session::Session;
 
 /// Runs a command that needs no cluster. Returns `None` for any other.
-pub async fn without_cluster(command: &Noun, arguments: &Arguments, output: &mut Output) -> Option<Result<(), Report>> {
+pub async fn without_cluster(
+    command: &Noun,
+    arguments: &Arguments,
+    input: &Input,
+    output: &Output,
+) -> Option<Result<(), Report>> {
     Some(match command {
         Noun::Help { about } => help::help(about, output),
         Noun::Context(Context::Import(_)) => return None,
         Noun::Context(command) => context::run(command, &arguments.selection, output),
-        Noun::Backup(Backup::Verify(verify)) if !verify.record => backup::restore::verify(verify, output),
-        Noun::Backup(Backup::Export(export)) => backup::export::run(export, output),
-        Noun::Stack(Stack::Config(config)) => stack::config(config, output),
+        Noun::Backup(Backup::Verify(verify)) if !verify.record => backup::restore::verify(verify, input, output),
+        Noun::Backup(Backup::Export(export)) => backup::export::run(export, input, output),
+        Noun::Stack(Stack::Config(config)) => stack::config(config, input, output),
         Noun::Doctor => doctor::run(&arguments.selection, output).await,
-        Noun::Env(Env::Check { template, files }) => env::check::run(template, files, output),
+        Noun::Env(Env::Check { template, files }) => env::check::run(template, files, input, output),
         _ => return None,
     })
 }
@@ -56,8 +64,9 @@ pub fn target(command: &Noun, arguments: &Arguments) -> Result<ClusterEndpoint, 
         | Noun::Swarm(Swarm::Init(_) | Swarm::Join(_) | Swarm::Leave { .. } | Swarm::Info) => {
             ClusterEndpoint::daemon(selection, environment)
         }
+        Noun::Demo(_) => demo::target(arguments),
         // Unlock keys are never sent over the network.
-        Noun::Swarm(Swarm::Unlock(_) | Swarm::Lock { .. }) => ClusterEndpoint::local(selection, environment),
+        Noun::Swarm(Swarm::Unlock(_) | Swarm::Lock) => ClusterEndpoint::local(selection, environment),
         _ => ClusterEndpoint::choose(selection, environment),
     }
 }
@@ -66,6 +75,7 @@ pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Rep
     match command {
         Noun::Status(it) => status::run(it, session).await,
         Noun::Metrics { listen } => status::metrics::run(listen.as_deref(), session).await,
+        Noun::Demo(Demo { command: Some(DemoCommand::Fault(it)), .. }) => demo::fault(it, session).await,
         Noun::Version => status::version::version(session).await,
         Noun::Info => status::version::info(session).await,
         Noun::Why { of, secret } => why::run(of, secret, session).await,
@@ -76,7 +86,7 @@ pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Rep
         Noun::Secret(Secret::Ls(it)) => secret::list(it, session).await,
         Noun::Secret(Secret::Inspect(it)) => secret::inspect(it, session).await,
         Noun::Secret(Secret::Update(it)) => secret::update(it, session).await,
-        Noun::Secret(Secret::Rm(it)) => secret::remove(it, session).await,
+        Noun::Secret(Secret::Rm(it)) => secret::remove::run(&it.references, session).await,
         Noun::Secret(Secret::Rotate(it)) => secret::rotate::run(it, session).await,
         Noun::Secret(Secret::Rollback(it)) => secret::rotate::roll_back(&it.name, it, session).await,
         Noun::Secret(Secret::Exposure(it)) => secret::exposure::run(it, session).await,
@@ -113,12 +123,12 @@ pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Rep
         Noun::Service(Service::Rollback(it)) => service::update::roll_back(it, session).await,
         Noun::Service(Service::Scale(it)) => Box::pin(service::update::scale(it, session)).await,
         Noun::Service(Service::Logs(it)) => service::logs::logs(it, session).await,
-        Noun::Service(Service::Rm(it)) => service::remove(&it.references, session).await,
+        Noun::Service(Service::Rm(it)) => service::remove::run(&it.references, session).await,
         Noun::Stack(Stack::Deploy(it)) => stack::deploy(it, session).await,
         Noun::Stack(Stack::Ls) => stack::list::stacks(session).await,
         Noun::Stack(Stack::Services { name, listing }) => stack::list::services(name, listing, session).await,
         Noun::Stack(Stack::Ps { name, listing }) => stack::list::tasks(name, listing, session).await,
-        Noun::Stack(Stack::Rm { names, yes }) => stack::remove::run(names, *yes, session).await,
+        Noun::Stack(Stack::Rm { names }) => stack::remove::run(names, session).await,
         Noun::Node(Node::Ls(it)) => node::list(it, session).await,
         Noun::Node(Node::Inspect(it)) => node::inspect(it, session).await,
         Noun::Node(Node::Ps { references, listing }) => node::tasks(references, listing, session).await,
@@ -164,7 +174,7 @@ async fn on_swarm(command: &Swarm, session: &mut Session) -> Result<(), Report> 
         Swarm::Update(it) => swarm::update::run(it, session).await,
         Swarm::Unlock(it) => swarm::unlock::run(it, session).await,
         Swarm::UnlockKey(it) => swarm::unlock_key::run(it, session).await,
-        Swarm::Lock { yes } => swarm::unlock::lock(*yes, session).await,
+        Swarm::Lock => swarm::unlock::lock(session).await,
         Swarm::Dek(it) => swarm::dek::run(it, session).await,
         Swarm::Ca(it) => swarm::ca::run(it, session).await,
         Swarm::StepDown { to } => swarm::step_down(to.as_deref(), session).await,
@@ -179,7 +189,7 @@ async fn on_operator(command: &Operator, session: &mut Session) -> Result<(), Re
         Operator::Inspect { reference } => operator::access::of_operator(reference, session).await,
         Operator::Update(it) => operator::update(it, session).await,
         Operator::Renew(it) => operator::renew(it, session).await,
-        Operator::Rm { of, yes } => operator::remove(&of.references, *yes, session).await,
+        Operator::Rm(it) => operator::remove(&it.references, session).await,
         Operator::Exposure(it) => operator::exposure::run(it, session).await,
     }
 }

@@ -10,8 +10,11 @@ use tokio::sync::mpsc;
 use wardroom_api::{Word, v1};
 use wardroom_report::Report;
 use wardroom_scan::{Marks, PassagePlaces};
+use zeroize::Zeroizing;
 
+use crate::input::Input;
 use crate::object;
+use crate::output::Outcome;
 use crate::output::Table;
 use crate::session::Session;
 
@@ -32,10 +35,17 @@ pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report>
     let (sender, mut passages) = mpsc::channel(2);
     let marks = Marks::new(&begun.marks, begun.key, begun.bits);
     let places = places.to_vec();
+    let typed = match &session.input {
+        Input::Standard => None,
+        Input::Form(typed) => Some(Zeroizing::new(typed.as_ref().map(|typed| typed.bytes.clone()).unwrap_or_default())),
+    };
     let searching = tokio::task::spawn_blocking(move || {
         // Nobody receives the passages after an error of the cluster, so the search ends.
         let mut send = |some| sender.blocking_send(some).map_err(|_| io::ErrorKind::Interrupted.into());
-        wardroom_scan::find_passages(marks, &places, &mut send)
+        match typed {
+            Some(typed) => wardroom_scan::find_passages(marks, &places, &mut typed.as_slice(), &mut send),
+            None => wardroom_scan::find_passages(marks, &places, &mut io::stdin().lock(), &mut send),
+        }
     });
     let mut leaks = Vec::new();
     let mut sent = 0;
@@ -58,6 +68,10 @@ pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report>
             rows.insert(Leak { secret: leak.secret.clone(), version: leak.version, state, place });
         }
     }
+    session
+        .output
+        .frontend
+        .report(Outcome::Leaks(rows.iter().map(|leak| (leak.secret.clone(), leak.version)).collect()));
     show(&rows, &seen, &begun.too_plain, session)
 }
 
@@ -96,7 +110,7 @@ fn show(
             session.output.note(&format!("public, too short or too simple to search for: {names}"));
         }
     }
-    verdict(rows, seen).map(|clean| session.output.info(&clean))
+    verdict(rows, seen).map(|clean| session.output.note(&clean))
 }
 
 /// The result in words: an error if a value was found, or if a place was not searched completely.
@@ -109,7 +123,7 @@ fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report
     }
     let size = seen.bytes.div_ceil(1_000_000);
     match seen.missed.as_slice() {
-        [] => Ok(format!("note: no secret value found in {size} MB: {}", seen.named.join(", "))),
+        [] => Ok(format!("no secret value found in {size} MB: {}", seen.named.join(", "))),
         [missed] if missed.contains(": no such file or folder") => {
             Err(Report::failure(format!("cannot search {missed}")).hint("check the name"))
         }
@@ -140,7 +154,7 @@ mod tests {
             };
             super::verdict(&BTreeSet::new(), &seen).map_err(|report| report.message)
         };
-        assert_eq!(verdict(&[]).unwrap(), "note: no secret value found in 1 MB: folder x");
+        assert_eq!(verdict(&[]).unwrap(), "no secret value found in 1 MB: folder x");
         assert_eq!(
             verdict(&["a.zip: zip files are not searched"]).unwrap_err(),
             "cannot search a.zip: zip files are not searched"

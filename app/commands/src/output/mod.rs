@@ -1,21 +1,32 @@
-//! Prints answers as a table, as JSON or through a template, and notes to standard error. Tables have Docker's layout.
-//! JSON is one document, or one object per line.
+//! Passes what a command reports to its front end: answers, notes, plans and outcomes.
+//!
+//! An answer is printed as a table, as JSON or through a template. Tables have Docker's layout. JSON is one document,
+//! or one object per line.
 
-use std::io::{self, IsTerminal, Write};
+use std::rc::Rc;
 
 use serde_json::Value;
+use wardroom_api::ClusterView;
 use wardroom_report::sanitize::escape_json;
 use wardroom_report::{Report, sanitize};
 
 use self::config_names::with_config_names;
-use crate::advice;
 use crate::arguments::Format;
+use crate::go_template::render;
 
 pub mod config_names;
+mod frontend;
 mod natural_order;
+mod outcome;
+mod plan;
+mod recorder;
 mod table;
 
+pub use frontend::{Ask, Frontend, Note, NoteLevel, ReviewedCluster};
 pub use natural_order::natural_order;
+pub use outcome::{Change, Created, CreatedKind, Outcome};
+pub use plan::{Basis, Listing, Plan, check_runnable};
+pub use recorder::{Recorder, Stage, Transcript};
 pub use table::{PrintedPages, Table};
 
 /// Builds a JSON object with these fields of a message, in this order. `name: value` gives a field another value.
@@ -37,42 +48,34 @@ macro_rules! object {
     };
 }
 
-/// Renders a Go template once for each document. The caller of [`Output::to`] provides it, because the engine for
-/// templates is a part of the worker, which the console does not need.
-pub type RenderTemplate = fn(source: &str, documents: &mut dyn Iterator<Item = Value>) -> Result<Vec<String>, Report>;
-
-/// Where answers and notes are written, and in which format.
+/// The front end of a command, and the format of its answers.
+#[derive(Clone)]
 pub struct Output {
     pub format: Format,
-    render: RenderTemplate,
-    out: Box<dyn Write>,
-    notes: Box<dyn Write>,
-    /// Whether the terminal shows a progress line that has no line end yet.
-    progress: bool,
+    pub frontend: Rc<dyn Frontend>,
 }
 
 impl Output {
-    pub fn to(format: Format, render: RenderTemplate, out: impl Write + 'static, notes: impl Write + 'static) -> Self {
-        Self { format, render, out: Box::new(out), notes: Box::new(notes), progress: false }
-    }
-
     pub fn is_json(&self) -> bool {
         matches!(self.format, Format::Json | Format::Jsonl)
     }
 
-    pub fn line(&mut self, text: &str) -> Result<(), Report> {
-        writeln!(self.out, "{}", with_config_names(&sanitize(text)))?;
-        Ok(())
+    pub fn line(&self, text: &str) -> Result<(), Report> {
+        self.print_line(&with_config_names(&sanitize(text)))
+    }
+
+    fn print_line(&self, text: &str) -> Result<(), Report> {
+        Ok(self.frontend.print(format!("{text}\n").as_bytes())?)
     }
 
     /// Prints the text as a line, or the document if the format is JSON.
-    pub fn line_or_json(&mut self, text: &str, document: &Value) -> Result<(), Report> {
+    pub fn line_or_json(&self, text: &str, document: &Value) -> Result<(), Report> {
         if self.is_json() { self.json(document) } else { self.line(text) }
     }
 
     /// Prints a line before the command has finished. In JSON formats it prints nothing, because one document follows
     /// at the end.
-    pub fn line_before_end(&mut self, text: &str) -> Result<(), Report> {
+    pub fn line_before_end(&self, text: &str) -> Result<(), Report> {
         if self.is_json() {
             return Ok(());
         }
@@ -81,55 +84,74 @@ impl Output {
     }
 
     /// Prints text that is formatted already.
-    pub fn text(&mut self, text: &str) -> Result<(), Report> {
-        self.out.write_all(text.as_bytes())?;
+    pub fn text(&self, text: &str) -> Result<(), Report> {
+        self.frontend.print(text.as_bytes())?;
         self.flush()
     }
 
-    /// Something that the user may not expect.
-    pub fn note(&mut self, text: &str) {
-        self.info(&format!("note: {text}"));
+    /// See [`NoteLevel::Info`].
+    pub fn info(&self, text: &str) {
+        self.add_note(NoteLevel::Info, text);
     }
 
-    pub fn warn(&mut self, text: &str) {
-        self.info(&format!("warning: {text}"));
+    pub fn note(&self, text: &str) {
+        self.add_note(NoteLevel::Note, text);
     }
 
-    /// Prints a line to standard error. Errors are ignored, because it must not fail the command.
-    pub fn info(&mut self, text: &str) {
-        self.end_progress();
-        let _ = writeln!(self.notes, "{}", with_config_names(&advice::complete(&sanitize(text))));
+    pub fn warn(&self, text: &str) {
+        self.add_note(NoteLevel::Warning, text);
     }
 
-    /// Whether standard error is a terminal, which can show progress.
-    pub fn is_live() -> bool {
-        io::stderr().is_terminal()
+    fn add_note(&self, level: NoteLevel, text: &str) {
+        self.frontend.note(Note { level, text: with_config_names(&sanitize(text)) });
+    }
+
+    /// Returns whether to make a change of files on this machine.
+    pub fn approve(&self, ask: Ask, plan: Plan) -> Result<bool, Report> {
+        if !self.frontend.needs_plan(ask)? {
+            return Ok(true);
+        }
+        self.frontend.review(plan, &ReviewedCluster { name: String::new(), view: &ClusterView::default() }, self)
+    }
+
+    /// Reports a change that is complete.
+    pub fn done(&self, sentence: impl Into<String>) {
+        self.frontend.report(Outcome::Done(sentence.into()));
+    }
+
+    pub fn created(&self, kind: CreatedKind, name: &str, sentence: impl Into<String>) {
+        self.frontend.report(Outcome::Created(Created { kind, name: name.to_owned() }, sentence.into()));
+    }
+
+    /// Reports a change that the cluster still works on.
+    pub fn accepted(&self, index: u64, change: Change) {
+        self.frontend.report(Outcome::Accepted(index, change));
+    }
+
+    pub fn is_live(&self) -> bool {
+        self.frontend.is_live()
     }
 
     /// Shows progress: on a terminal it replaces the previous progress line, otherwise it is printed as a line.
-    pub fn progress(&mut self, text: &str) {
-        if Self::is_live() {
-            let _ = write!(self.notes, "\r\u{1b}[K{}", sanitize(text));
-            let _ = self.notes.flush();
-            self.progress = true;
+    pub fn progress(&self, text: &str) {
+        if self.is_live() {
+            self.frontend.progress(Some(&sanitize(text)));
         } else {
             self.info(text);
         }
     }
 
     /// Ends the progress line, which stays on the terminal.
-    pub fn end_progress(&mut self) {
-        if std::mem::take(&mut self.progress) {
-            let _ = writeln!(self.notes);
-        }
+    pub fn end_progress(&self) {
+        self.frontend.progress(None);
     }
 
     /// Prints one document with Docker's indentation of four spaces, or one line for each element of a list.
-    pub fn json(&mut self, value: &Value) -> Result<(), Report> {
+    pub fn json(&self, value: &Value) -> Result<(), Report> {
         if let Format::Template { source, .. } = &self.format {
             let one = std::slice::from_ref(value);
             let documents = value.as_array().map_or(one, Vec::as_slice);
-            let texts = (self.render)(source, &mut documents.iter().cloned())?;
+            let texts = render(source, documents)?;
             return texts.iter().try_for_each(|text| self.lines(text));
         }
         if self.format == Format::Jsonl {
@@ -138,46 +160,45 @@ impl Output {
                 value => self.json_line(value),
             };
         }
-        let text = indented(value)?;
-        writeln!(self.out, "{text}")?;
+        self.print_line(&indented(value)?)?;
         self.flush()
     }
 
     /// Prints one object on one line, for answers without an end.
-    pub fn json_line(&mut self, value: &Value) -> Result<(), Report> {
-        writeln!(self.out, "{}", escape_json(&value.to_string()))?;
+    pub fn json_line(&self, value: &Value) -> Result<(), Report> {
+        self.print_line(&escape_json(&value.to_string()))?;
         self.flush()
     }
 
     /// Prints the lines of a rendered template. Cells were sanitized when the template was rendered.
-    fn lines(&mut self, text: &str) -> Result<(), Report> {
+    fn lines(&self, text: &str) -> Result<(), Report> {
         text.split('\n').try_for_each(|line| self.line(line))
     }
 
-    pub fn table(&mut self, table: &Table) -> Result<(), Report> {
+    pub fn table(&self, table: &Table) -> Result<(), Report> {
         self.rows_after(&mut PrintedPages::default(), table)
     }
 
-    fn rows_after(&mut self, printed: &mut PrintedPages, table: &Table) -> Result<(), Report> {
+    fn rows_after(&self, printed: &mut PrintedPages, table: &Table) -> Result<(), Report> {
         if let Format::Template { source, headings } = &self.format {
             if *headings {
-                let aligned = table.with_template(source, self.render)?.render_after(printed);
+                let aligned = table.with_template(source)?.render_after(printed);
                 return self.text(&aligned);
             }
-            let texts = (self.render)(source, &mut table.documents())?;
+            let texts = render(source, table.documents())?;
             return texts.iter().try_for_each(|text| self.lines(text));
         }
         self.text(&table.render_after(printed))
     }
 
     /// Prints the rows of a table, as objects in the JSON formats.
-    pub fn rows(&mut self, table: &Table) -> Result<(), Report> {
+    pub fn rows(&self, table: &Table) -> Result<(), Report> {
         if self.is_json() { self.json(&table.objects()) } else { self.table(table) }
     }
 
     /// Prints a list: only the ids for `--quiet`, a document for each object in the JSON formats, else a table.
     pub fn list<T>(
-        &mut self,
+        &self,
         objects: &[T],
         is_quiet: bool,
         id: impl Fn(&T) -> &str,
@@ -191,7 +212,7 @@ impl Output {
 
     /// Prints the next part of a long list. All parts together look like one list.
     pub fn page<T>(
-        &mut self,
+        &self,
         printed: &mut PrintedPages,
         objects: &[T],
         is_quiet: bool,
@@ -226,9 +247,8 @@ impl Output {
         self.text(&format!("{separator}{elements}{end}"))
     }
 
-    pub fn flush(&mut self) -> Result<(), Report> {
-        self.out.flush()?;
-        Ok(())
+    pub fn flush(&self) -> Result<(), Report> {
+        Ok(self.frontend.flush()?)
     }
 }
 
@@ -249,12 +269,15 @@ mod tests {
 
     use super::*;
 
+    fn printed(format: Format, print: impl FnOnce(&Output)) -> String {
+        let recorder = Rc::new(Recorder::new(Stage::Run(None), |_| {}));
+        print(&Output { format, frontend: recorder.clone() });
+        String::from_utf8(recorder.take().printed.take()).unwrap()
+    }
+
     /// What an output of this format writes for a value.
     fn written(format: Format, value: &Value) -> String {
-        let buffer = tempfile::NamedTempFile::new().unwrap();
-        let mut output = Output::to(format, |_, _| Ok(Vec::new()), buffer.reopen().unwrap(), io::sink());
-        output.json(value).unwrap();
-        std::fs::read_to_string(buffer.path()).unwrap()
+        printed(format, |output| output.json(value).unwrap())
     }
 
     #[test]
@@ -276,19 +299,18 @@ mod tests {
     #[test]
     fn a_list_in_pages_looks_like_one_list() {
         let print = |format: Format, pages: &[&[&str]]| {
-            let buffer = tempfile::NamedTempFile::new().unwrap();
-            let mut output = Output::to(format, |_, _| Ok(Vec::new()), buffer.reopen().unwrap(), io::sink());
-            let mut printed = PrintedPages::default();
-            for (number, page) in pages.iter().enumerate() {
-                let table = || {
-                    let mut table = Table::new(&["NAME", "X"]);
-                    page.iter().for_each(|name| table.row([name, "x"]));
-                    table
-                };
-                printed.is_last = number + 1 == pages.len();
-                output.page(&mut printed, page, false, |name| name, |name| Value::from(*name), table).unwrap();
-            }
-            std::fs::read_to_string(buffer.path()).unwrap()
+            printed(format, |output| {
+                let mut printed = PrintedPages::default();
+                for (number, page) in pages.iter().enumerate() {
+                    let table = || {
+                        let mut table = Table::new(&["NAME", "X"]);
+                        page.iter().for_each(|name| table.row([name, "x"]));
+                        table
+                    };
+                    printed.is_last = number + 1 == pages.len();
+                    output.page(&mut printed, page, false, |name| name, |name| Value::from(*name), table).unwrap();
+                }
+            })
         };
         for format in [Format::Table, Format::Json, Format::Jsonl] {
             let whole = print(format.clone(), &[&["abcde", "b", "c"]]);

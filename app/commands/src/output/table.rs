@@ -4,7 +4,7 @@ use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 use wardroom_report::{Report, sanitize};
 
-use super::RenderTemplate;
+use crate::go_template::render;
 
 /// The spaces between the widest cell of a column and the next column.
 const GAP: usize = 3;
@@ -27,6 +27,7 @@ impl PrintedPages {
 }
 
 /// Rows below a line of headings, in the order in which they were added.
+#[derive(Debug)]
 pub struct Table {
     rows: Vec<Vec<String>>,
 }
@@ -73,10 +74,10 @@ impl Table {
     }
 
     /// The columns that a template such as `table {{.ID}}\t{{.Name}}` names, with their headings.
-    pub(super) fn with_template(&self, source: &str, render: RenderTemplate) -> Result<Table, Report> {
+    pub(super) fn with_template(&self, source: &str) -> Result<Table, Report> {
         let mut headed = Table { rows: self.rows.iter().take(1).cloned().collect() };
         headed.rows.extend(self.rows.iter().take(1).cloned());
-        let texts = render(source, &mut headed.documents().chain(self.documents()))?;
+        let texts = render(source, headed.documents().chain(self.documents()))?;
         let rows = texts.iter().map(|text| text.split('\t').map(|cell| sanitize(cell).into_owned()).collect());
         Ok(Table { rows: rows.collect() })
     }

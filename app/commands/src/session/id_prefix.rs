@@ -1,11 +1,12 @@
 //! Says which object the prefix of an id has selected, and refuses a prefix that is too short for a change.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
 use std::sync::{Mutex, PoisonError};
 
 use wardroom_api::reference::{ID_PREFIX_MIN, is_id_prefix, is_short_prefix};
-use wardroom_report::{Exit, Report, sanitize};
+use wardroom_report::{Exit, Report};
+
+use crate::output::Output;
 
 /// The length of a whole id.
 const ID_LENGTH: usize = 25;
@@ -50,13 +51,12 @@ impl ExplainedPrefixes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&(noun.to_owned(), reference.to_owned()))
     }
 
-    pub fn note(&self, selected: &SelectedObject<'_>) {
+    pub fn note(&self, selected: &SelectedObject<'_>, output: &Output) {
         let SelectedObject { noun, reference, id, name } = *selected;
         let key = (noun.to_owned(), reference.to_owned());
         let is_new = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
         if is_new && is_id_prefix(reference, id, name) {
-            // A note that cannot be written must not fail the command.
-            let _ = writeln!(io::stderr(), "note: {reference} begins the id of {noun} {}", sanitize(name));
+            output.note(&format!("{reference} begins the id of {noun} {name}"));
         }
     }
 }

@@ -1,8 +1,11 @@
 //! Makes a command's API calls, each with a deadline, and adds hints to their errors. Each command has one connection
 //! and one output.
 
+mod approve;
 pub mod id_prefix;
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,6 +20,7 @@ use wardroom_spec::did_you_mean;
 
 use self::id_prefix::{ExplainedPrefixes, SelectedObject};
 use crate::connection::endpoint::ClusterEndpoint;
+use crate::input::Input;
 use crate::output::Output;
 
 /// The most objects in one answer. Neither side then needs memory for a long list at once.
@@ -34,6 +38,7 @@ enum Purpose {
 
 pub struct Session {
     pub client: Client,
+    pub input: Input,
     pub output: Output,
     pub target: ClusterEndpoint,
     /// Whether lists may be out of date: they come from the connected manager, even without a leader.
@@ -42,26 +47,47 @@ pub struct Session {
     prefixes: ExplainedPrefixes,
     /// Whether a call of this command has made a change.
     has_changed: Arc<AtomicBool>,
+    /// The last answer of [`Self::view_for_plan`], with its kinds.
+    plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
 }
 
 impl Session {
     /// Connects on first use.
-    pub fn new(target: ClusterEndpoint, output: Output) -> Result<Self, Report> {
-        let client = target.client()?;
-        Ok(Self {
+    pub fn connect(target: ClusterEndpoint, output: Output) -> Result<Self, Report> {
+        Ok(Self::new(target.client()?, target, Input::Standard, output))
+    }
+
+    pub fn new(client: Client, target: ClusterEndpoint, input: Input, output: Output) -> Self {
+        Self {
             client,
+            input,
             output,
             target,
             stale: false,
             read_only: false,
             prefixes: ExplainedPrefixes::default(),
             has_changed: Arc::default(),
-        })
+            plan_view: Cell::default(),
+        }
+    }
+
+    /// Whether a call has made a change since this was last asked.
+    pub fn take_has_changed(&self) -> bool {
+        self.has_changed.swap(false, Ordering::Relaxed)
+    }
+
+    /// Whether the command waits for the result of a change that the cluster has accepted.
+    pub fn waits(&self, detach: bool) -> bool {
+        !detach && !self.output.frontend.follows_changes()
     }
 
     /// Makes a call. After a change, no error says that nothing was changed.
     pub fn call<M: Method>(&self, mut message: M) -> CallFuture<M::Answer> {
         let is_change = message.is_change();
+        if is_change && self.only_plans() {
+            let text = format!("a plan must change nothing, so {} was not called", M::PATH);
+            return Box::pin(std::future::ready(Err(CallError::Internal(text))));
+        }
         let has_changed = Arc::clone(&self.has_changed);
         Box::pin(self.client.call(message).map(move |answer| {
             let follows_change = has_changed.fetch_or(is_change && answer.is_ok(), Ordering::Relaxed);
@@ -84,7 +110,7 @@ impl Session {
         let request = v1::ListRequest { kind: kind.into(), references, stale: true, ..Default::default() };
         if let Some(found) = self.call(request).await.ok().and_then(|answer| answer.objects.into_iter().next()) {
             let (id, name) = id_and_name(found);
-            self.prefixes.note(&SelectedObject { noun: noun(kind), reference, id: &id, name: &name });
+            self.prefixes.note(&SelectedObject { noun: noun(kind), reference, id: &id, name: &name }, &self.output);
         }
     }
 
@@ -169,7 +195,7 @@ impl Session {
         if purpose == Purpose::Change {
             selected.check_for_change()?;
         }
-        self.prefixes.note(&selected);
+        self.prefixes.note(&selected, &self.output);
         Ok(object)
     }
 

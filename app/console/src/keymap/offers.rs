@@ -1,6 +1,6 @@
 //! Decides which actions are offered now: on the last line, in the menu and in the help.
 
-use wardroom_api::v1::{CheckLevel, OperatorRole};
+use wardroom_api::v1::OperatorRole;
 use wardroom_view::keys;
 
 use super::{Action, Binding, Context, bindings, context, movement_list, rights, takes_text};
@@ -103,9 +103,8 @@ pub fn bar(model: &Model) -> Vec<(Key, Action, &'static str)> {
 /// The label of a key on the last line. Empty if the key does nothing now, or is not shown there.
 fn label(model: &Model, context: Context, typing: bool, binding: &'static Binding) -> &'static str {
     let page = model.operation.as_ref();
-    let verb = page.and_then(|page| Some(page.operation.as_ref().ok()?.verb));
-    let is_blocked = page.and_then(|page| page.text.as_ref()).is_some_and(|text| text.level == CheckLevel::Blocked);
-    let is_refused = is_blocked || page.and_then(|page| page.plan.as_ref()).is_some_and(|plan| !plan.runnable);
+    let verb = page.and_then(|page| Some(page.plan.as_ref().filter(|_| page.operation.is_ok())?.plan.verb));
+    let is_refused = page.is_some_and(|page| page.is_refused());
     let named = page.is_some_and(|page| page.name_to_confirm().is_some());
     let shown = match &model.overlay {
         Some(Overlay::Shown(shown)) => Some((shown.what, matches!(shown.stage, RevealStage::Open { .. }))),
@@ -131,7 +130,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
             "complete"
         }
         // Without a complete form, or with a plan that says no, there is nothing to run.
-        (Context::Change, Action::Run) if page.is_some_and(|page| page.runs_command()) && is_refused => "check again",
+        (Context::Change, Action::Run) if is_refused => "check again",
         (Context::Change, Action::Run) if is_refused => "",
         (Context::Change, Action::Run) if page.is_some_and(|page| page.page.passphrase_problem().is_some()) => "",
         (Context::Change, Action::Run) if page.is_some_and(|page| page.taken_path().is_some()) => "",

@@ -184,7 +184,7 @@ pub fn read_file(path: &Path, read: fn(&str) -> Result<Lesson, Vec<Mistake>>) ->
 }
 
 /// Implements `wardroom learn --list`.
-pub fn list(output: &mut Output) -> Result<(), Report> {
+pub fn list(output: &Output) -> Result<(), Report> {
     let finished = finished();
     let mut table = Table::new(&["LESSON", "TITLE", "PROGRESS"]);
     for (at, (name, _)) in LESSONS.iter().enumerate() {

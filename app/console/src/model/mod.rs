@@ -29,7 +29,7 @@ use wardroom_view::rotations;
 use wardroom_view::states::States;
 
 use crate::effect::{Effect, Ticket};
-use crate::operations::{Call, Created, Edit, Pair, TrackedChange};
+use crate::operations::{Call, Edit, Pair};
 use crate::options::TuiOptions;
 use crate::theme::Tone;
 use activity::Activity;
@@ -42,9 +42,10 @@ pub use lock::{Locked, PendingRequest};
 use logs::Logs;
 pub use navigation::{AuditView, History, LIST_TABS, ScreenId, TABS};
 pub use operation::{ChangeProgress, Editing, OperationPage, UnmarkedPaste};
-pub use overlay::{Overlay, Reveal, RevealKind, RevealStage};
+pub use overlay::{Overlay, RevealKind, RevealStage};
 use records::OlderRecords;
 use secret_order::SecretOrder;
+use wardroom_commands::output::Created;
 
 const MESSAGES_MAX: usize = 200;
 /// How long a message is shown. The progress of a running change stays longer.
@@ -204,7 +205,7 @@ pub struct Model {
     /// The page of a change that is being prepared.
     pub operation: Option<Box<OperationPage>>,
     /// Changes that were sent, and whose page was closed before the answer.
-    pub detached_changes: Vec<(Ticket, TrackedChange)>,
+    pub detached_jobs: Vec<operation::DetachedJob>,
     /// The last accepted change, and its progress.
     pub last_change: Option<ChangeProgress>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
@@ -441,8 +442,8 @@ impl Model {
             || matches!(&self.overlay, Some(Overlay::Shown(shown)) if shown.until_ms().is_some());
         let fades = self.messages.back().map(|message| message.at_ms.saturating_add(MESSAGE_SHOWN_MS));
         let lagging = self.lagging.as_ref().map(|lagging| lagging.until_ms);
-        let run = self.operation.as_ref().and_then(|page| page.run_at_ms);
-        let soon = [fades.filter(|at| *at > now_ms), lagging, run, counts.then_some(second), self.next_coach_key_ms()];
+
+        let soon = [fades.filter(|at| *at > now_ms), lagging, counts.then_some(second), self.next_coach_key_ms()];
         soon.into_iter().flatten().min().map_or(Some(minute), |soon| Some(soon.min(minute)))
     }
 }

@@ -2,57 +2,50 @@
 //! been shown.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{CheckLevel, Plan, PlanCheck};
+use wardroom_commands::output::Change;
+use wardroom_commands::output::Outcome;
 use wardroom_view::plan_text::PlanText;
 
 use super::{Level, MESSAGE_SHOWN_MS, Model};
 use crate::effect::PathFacts;
 use crate::effect::Ticket;
 use crate::input::{LineInput, SecretInput};
-use crate::operations::ValueFrom;
-use crate::operations::progress::{Progress, State, TrackedChange, progress};
-use crate::operations::{Accepted, Edited, EditedConfig, Operation, OperationError, Page};
+use crate::operations::ShownPlan;
+use crate::operations::form::PathUse;
+use crate::operations::progress::{Progress, State, progress};
+use crate::operations::{Edited, EditedConfig, Operation, OperationError, Page};
 use crate::widgets::Text;
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct OperationPage {
     pub page: Page,
-    /// The operation that the command line describes, or the error in it.
+    /// What the form describes, or the mistake in it.
     pub operation: Result<Operation, OperationError>,
-
-    /// The command lines that the plan was made for, and when the plan was shown.
-    pub planned: Vec<Vec<String>>,
-    pub planned_ms: i64,
-    pub plan: Option<Plan>,
-    /// The plan in sentences.
+    /// The command lines from which `operation` was made.
+    pub lines: Vec<Vec<String>>,
+    /// It stays on the screen until the plan for newer input arrives. See [`Self::current_plan`].
+    pub plan: Option<ShownPlan>,
+    pub is_plan_outdated: bool,
+    /// The plan in sentences, and when it appeared.
     pub text: Option<PlanText>,
-    /// The console waits for this plan.
-    pub planning: Option<Ticket>,
-    /// Whether the plan is asked for only once the focus has left the text fields, because it starts a program.
-    pub plan_waits: bool,
-    /// What a command has printed as its plan.
+    pub planned_ms: i64,
+    /// The job that makes a plan, and whether the input has changed since it began.
+    pub planning: Option<(Ticket, bool)>,
+    /// What a command has printed before it failed.
     pub printed: Vec<Text>,
-    /// What is at the path that the user types, or has chosen for the value.
+    /// What is at the path that the user types.
     pub path: Option<PathLookup>,
-    /// The change was sent, and the console waits for its answer.
+    /// The change was confirmed, and the console waits for its result.
     pub sent: Option<Ticket>,
-    /// Whether `sent` stands for the reading of the file, which comes before the change.
-    pub reads_file: bool,
-    /// Whether the change was sent, and nobody has said if it was made.
-    pub is_outcome_unknown: bool,
-    /// What is odd about the value, as the plan shows it.
+    /// What the attempts so far have done to the cluster.
+    pub changed: Changed,
+    /// What is odd about the typed value, as the plan shows it.
     pub value_warnings: Vec<String>,
-    /// The secret value, read from the chosen file.
-    pub file: SecretInput,
     /// The name that the user types to confirm a change that cannot be undone.
     pub confirmation: LineInput,
-    /// When a letter was last typed that no field took, if no other key has followed.
-    pub stray_letter_ms: Option<i64>,
-    /// The same for the letter that runs the change, if it was refused where it may also begin a value.
-    pub refused_run_ms: Option<i64>,
-    /// When the change runs, unless another letter shows that its key was the first of a word.
-    pub run_at_ms: Option<i64>,
+    /// Whether a key has been pressed on the page.
+    pub is_touched: bool,
+    pub last_key: LastKey,
     pub note: Option<(Level, String)>,
     /// Whether the last key was an `esc` that would have discarded typed input.
     pub was_asked_to_leave: bool,
@@ -60,6 +53,31 @@ pub struct OperationPage {
     pub top: usize,
     /// The largest value of `top` in the last frame.
     pub last_top: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Changed {
+    Nothing,
+    Partly,
+    /// A change was sent, and nobody has said if it was made.
+    Unknown,
+}
+
+/// Tells whether the next character continues a text that no field has taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LastKey {
+    /// A character that no field took.
+    Stray,
+    /// A confirmation that was refused. It may be pressed again, or have been the first letter of a word.
+    RefusedRun,
+    Other,
+}
+
+/// A job whose page is closed, or that had none.
+#[derive(Debug)]
+pub struct DetachedJob {
+    pub ticket: Ticket,
+    pub operation: Operation,
 }
 
 #[derive(Debug)]
@@ -89,61 +107,66 @@ pub struct UnmarkedPaste {
 impl OperationPage {
     pub fn new(page: Page, operation: Result<Operation, OperationError>) -> Self {
         Self {
+            lines: page.lines(),
             page,
             operation,
-            planned: Vec::new(),
-            planned_ms: 0,
             plan: None,
+            is_plan_outdated: true,
             text: None,
+            planned_ms: 0,
             planning: None,
-            plan_waits: false,
             printed: Vec::new(),
             path: None,
             sent: None,
-            reads_file: false,
-            is_outcome_unknown: false,
+            changed: Changed::Nothing,
             value_warnings: Vec::new(),
-            file: SecretInput::default(),
             confirmation: LineInput::default(),
+            is_touched: false,
+            last_key: LastKey::Other,
             note: None,
-            stray_letter_ms: None,
-            refused_run_ms: None,
-            run_at_ms: None,
             was_asked_to_leave: false,
             top: 0,
             last_top: 0,
         }
     }
 
-    /// Shows a plan that the leader or the console has made.
-    pub fn set_plan(&mut self, plan: Plan, view: &ClusterView, now_ms: i64) {
-        let Ok(operation) = &self.operation else { return };
-        let unchanged = operation.left_out.iter().map(|reason| format!("not changed: {reason}"));
-        let stays = (!plan.stays.is_empty())
-            .then(|| format!("the old value stays on {} until it answers", plan.stays.join(", ")));
-        let warning = Some(operation.warning).filter(|it| !it.is_empty()).map(str::to_owned);
-        let warnings = unchanged.chain(stays).chain(warning).chain(self.value_warnings.iter().cloned());
-        let mut whole = plan.clone();
-        whole.checks.extend(warnings.map(|text| PlanCheck { level: CheckLevel::Warn.into(), text }));
-        let file = match &operation.value {
-            Some(ValueFrom::File { path, .. }) => self.found_at(path).map(|found| &found.file),
-            _ => None,
-        };
-        if let Some(Err(error)) = file {
-            whole.checks.push(PlanCheck { level: CheckLevel::Blocked.into(), text: error.to_string() });
-        }
-        let mut text = PlanText::new(&whole, operation.rotated.as_ref(), view, now_ms);
-        if let Some(unchecked) = operation.unchecked().filter(|_| text.level == CheckLevel::Ok) {
-            unchecked.clone_into(&mut text.verdict);
-        }
-        self.text = Some(text);
+    pub fn set_plan(&mut self, plan: ShownPlan, view: &ClusterView, now_ms: i64) {
         self.plan = Some(plan);
-        self.planned_ms = now_ms;
+        self.is_plan_outdated = false;
+        self.describe_plan(view, now_ms);
+    }
+
+    /// Puts the plan and the warnings about the value into sentences.
+    pub fn describe_plan(&mut self, view: &ClusterView, now_ms: i64) {
+        if let (Ok(operation), Some(plan)) = (&self.operation, &self.plan) {
+            self.text = Some(plan.text(operation, &self.value_warnings, view, now_ms));
+            self.planned_ms = now_ms;
+        }
+    }
+
+    /// The plan, if it was made for the present input.
+    pub fn current_plan(&self) -> Option<&ShownPlan> {
+        self.plan.as_ref().filter(|_| !self.is_plan_outdated)
+    }
+
+    pub fn is_refused(&self) -> bool {
+        self.current_plan().is_some_and(|shown| !shown.plan.effects.runnable)
+    }
+
+    /// Whether the plan is made only once the focus has left this field, because it would read a half typed path.
+    pub fn plan_waits(&self) -> bool {
+        let form = &self.page.form;
+        (self.page.has_slow_plan && form.takes_text()) || form.focused_path_use() == Some(PathUse::Existing)
+    }
+
+    /// Whether the change is confirmed with the name of its object, because it cannot be undone.
+    pub fn needs_name(&self) -> bool {
+        self.operation.as_ref().is_ok_and(|operation| operation.command.destroys)
     }
 
     /// Whether a shell can do the same.
     pub fn has_command_line(&self) -> bool {
-        !self.planned.iter().all(Vec::is_empty)
+        !self.lines.iter().all(Vec::is_empty)
     }
 
     /// What is known about this path.
@@ -160,25 +183,21 @@ impl OperationPage {
 
     /// Whether the change needs a typed value, and has none yet.
     pub fn lacks_value(&self) -> bool {
-        let is_typed = self.operation.as_ref().is_ok_and(|operation| operation.value == Some(ValueFrom::Typed));
+        let is_typed = self.operation.as_ref().is_ok_and(|operation| operation.reads_input);
         is_typed && self.page.typed_value().is_none_or(SecretInput::is_empty)
     }
 
-    /// Returns the name that still has to be typed, if the focus is on its field.
+    /// The name that has to be typed, if the focus is on its field. It is empty until the plan has arrived.
     pub fn name_to_confirm(&self) -> Option<&str> {
-        let at_end = self.page.form.focus >= self.page.form.visible().len();
-        let operation = self.operation.as_ref().ok().filter(|_| at_end)?;
-        operation.confirm_name.as_deref()
+        if !self.needs_name() || self.page.form.focus < self.page.form.visible().len() {
+            return None;
+        }
+        Some(self.plan.as_ref().map_or("", ShownPlan::name))
     }
 
     /// Whether the next `esc` only asks, because it would discard typed input.
     pub fn asks_before_leaving(&self) -> bool {
         !self.was_asked_to_leave && self.sent.is_none() && self.page.form.has_typed_input()
-    }
-
-    /// Whether the operation is a command line that the runtime starts.
-    pub fn runs_command(&self) -> bool {
-        self.operation.as_ref().is_ok_and(|operation| matches!(operation.tracked, TrackedChange::Command(_)))
     }
 
     /// Whether typed characters go into a field instead of being commands.
@@ -195,25 +214,21 @@ impl OperationPage {
 
     pub fn wipe(&mut self) {
         self.page.form.wipe();
-        self.file.clear();
     }
 }
 
 impl Model {
-    /// The changes that consist of several calls, which have begun and are not all answered yet.
-    pub fn batches_under_way(&self) -> Vec<Ticket> {
-        let page = self.operation.as_ref().filter(|page| !page.reads_file);
-        let open = page.and_then(|page| Some((page.sent?, &page.operation.as_ref().ok()?.tracked)));
-        let sent = self.detached_changes.iter().map(|(ticket, tracked)| (*ticket, tracked)).chain(open);
-        sent.filter(|(_, tracked)| tracked.needs_console()).map(|(ticket, _)| ticket).collect()
+    /// The changes that have begun and are not finished. Each may consist of several calls.
+    pub fn changes_under_way(&self) -> Vec<Ticket> {
+        let detached = self.detached_jobs.iter().filter(|job| !job.operation.only_reads()).map(|job| job.ticket);
+        detached.chain(self.operation.as_ref().and_then(|page| page.sent)).collect()
     }
 }
 
 /// A change that was accepted, with its progress.
 #[derive(Debug)]
 pub struct ChangeProgress {
-    tracked: TrackedChange,
-    accepted: Accepted,
+    outcomes: Vec<Outcome>,
     pub progress: Progress,
     began_ms: i64,
     /// When the change was complete or failed; 0 if it is still running.
@@ -221,8 +236,8 @@ pub struct ChangeProgress {
 }
 
 impl ChangeProgress {
-    pub fn new(tracked: TrackedChange, accepted: Accepted, began_ms: i64) -> Self {
-        Self { tracked, accepted, progress: Progress::under_way(String::new()), began_ms, ended_ms: 0 }
+    pub fn new(outcomes: Vec<Outcome>, began_ms: i64) -> Self {
+        Self { outcomes, progress: Progress::under_way(String::new()), began_ms, ended_ms: 0 }
     }
 
     pub fn is_under_way(&self) -> bool {
@@ -243,11 +258,12 @@ impl ChangeProgress {
     /// Updates the progress. Returns each result once, for the list of messages.
     pub fn refresh_progress(&mut self, view: &ClusterView, now_ms: i64) -> Option<(Level, String)> {
         // A service can fail right after its change, while the screen still says that it runs.
-        let may_fail = matches!(self.tracked, TrackedChange::Service(_)) && self.progress.state == State::Done;
+        let may_fail = matches!(self.outcomes[..], [Outcome::Accepted(_, Change::Service { .. })])
+            && self.progress.state == State::Done;
         if !(self.is_under_way() || may_fail && self.is_shown(now_ms)) {
             return None;
         }
-        let progress = progress(&self.tracked, &self.accepted, view, now_ms);
+        let progress = progress(&self.outcomes, view, now_ms);
         if may_fail && progress.state == State::Done {
             return None;
         }

@@ -1,11 +1,9 @@
 //! Defines why a page cannot be opened, and why its command lines describe no operation.
 
 use clap::error::ContextKind;
-use wardroom_api::Word;
-use wardroom_api::v1::{Availability, Role};
+use wardroom_commands::output::config_names::with_config_names;
 use wardroom_report::Report;
 use wardroom_spec::compose::Problems;
-use wardroom_view::format::count;
 
 use super::form::{Form, FormError};
 
@@ -24,8 +22,6 @@ pub enum LookupError {
     AmbiguousNode { name: String, ids: Vec<String> },
     #[error("there is no operator {0}")]
     NoOperator(String),
-    #[error("{0} has no recent rotation")]
-    NoRotation(String),
 }
 
 /// Why the page of an operation cannot be opened.
@@ -89,15 +85,8 @@ pub enum OperationError {
     /// The parser of the command line refuses the words.
     #[error("{}", usage_line(.0))]
     Usage(#[from] clap::Error),
-    /// The command line's own functions make no request of the arguments.
-    #[error("{}", with_hint(.0))]
+    #[error("{}", one_line(.0))]
     Request(#[from] Report),
-    /// The same for `secret write-off`, which is shown without its hint.
-    #[error("{}", .0.message)]
-    WriteOffRequest(#[source] Report),
-    /// The reader then runs the line as a command.
-    #[error("the console has no page for this command")]
-    NotInConsole,
     #[error("run this command in a shell: {0}")]
     NeedsShell(&'static str),
     #[error("a line acts on the open cluster only; `:ctx NAME` opens another one")]
@@ -106,37 +95,14 @@ pub enum OperationError {
     ReadOnlyOption,
     #[error("all of them would get the same value: choose random values, or rotate one after the other")]
     OneValueForSeveral,
-    #[error("{0} has got another value since this page was opened: press esc, and open it again")]
+    #[error("leave out --plan: this page shows the plan")]
+    PlanOption,
+    #[error("{0} was changed or removed while this page was open: press esc")]
     Outdated(String),
-    #[error("this command changes nothing")]
-    ChangesNothing,
-    #[error("only one object at a time; the command line accepts several")]
-    SeveralObjects,
+    #[error("type a command")]
+    NoCommand,
     #[error("the marked objects need different changes, {}: mark only objects that need the same", verbs.join(" and "))]
     MixedChanges { verbs: Vec<String> },
-    /// The error of each marked object.
-    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
-    AllRefused(Vec<OperationError>),
-    #[error("type a name")]
-    NoName,
-    #[error("name the file that holds the value")]
-    NoValueFile,
-    #[error("a Docker Swarm has no schedules; this needs a wardroom cluster")]
-    ScheduleOnDockerSwarm,
-    #[error("{service} already has {}", count(*replicas, "task"))]
-    SameReplicas { service: String, replicas: u32 },
-    #[error("{service} was not updated yet, so it has no previous settings")]
-    NoPreviousSpec { service: String },
-    #[error("{node} is already a {}, or becoming one", role.word())]
-    SameRole { node: String, role: Role },
-    #[error("{node} is {} already: choose another", availability.word())]
-    SameAvailability { node: String, availability: Availability },
-    #[error("no manager leads now")]
-    NoLeader,
-    #[error("the connected manager is not known yet")]
-    ManagerUnknown,
-    #[error("choose what happens")]
-    UnknownFault,
 }
 
 impl OperationError {
@@ -183,9 +149,8 @@ pub fn usage_line(error: &clap::Error) -> String {
     lines.join(" ").trim_start_matches("error: ").to_owned()
 }
 
-fn with_hint(report: &Report) -> String {
-    match &report.hint {
-        Some(hint) => format!("{}; {hint}", report.message),
-        None => report.message.clone(),
-    }
+/// The causes of a failure and the next step, on one line.
+pub fn one_line(report: &Report) -> String {
+    let lines: Vec<&str> = report.message.lines().chain(report.hint.as_deref()).map(str::trim).collect();
+    with_config_names(&lines.join("; ").replace(":; ", ": "))
 }

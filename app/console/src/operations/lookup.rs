@@ -3,14 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Node, Operator, Secret, Service};
 
-use super::{LookupError, OperationError};
-
-pub fn one(references: &[String]) -> Result<&str, OperationError> {
-    match references {
-        [one] => Ok(one),
-        _ => Err(OperationError::SeveralObjects),
-    }
-}
+use super::LookupError;
 
 pub fn secret<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Secret, LookupError> {
     let found = view.secret_named(name).or_else(|| view.secrets.get(name));

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use wardroom_api::v1::Secret;
+use wardroom_api::v1::Confidential;
 use wardroom_api::{ClusterView, PASSPHRASE_MIN};
 use wardroom_commands::advice::{complete, quoted};
 use wardroom_commands::backup_file::check_new_passphrase;
@@ -11,21 +11,25 @@ use zeroize::Zeroizing;
 
 use super::form::{FieldRef, Form, FormError, Hidden, hidden, line};
 use super::{Edited, EditedConfig};
+use super::{OperationId, Subject};
 use crate::input::SecretInput;
 
 /// A change that depends on the console's own state, which a command line cannot express.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ConsoleChange {
-    /// Lock the connected manager.
-    Lock,
     /// Send the changes that are staged in the matrix.
     Staged,
     /// Update a service with the text from the editor.
     Edited(Edited),
     /// Give a config the text from the editor.
     Config(EditedConfig),
-    /// Find the secret that has the typed value.
-    FindLeak,
+}
+
+/// What has opened a page, so that it can be built again.
+#[derive(Clone, Debug)]
+pub enum Origin {
+    Key(OperationId),
+    Typed(Vec<String>),
 }
 
 /// A new passphrase, which is typed twice.
@@ -52,8 +56,12 @@ pub struct Page {
     passphrase: Option<PassphraseFields>,
     /// For a page that edits an object: the command lines of the form as it was opened.
     unchanged: Option<Vec<Vec<String>>>,
-    /// The secrets on whose current version the form's texts and defaults depend, by id.
-    versions: Vec<(String, u32)>,
+    pub origin: Option<Origin>,
+    pub subjects: Vec<Subject>,
+    /// Whether the plan reads files or asks other systems, so that it is not made while a text is half typed.
+    pub has_slow_plan: bool,
+    /// What a confirmation does, if the command makes no plan that says it.
+    pub verb: &'static str,
     objects: usize,
     compose: Compose,
 }
@@ -78,7 +86,10 @@ impl Page {
             suspects_value: false,
             passphrase: None,
             unchanged: None,
-            versions: Vec::new(),
+            origin: None,
+            subjects: Vec::new(),
+            has_slow_plan: false,
+            verb: "run it",
             objects: objects.len(),
             compose: Box::new(move |form, index| compose(form, &objects[index])),
         }
@@ -101,7 +112,9 @@ impl Page {
         let input = text.split(' ').any(|word| word == "-").then(|| form.add(hidden("Input")));
         // Moves the focus behind the line, so that `y` confirms it.
         form.focus = 1;
-        Self::new(form, move |form| shlex::split(command.text(form)).unwrap_or_default()).with_value(input)
+        Self::new(form, move |form| shlex::split(command.text(form)).unwrap_or_default())
+            .with_value(input)
+            .with_slow_plan()
     }
 
     /// `similar_line` is what a shell has instead. It is empty if no single command does the same.
@@ -132,14 +145,25 @@ impl Page {
         Self { unchanged: Some(self.lines()), ..self }
     }
 
-    /// For a form that was filled in for the current values of these secrets.
-    pub fn for_current_values<'a>(self, secrets: impl Iterator<Item = &'a Secret>) -> Self {
-        Self { versions: secrets.map(|secret| (secret.id.clone(), secret.current)).collect(), ..self }
+    /// See [`Self::has_slow_plan`].
+    pub fn with_slow_plan(self) -> Self {
+        Self { has_slow_plan: true, ..self }
     }
 
-    /// The secret that has got another value since the form was made.
-    pub fn outdated_by<'a>(&self, view: &'a ClusterView) -> Option<&'a Secret> {
-        self.versions.iter().find_map(|(id, number)| view.secrets.get(id).filter(|secret| secret.current != *number))
+    pub fn with_verb(self, verb: &'static str) -> Self {
+        Self { verb, ..self }
+    }
+
+    /// An object that was changed or removed since the form was made.
+    pub fn changed_subject(&self, view: &ClusterView) -> Option<&Subject> {
+        self.subjects.iter().find(|subject| subject.is_unchanged(view) != Some(true))
+    }
+
+    /// The hidden input of the command: the value of a secret, or a new passphrase.
+    pub fn input(&self) -> Option<Confidential> {
+        let field = self.passphrase().map(|fields| fields.first).or(self.value)?;
+        let typed = field.secret(&self.form);
+        if typed.is_empty() { None } else { Some(Confidential::new(typed.copy(false))) }
     }
 
     /// Text that the field with the focus does not take is meant to be the value, unless there is one already. A single

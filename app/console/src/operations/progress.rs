@@ -2,46 +2,12 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Availability, Holding, Role, RotationPhase};
+use wardroom_commands::follow::proof::Proof;
+use wardroom_commands::output::Change;
+use wardroom_commands::output::Outcome;
 use wardroom_view::copies::{self, Erasure};
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, key_changes, keys, members, rotations, secrets};
-
-use super::Accepted;
-use super::command::StartedCommand;
-
-/// The change whose progress is reported. Objects are named by id.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TrackedChange {
-    /// The change was complete with the answer.
-    Done(String),
-    /// The change was complete with the answer, which contains the details.
-    Detail(&'static str),
-    Rotation(String),
-    Erasure {
-        secret_id: String,
-        what: String,
-        /// 0 for all versions.
-        version: u32,
-    },
-    /// By name, because a new service has no id yet.
-    Service(String),
-    Node(String),
-    StepDown,
-    Root,
-    UnlockKey,
-    DiskKeys,
-    /// A command that runs in a child process. It is complete with its output.
-    Command(StartedCommand),
-    /// Several changes that were made one after the other.
-    Together(Vec<TrackedChange>),
-}
-
-impl TrackedChange {
-    /// Whether the change would stop halfway if the console ended now.
-    pub fn needs_console(&self) -> bool {
-        matches!(self, Self::Together(_) | Self::Command(StartedCommand { changes: true, .. }))
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -71,37 +37,43 @@ impl Progress {
     }
 }
 
-pub fn progress(tracked: &TrackedChange, accepted: &Accepted, view: &ClusterView, now_ms: i64) -> Progress {
-    match tracked {
-        TrackedChange::Together(parts) => together(parts, accepted, view, now_ms),
-        TrackedChange::Done(text) => Progress::done(text.clone()),
-        TrackedChange::Command(command) => Progress::done(format!("done: {}", command.line)),
-        TrackedChange::Detail("") => Progress::done(accepted.detail.clone()),
-        TrackedChange::Detail(what) => {
-            let detail = if accepted.detail.is_empty() { "nothing" } else { &accepted.detail };
-            Progress::done(format!("{what}: {detail}"))
+/// How far the changes of one page are.
+pub fn progress(outcomes: &[Outcome], view: &ClusterView, now_ms: i64) -> Progress {
+    match outcomes {
+        [only] => of_one(only, view, now_ms),
+        _ => together(outcomes, view, now_ms),
+    }
+}
+
+fn of_one(outcome: &Outcome, view: &ClusterView, now_ms: i64) -> Progress {
+    let (index, change) = match outcome {
+        Outcome::Accepted(index, change) => (*index, change),
+        Outcome::Done(text) | Outcome::Created(_, text) => return Progress::done(text.clone()),
+        Outcome::RunnerToken(_) | Outcome::Leaks(_) | Outcome::Locked(_) => return Progress::done("done".to_owned()),
+    };
+    match change {
+        Change::Leader { id, gap_ms } => Progress::done(format!(
+            "{} leads; changes waited {} for it",
+            view.hostname(id),
+            wardroom_view::time::precise(*gap_ms)
+        )),
+        _ if view.index < index => Progress::under_way("accepted".to_owned()),
+        Change::Rotation { secret_id } => rotation(view, secret_id),
+        Change::Erasure { secret_id, secret_name, version, order } => {
+            erasure(view, secret_id, secret_name, *version, *order)
         }
-        TrackedChange::StepDown => {
-            let text = format!("{} leads; changes waited {} for it", view.hostname(&accepted.id), accepted.detail);
-            Progress::done(text)
-        }
-        _ if view.index < accepted.index => Progress::under_way("accepted".to_owned()),
-        TrackedChange::Rotation(secret_id) => rotation(view, secret_id),
-        TrackedChange::Erasure { secret_id, what, version } => erasure(view, accepted, secret_id, what, *version),
-        TrackedChange::Service(name) => service(view, name, now_ms),
-        TrackedChange::Node(id) => node(view, id),
-        TrackedChange::Root => key_change(&key_changes::root(view), "every node has a certificate of the new root"),
-        TrackedChange::UnlockKey if keys::is_docker_swarm(view) => {
+        Change::Service { id } => service(view, id, now_ms),
+        Change::Node { id } => node(view, id),
+        Change::Root => key_change(&key_changes::root(view), "every node has a certificate of the new root"),
+        Change::UnlockKey if keys::is_docker_swarm(view) => {
             Progress::done("managers need the new key from now on; enter on it shows it".to_owned())
         }
-        TrackedChange::UnlockKey if !keys::is_unlock_key_active(view) => Progress::under_way(
+        Change::UnlockKey if !keys::is_unlock_key_active(view) => Progress::under_way(
             "the new unlock key is created: enter on it shows it, so that you can store it".to_owned(),
         ),
-        TrackedChange::UnlockKey => {
-            order(view, key_changes::of_unlock_key(view), "every manager uses the new unlock key")
-        }
-        TrackedChange::DiskKeys => {
-            order(view, Some(accepted.order), "every manager has a new disk key; the old keys are destroyed")
+        Change::UnlockKey => order(view, key_changes::of_unlock_key(view), "every manager uses the new unlock key"),
+        Change::DiskKeys { order: number } => {
+            order(view, Some(*number), "every manager has a new disk key; the old keys are destroyed")
         }
     }
 }
@@ -110,9 +82,8 @@ pub fn progress(tracked: &TrackedChange, accepted: &Accepted, view: &ClusterView
 const LISTED: usize = 3;
 
 /// Reports failures first, then changes that are under way. Many results are summed up.
-fn together(parts: &[TrackedChange], accepted: &Accepted, view: &ClusterView, now_ms: i64) -> Progress {
-    let each = parts.iter().zip(&accepted.parts);
-    let each: Vec<_> = each.map(|(tracked, accepted)| progress(tracked, accepted, view, now_ms)).collect();
+fn together(parts: &[Outcome], view: &ClusterView, now_ms: i64) -> Progress {
+    let each: Vec<_> = parts.iter().map(|part| of_one(part, view, now_ms)).collect();
     let of = |wanted: State| each.iter().filter(move |part| part.state == wanted).map(|part| part.text.as_str());
     let all = format::number(each.len());
     if let Some(text) = of(State::Failed).next() {
@@ -129,17 +100,21 @@ fn together(parts: &[TrackedChange], accepted: &Accepted, view: &ClusterView, no
     if each.len() <= LISTED {
         return Progress::done(of(State::Done).collect::<Vec<_>>().join("; "));
     }
-    let erased = |it: &TrackedChange| match it {
-        TrackedChange::Rotation(id) => view.rotation_of_secret(id).is_some_and(|rotation| rotation.erases_old),
+    let erased = |it: &Outcome| match it {
+        Outcome::Accepted(_, Change::Rotation { secret_id }) => {
+            view.rotation_of_secret(secret_id).is_some_and(|rotation| rotation.erases_old)
+        }
         _ => false,
     };
     let text = match &parts[0] {
-        TrackedChange::Rotation(_) if parts.iter().all(erased) => {
+        Outcome::Accepted(_, Change::Rotation { .. }) if parts.iter().all(erased) => {
             format!("{all} secrets are rotated, their old values are erased")
         }
-        TrackedChange::Rotation(_) => format!("{all} secrets are rotated"),
-        TrackedChange::Erasure { .. } => format!("{all} secrets are revoked, no worker has them in memory"),
-        TrackedChange::Service(_) => format!("{all} services run as they should"),
+        Outcome::Accepted(_, Change::Rotation { .. }) => format!("{all} secrets are rotated"),
+        Outcome::Accepted(_, Change::Erasure { .. }) => {
+            format!("{all} secrets are revoked, no worker has them in memory")
+        }
+        Outcome::Accepted(_, Change::Service { .. }) => format!("{all} services run as they should"),
         _ => format!("{all} changes are done"),
     };
     Progress::done(text)
@@ -176,7 +151,10 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
         RotationPhase::Done if keys::is_docker_swarm(view) && !rotation.message.is_empty() => {
             Progress::failed(format!("{arrived}, but {}", rotation.message))
         }
-        RotationPhase::Done => Progress::done(arrived),
+        RotationPhase::Done => match Proof::of_version(view, secret_id, to).unreachable_text() {
+            Some(note) => Progress::done(format!("{name} v{to} is current, but {note}")),
+            None => Progress::done(arrived),
+        },
         RotationPhase::RolledBack => {
             let back = rotations::way_back(rotation).unwrap_or_default();
             Progress::failed(format!("{name} v{to} was rolled back: {}; {back}", rotations::cause(rotation)))
@@ -201,7 +179,8 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
     }
 }
 
-fn erasure(view: &ClusterView, accepted: &Accepted, id: &str, what: &str, version: u32) -> Progress {
+fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: u64) -> Progress {
+    let what = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
     if keys::is_docker_swarm(view) {
         // Docker sends no receipts, so the files of its containers are counted.
         let concerns = |it: &&Holding| it.secret_id == id && (version == 0 || it.version == version);
@@ -226,7 +205,7 @@ fn erasure(view: &ClusterView, accepted: &Accepted, id: &str, what: &str, versio
         return Progress::failed(format!("{what} is destroyed, but the same value stays in {}", left.version_names()));
     }
     let text = format!("{what} is destroyed, no worker has it in memory");
-    match accepted.order {
+    match shred_order {
         0 => Progress::done(text),
         shred => order(view, Some(shred), &format!("{text}, and no disk of a manager can tell it")),
     }
@@ -236,10 +215,11 @@ fn may_remain(left: Erasure) -> String {
     format!("may still be in {}", copies::list(&Vec::from_iter(left.lost)))
 }
 
-fn service(view: &ClusterView, name: &str, now_ms: i64) -> Progress {
-    let Some(service) = view.service_named(name) else {
-        return Progress::failed(format!("service {name} was removed meanwhile"));
+fn service(view: &ClusterView, id: &str, now_ms: i64) -> Progress {
+    let Some(service) = view.services.get(id) else {
+        return Progress::failed("the service was removed meanwhile".to_owned());
     };
+    let name = format::service_name(service);
     match service_status::of_service(view, service, now_ms) {
         ServiceStatus::Settled => Progress::done(format!("{name}: every task runs and has its files")),
         ServiceStatus::Done => Progress::done(format!("{name}: the job is done")),

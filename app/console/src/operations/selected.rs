@@ -32,6 +32,7 @@ pub struct Selected<'a> {
     pub manager: Option<&'a Node>,
     pub token_role: Role,
     pub is_read_only: bool,
+    pub now_ms: i64,
     /// The ids of the marked rows that are shown, in order. `None` if no row is marked.
     pub marked: Option<Vec<String>>,
 }

@@ -292,6 +292,7 @@ pub fn all(model: &Model) -> Selected<'_> {
         manager: model.selected(ListId::Managers).and_then(|id| view.nodes.get(id)),
         token_role: token_role(model),
         is_read_only: model.read_only(),
+        now_ms: model.now_ms,
         marked: with_marks.map(List::marked_and_shown),
     }
 }

@@ -1,76 +1,102 @@
-//! Runs a wardroom command in a child process, on the cluster of the console. So the console has every command, and
-//! each is written once.
+//! Runs the commands of a job with the code of the command line, on the cluster of the console.
 
-use std::ffi::OsString;
-use std::path::Path;
-use std::process::Stdio;
+use std::rc::Rc;
 
-use tokio::io::{self, AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::Command;
-use wardroom_api::CallError;
-use wardroom_api::v1::Confidential;
+use tokio::sync::oneshot;
+use wardroom_api::Client;
+use wardroom_commands::arguments::{self, Arguments, Format, Noun};
+use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
+use wardroom_commands::input::Input;
+use wardroom_commands::nouns::{self, service};
+use wardroom_commands::output::{Output, Recorder, Stage, Transcript};
+use wardroom_commands::session::Session;
+use wardroom_report::{Exit, Report};
 
 use super::files::with_home;
-use crate::lesson::OWN_EXECUTABLE;
-use crate::operations::{CommandJob, CommandOutput};
-use crate::options::TuiOptions;
+use crate::operations::{self, Job, Request};
+use crate::settings;
 
-/// Of each of its two streams, a command may print so much. The rest is dropped.
-const OUTPUT_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// More than any token, so that the buffer never moves while it has one, which would leave a copy.
-const FIRST_CAPACITY: usize = 64 * 1024;
+/// As much as the main thread has, on which the command line runs the same commands.
+const STACK_BYTES: usize = 8 * 1024 * 1024;
 
-/// The variables that select the cluster of the console.
-#[derive(Clone, Debug)]
-pub struct ClusterSelection(Vec<(&'static str, OsString)>);
-
-impl ClusterSelection {
-    pub fn new(address: &str, options: &TuiOptions) -> Self {
-        // An empty variable counts as not set.
-        let host = if options.context.is_some() { "" } else { address };
-        let context = options.context.clone().unwrap_or_default();
-        let bundle = options.bundle.clone().map(|path| ("WARDROOM_BUNDLE", path.into()));
-        Self([("WARDROOM_HOST", host.into()), ("WARDROOM_CONTEXT", context.into())].into_iter().chain(bundle).collect())
-    }
-}
-
-/// `folder` is empty for the working directory.
-pub async fn run(job: CommandJob, cluster: ClusterSelection, folder: &Path) -> Result<CommandOutput, CallError> {
-    let mut command = Command::new(OWN_EXECUTABLE);
-    command.args(job.arguments().map(with_home)).envs(cluster.0).env("NO_COLOR", "1");
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // In a group of its own, a change does not end halfway when the terminal hangs up.
-    command.process_group(0).kill_on_drop(true);
-    if !folder.as_os_str().is_empty() {
-        command.current_dir(folder);
-    }
-    let failed = |error| CallError::Precondition(format!("cannot run the command: {error}"));
-    let mut child = command.spawn().map_err(failed)?;
-    let stdin = child.stdin.take();
-    let feed = async {
-        if let (Some(mut stdin), Some(input)) = (stdin, &job.input) {
-            // A command that ends without reading its input says why.
-            let _ = stdin.write_all(&input.bytes).await;
+/// Runs the job in a thread of its own, because commands read files and derive keys without yielding.
+pub async fn run(
+    job: Job,
+    client: Client,
+    target: ClusterEndpoint,
+    on_progress: impl Fn(&str) + Clone + Send + 'static,
+) -> Vec<Transcript> {
+    let (sender, receiver) = oneshot::channel();
+    let work = move || {
+        if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            // The console may have been closed meanwhile.
+            let _ = sender.send(runtime.block_on(run_all(job, &client, target, on_progress)));
         }
     };
-    let stdout = read_limited(child.stdout.take());
-    let stderr = read_limited(child.stderr.take());
-    let ((), printed, notes) = tokio::join!(feed, stdout, stderr);
-    let (printed, is_cut) = printed.map_err(failed)?;
-    let (notes, _) = notes.map_err(failed)?;
-    let mut notes = String::from_utf8_lossy(&notes.bytes).into_owned();
-    if is_cut {
-        notes.push_str("\nwarning: the output is too long for the console; a shell shows all of it");
-    }
-    let status = child.wait().await.map_err(failed)?;
-    Ok(CommandOutput { is_success: status.success(), printed, notes })
+    // Without a thread the sender is dropped, which is reported below.
+    let _ = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work);
+    receiver.await.unwrap_or_else(|_dropped| {
+        let error = Report::new(Exit::Timeout, "the command has ended without a result")
+            .hint("check the limits of threads and open files, and whether the change was made");
+        vec![Transcript { error: Some(error), ..Transcript::default() }]
+    })
 }
 
-/// Reads a stream to its end. Returns its beginning, and whether more has followed.
-async fn read_limited(stream: Option<impl AsyncRead + Unpin>) -> io::Result<(Confidential, bool)> {
-    let mut kept = Confidential::new(Vec::with_capacity(FIRST_CAPACITY));
-    let Some(mut stream) = stream else { return Ok((kept, false)) };
-    (&mut stream).take(OUTPUT_BYTES_MAX as u64).read_to_end(&mut kept.bytes).await?;
-    let dropped = io::copy(&mut stream, &mut io::sink()).await?;
-    Ok((kept, dropped > 0))
+async fn run_all(
+    job: Job,
+    client: &Client,
+    target: ClusterEndpoint,
+    on_progress: impl Fn(&str) + Clone + 'static,
+) -> Vec<Transcript> {
+    let is_plan = job.stage == Stage::Plan;
+    let recorder = Rc::new(Recorder::new(job.stage, on_progress.clone()));
+    let output = Output { format: Format::Table, frontend: recorder.clone() };
+    // The console's own connection, and the buffers at both ends of it, stay open for hours. Values and passphrases
+    // pass through one that is closed with the job.
+    let mut session = Session::new(client.once(), target, Input::Form(job.input), output);
+    let mut parser = arguments::parser();
+    let all = job.requests.len();
+    let mut transcripts = Vec::new();
+    for request in job.requests {
+        let error = Box::pin(run_one(request, &mut parser, &mut session)).await.err();
+        // One object that cannot be planned is left out, but the others would wait for the cluster in vain.
+        let stops = error
+            .as_ref()
+            .is_some_and(|error| !is_plan || matches!(error.exit, Exit::NoQuorum | Exit::Locked | Exit::Timeout));
+        transcripts.push(Transcript { error, has_changed: session.take_has_changed(), ..recorder.take() });
+        if stops {
+            break;
+        }
+        if all > 1 {
+            on_progress(&format!("{} of {all} accepted", transcripts.len()));
+        }
+    }
+    transcripts
+}
+
+async fn run_one(request: Request, parser: &mut clap::Command, session: &mut Session) -> Result<(), Report> {
+    match request {
+        Request::Grants(changes) => service::edit::update_grants(changes, session).await,
+        Request::Spec { id, spec, expected } => service::edit::replace_spec(id, *spec, expected, session).await,
+        Request::Line(words) => {
+            let parsed = operations::parse(parser, words.iter().map(|word| with_home(word).into()));
+            run_line(parsed.map_err(|error| Report::usage(error.to_string()))?.arguments, session).await
+        }
+    }
+}
+
+async fn run_line(mut arguments: Arguments, session: &mut Session) -> Result<(), Report> {
+    session.output.format = arguments.format.clone();
+    session.stale = arguments.stale;
+    if matches!(arguments.command, Some(Noun::Doctor)) {
+        arguments.selection = session.target.selection();
+    }
+    match &arguments.command {
+        None => Ok(()),
+        Some(Noun::Settings) => settings::show(&settings::load(&endpoint::environment)?, &session.output),
+        Some(command) => match nouns::without_cluster(command, &arguments, &session.input, &session.output).await {
+            Some(ended) => ended,
+            None => nouns::on_cluster(command, session).await,
+        },
+    }
 }

@@ -1,32 +1,24 @@
 //! Executes effects, such as API calls and file reads, each in its own task. Results come back as messages, so that the
 //! screen never waits.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
-use wardroom_api::v1::{
-    CloseRequest, GetLockRequest, InfoRequest, KeepUnlockKeyRequest, LogLine, LogsRequest, StatusRequest,
-};
+use wardroom_api::v1::{Fault, FaultRequest};
+use wardroom_api::v1::{GetLockRequest, InfoRequest, KeepUnlockKeyRequest, LogLine, LogsRequest, StatusRequest};
 use wardroom_api::{CallError, Client, LogFeed};
-use wardroom_commands::backup_file::{BackedUp, BackupFile};
-use wardroom_report::{Exit, Report};
-use wardroom_view::format;
+use wardroom_commands::connection::endpoint::{ClusterEndpoint, EndpointKind};
 
-use super::command::{self, ClusterSelection};
+use super::command;
 use super::files;
 use crate::effect::Ticket;
 use crate::lesson;
 use crate::msg::Msg;
-use crate::operations::BackupJob;
-use crate::operations::call::{BatchResult, Call, Response, match_call};
+use crate::operations::{Call, Job, Response};
 use crate::options::TuiOptions;
-
-/// A fault is answered once the managers accept changes again.
-const FAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct EffectExecutor {
     client: Client,
@@ -34,15 +26,18 @@ pub struct EffectExecutor {
     reconnect: Arc<Notify>,
     /// The task that reads logs. It is aborted when the user leaves the logs, which also ends the stream.
     logs: Option<AbortHandle>,
-    /// The folder of relative paths: that of the lesson's files, or empty for the working directory.
-    folder: PathBuf,
-    cluster: ClusterSelection,
+    target: ClusterEndpoint,
+    /// The working directory from before a lesson, whose commands name its files by relative paths.
+    directory_before_lesson: Option<PathBuf>,
 }
 
 impl EffectExecutor {
     pub fn new(client: Client, sender: mpsc::Sender<Msg>, options: &TuiOptions) -> Self {
-        let cluster = ClusterSelection::new(client.address(), options);
-        Self { client, sender, reconnect: Arc::default(), logs: None, folder: PathBuf::new(), cluster }
+        let target = options.target.clone().unwrap_or_else(|| {
+            let socket = client.address().trim_start_matches("unix://");
+            ClusterEndpoint { place: EndpointKind::Socket(socket.into()), context: None }
+        });
+        Self { client, sender, reconnect: Arc::default(), logs: None, target, directory_before_lesson: None }
     }
 
     /// Notified when the feed should reconnect at once.
@@ -50,21 +45,17 @@ impl EffectExecutor {
         self.reconnect.clone()
     }
 
-    pub fn call(&self, ticket: Ticket, mut call: Call) {
-        if let Call::Command(job) = call {
-            let cluster = self.cluster.clone();
-            let folder = self.folder.clone();
-            self.spawn(|_, _| async move {
-                Msg::Response(ticket, command::run(job, cluster, &folder).await.map(Response::Ran))
-            });
-            return;
-        }
-        if let Call::Backup(job) = &mut call {
-            job.path = self.resolve_path(&job.path);
-        }
-        self.spawn(
-            |client, sender| async move { Msg::Response(ticket, make_call(&client, &sender, ticket, call).await) },
-        );
+    pub fn call(&self, ticket: Ticket, call: Call) {
+        self.spawn(|client, _| async move { Msg::Response(ticket, make_call(&client, call).await) });
+    }
+
+    pub fn run(&self, ticket: Ticket, job: Job) {
+        let target = self.target.clone();
+        self.spawn(|client, sender| async move {
+            // If the console is busy, this report is skipped. The next step sends another.
+            let on_progress = move |text: &str| _ = sender.try_send(Msg::Progress(ticket, text.to_owned()));
+            Msg::Ran(ticket, command::run(job, client, target, on_progress).await)
+        });
     }
 
     /// Runs a task that ends with a message. Nobody receives it once the console has been closed.
@@ -92,113 +83,63 @@ impl EffectExecutor {
         }
     }
 
-    fn resolve_path(&self, path: &str) -> String {
-        self.folder.join(files::with_home(path)).display().to_string()
-    }
-
     pub fn lesson(&mut self, ticket: Ticket, request: lesson::Request) {
-        if let lesson::Request::Prepare { .. } = request {
-            self.folder = lesson::folder(self.client.address()).unwrap_or_default();
-        } else if let lesson::Request::Samples { .. } = request {
-            self.folder = PathBuf::new();
+        let directory = match request {
+            lesson::Request::Prepare { .. } => lesson::folder(self.client.address()),
+            lesson::Request::Samples { .. } => {
+                self.leave_lesson();
+                None
+            }
+            lesson::Request::Finish(_) => None,
+        };
+        if directory.is_some() && self.directory_before_lesson.is_none() {
+            self.directory_before_lesson = std::env::current_dir().ok();
         }
-        self.spawn(|client, _| async move { Msg::Lesson(ticket, lesson::execute(&client, request).await) });
+        self.spawn(|client, _| async move {
+            let executed = lesson::execute(&client, request).await;
+            // Without it, the lesson's commands say which file they do not find.
+            let _ = directory.map(std::env::set_current_dir);
+            Msg::Lesson(ticket, executed)
+        });
     }
 
-    pub fn read_file(&self, ticket: Ticket, path: &str) {
-        let path = self.resolve_path(path);
-        self.spawn(|_, _| async move { Msg::FileRead(ticket, files::read(&path).await) });
+    fn leave_lesson(&mut self) {
+        // That directory may be gone.
+        let _ = self.directory_before_lesson.take().map(std::env::set_current_dir);
     }
 
     pub fn look_at_path(&self, ticket: Ticket, typed: String, now_ms: i64) {
-        let folder = self.folder.clone();
-        self.spawn(|_, _| async move { Msg::PathSeen(ticket, files::look_at(&folder, &typed, now_ms).await) });
+        self.spawn(|_, _| async move { Msg::PathSeen(ticket, files::look_at(&typed, now_ms).await) });
     }
 }
 
 impl Drop for EffectExecutor {
     fn drop(&mut self) {
         self.stop_logs();
+        self.leave_lesson();
     }
 }
 
-async fn make_call(
-    client: &Client,
-    sender: &mpsc::Sender<Msg>,
-    ticket: Ticket,
-    call: Call,
-) -> Result<Response, CallError> {
-    // The console's own connection, and the buffers at both ends of it, stay open for hours. A call with a value, a
-    // passphrase or a token gets its own connection, which is closed afterwards.
-    let once = call.is_confidential().then(|| client.once());
-    let client = once.as_ref().unwrap_or(client);
-    match_call!(call,
-        message => client.call(message).await.map(Response::changed),
+async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
+    // The console's own connection, and the buffers at both ends of it, stay open for hours. A key or a token passes
+    // through one that is closed afterwards.
+    match call {
         Call::Status => client.call(StatusRequest {}).await.map(|status| Response::Status(Box::new(status))),
         Call::List(message) => client.call(message).await.map(Response::Listed),
         Call::ReadConfig(message) => client.call(message).await.map(Response::Config),
-        Call::GetJoinToken(message) => client.call(message).await.map(Response::JoinToken),
-        Call::GetUnlockKey(message) => client.call(message).await.map(Response::UnlockKey),
+        Call::GetJoinToken(message) => client.once().call(message).await.map(Response::JoinToken),
+        Call::GetUnlockKey(message) => client.once().call(message).await.map(Response::UnlockKey),
         Call::KeepUnlockKey(epoch) => {
             client.call(KeepUnlockKeyRequest { epoch }).await.map(|_| Response::UnlockKeyKept)
-        },
-        Call::GetLock => client.call(GetLockRequest {}).await.map(Response::Lock),
-        Call::Unlock(message) => client.call(message).await.map(Response::Lock),
-        Call::CloseLock => client.call(CloseRequest {}).await.map(Response::Lock),
-        Call::Fault(message) => client.call_within(FAULT_TIMEOUT, message).await.map(Response::Fault),
-        Call::Daemon => client.call(InfoRequest {}).await.map(|_| Response::Daemon),
-        Call::Command(_) => Err(CallError::Precondition("this command takes one object at a time".to_owned())),
-        Call::Together(parts) => together(client, sender, ticket, parts).await,
-        Call::Backup(job) => back_up(client, sender, ticket, job).await.map(Response::BackedUp),
-    )
-}
-
-/// Makes the calls one after the other, up to the first that is refused. If that is the very first, nothing has
-/// changed.
-async fn together(
-    client: &Client,
-    sender: &mpsc::Sender<Msg>,
-    ticket: Ticket,
-    parts: Vec<(String, Call)>,
-) -> Result<Response, CallError> {
-    let mut several = BatchResult::default();
-    let all = parts.len();
-    for (title, call) in parts {
-        match Box::pin(make_call(client, sender, ticket, call)).await {
-            Ok(response) => {
-                several.done.push((title, response));
-                // If the console is busy, skip this report. The next part sends another.
-                let _ = sender.try_send(Msg::Progress(ticket, format!("{} of {all} accepted", several.done.len())));
-            }
-            Err(error) if several.done.is_empty() => return Err(error),
-            Err(error) => {
-                several.stopped = Some(format!("{title}: {error}"));
-                break;
-            }
         }
+        Call::GetLock => client.call(GetLockRequest {}).await.map(Response::Lock),
+        Call::Unlock(message) => client.once().call(message).await.map(Response::Lock),
+        Call::Demo => {
+            let request = FaultRequest { node: String::new(), fault: Fault::Start.into() };
+            client.call(request).await.map(|_| Response::Understood)
+        }
+        Call::Daemon => client.call(InfoRequest {}).await.map(|_| Response::Understood),
     }
-    Ok(Response::Together(several))
-}
-
-/// Writes a backup into a new local file, and reports the number of written bytes meanwhile.
-async fn back_up(
-    client: &Client,
-    sender: &mpsc::Sender<Msg>,
-    ticket: Ticket,
-    job: BackupJob,
-) -> Result<BackedUp, CallError> {
-    let report_progress = |bytes| {
-        // If the console is busy, skip this report. The next part sends another.
-        let _ = sender.try_send(Msg::Progress(ticket, format!("{} written", format::size(bytes))));
-    };
-    let refused = |report: Report| {
-        let next = report.hint.map_or_else(String::new, |hint| format!(": {hint}"));
-        let kind = if report.exit == Exit::Locked { CallError::Locked } else { CallError::Precondition };
-        kind(report.message + &next)
-    };
-    // Creates the file before the cluster is asked, so that a bad path fails early.
-    let file = BackupFile::create(Path::new(&job.path)).map_err(refused)?;
-    file.write(client, job.request, report_progress).await.map_err(refused)
 }
 
 /// The most lines in one message.
@@ -249,7 +190,8 @@ async fn forward_lines(
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
-    use wardroom_api::v1::BackupRequest;
+    use wardroom_api::v1::Confidential;
+    use wardroom_commands::output::Stage;
 
     use super::*;
 
@@ -264,9 +206,11 @@ mod tests {
         let files = vec![("pin.txt".to_owned(), "4711".to_owned())];
         executor.lesson(1, lesson::Request::Prepare { files, lines: Vec::new() });
         assert!(matches!(inbox.recv().await, Some(Msg::Lesson(1, Err(_)))), "the cluster does not answer");
-        executor.read_file(2, "pin.txt");
-        let Some(Msg::FileRead(2, Ok(mut value))) = inbox.recv().await else { panic!("the file was not read") };
-        assert_eq!((value.take(), std::env::current_dir().unwrap()), (b"4711".to_vec(), before));
+        executor.look_at_path(2, "pin.txt".to_owned(), 0);
+        let Some(Msg::PathSeen(2, found)) = inbox.recv().await else { panic!("the file was not looked at") };
+        assert_eq!(found.file.unwrap(), "4 bytes");
+        drop(executor);
+        assert_eq!(std::env::current_dir().unwrap(), before);
     }
 
     #[tokio::test]
@@ -275,14 +219,22 @@ mod tests {
         let path = folder.path().join("cluster.age");
         let (client, incoming) = Client::in_memory("embedded");
         drop(incoming);
-        let (sender, _inbox) = mpsc::channel(4);
-        let job = || BackupJob { path: path.display().to_string(), request: BackupRequest::default() };
-        let stopped = back_up(&client, &sender, 1, job()).await.unwrap_err();
-        assert!(stopped.to_string().contains("has stopped: start wardroom again"), "{stopped}");
+        let (sender, mut inbox) = mpsc::channel(4);
+        let executor = EffectExecutor::new(client, sender, &TuiOptions::default());
+        let mut back_up = async || {
+            let line = ["backup", "create", path.to_str().unwrap()].map(str::to_owned).to_vec();
+            let input = Some(Confidential::new(b"a long passphrase".to_vec()));
+            executor
+                .run(1, Job { requests: vec![crate::operations::Request::Line(line)], input, stage: Stage::Run(None) });
+            let Some(Msg::Ran(1, transcripts)) = inbox.recv().await else { panic!("the job has no result") };
+            crate::operations::one_line(transcripts[0].error.as_ref().unwrap())
+        };
+        let stopped = back_up().await;
+        assert!(stopped.contains("has stopped; start wardroom again"), "{stopped}");
         assert!(!path.exists());
         std::fs::write(&path, b"before").unwrap();
-        let refused = back_up(&client, &sender, 1, job()).await.unwrap_err();
-        assert!(refused.to_string().contains("exists already: backups never replace a file"), "{refused}");
+        let refused = back_up().await;
+        assert!(refused.contains("exists already; backups never replace a file"), "{refused}");
         assert_eq!(std::fs::read(&path).unwrap(), b"before");
     }
 

@@ -7,6 +7,8 @@ use std::time::Duration;
 use futures_util::{FutureExt, Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
+use wardroom_commands::output::Transcript;
+use wardroom_view::format;
 use zeroize::Zeroizing;
 
 use super::effects::EffectExecutor;
@@ -18,7 +20,7 @@ use crate::input::burst::Bursts;
 use crate::keymap::{self, Context};
 use crate::model::{Dirty, Model, Rebuild};
 use crate::msg::Msg;
-use crate::operations::batch;
+use crate::operations::one_line;
 use crate::update::{rebuild_rows, store_geometry, update};
 use crate::widgets::SafeText;
 
@@ -70,21 +72,21 @@ impl<'a, S: Screen> EventLoop<'a, S> {
     /// terminal, the input is opened again.
     pub async fn run<I: Stream<Item = Option<Msg>> + Unpin>(mut self, open: impl Fn() -> I) -> io::Result<Exit> {
         let ended = self.serve(open).await;
-        self.finish_batches().await;
+        self.finish_changes().await;
         ended
     }
 
     /// Waits for the changes of several steps that are under way. The console makes those one after the other, so
     /// they would stop halfway when an SSH session breaks off. Only ctrl-c and ctrl-\ end the wait.
-    async fn finish_batches(&mut self) {
-        let mut batches = self.model.batches_under_way();
-        if batches.is_empty() {
+    async fn finish_changes(&mut self) {
+        let mut changes = self.model.changes_under_way();
+        if changes.is_empty() {
             return;
         }
         self.screen.release();
         // The terminal may be gone.
         let _ = writeln!(io::stderr(), "finishing the change that is under way; ctrl-c leaves the rest unchanged");
-        while !batches.is_empty() {
+        while !changes.is_empty() {
             let msg = tokio::select! {
                 msg = self.inbox.recv() => msg,
                 signal = self.signals.next() => match signal {
@@ -93,9 +95,9 @@ impl<'a, S: Screen> EventLoop<'a, S> {
                 },
             };
             match msg {
-                Some(Msg::Response(ticket, response)) if batches.contains(&ticket) => {
-                    batches.retain(|other| *other != ticket);
-                    let _ = writeln!(io::stderr(), "{}", SafeText::new(&batch::outcome(response)).as_str());
+                Some(Msg::Ran(ticket, transcripts)) if changes.contains(&ticket) => {
+                    changes.retain(|other| *other != ticket);
+                    let _ = writeln!(io::stderr(), "{}", SafeText::new(&summary(&transcripts)).as_str());
                 }
                 Some(_) => {}
                 None => return,
@@ -254,7 +256,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
         for effect in update(&mut self.model, now_ms(), msg) {
             match effect {
                 Effect::Call(ticket, call) => self.executor.call(ticket, call),
-                Effect::ReadFile(ticket, path) => self.executor.read_file(ticket, &path),
+                Effect::Run(ticket, job) => self.executor.run(ticket, job),
                 Effect::LookAtPath(ticket, path) => self.executor.look_at_path(ticket, path, now_ms()),
                 Effect::ReadLogs(ticket, request) => self.executor.read_logs(ticket, request),
                 Effect::StopLogs => self.executor.stop_logs(),
@@ -280,5 +282,14 @@ impl<'a, S: Screen> EventLoop<'a, S> {
             }
         }
         Ok(None)
+    }
+}
+
+/// How a job has ended, for a user who has closed the console meanwhile.
+fn summary(transcripts: &[Transcript]) -> String {
+    let done = format::count(transcripts.iter().filter(|transcript| transcript.error.is_none()).count(), "change");
+    match transcripts.last().and_then(|last| last.error.as_ref()) {
+        Some(error) => format!("stopped after {done}: {}", one_line(error)),
+        None => format!("done: {done}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Reads the files that the user names in a form, and completes their paths.
+//! Describes the files that the user names in a form, and completes their paths.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub fn with_home(path: &str) -> PathBuf {
     below_home.and_then(|rest| Some(std::env::home_dir()?.join(rest))).unwrap_or_else(|| path.into())
 }
 
-pub async fn read(path: &str) -> Result<Confidential, ReadFileError> {
+async fn read(path: &str) -> Result<Confidential, ReadFileError> {
     let read = tokio::time::timeout(FILE_TIMEOUT, read_now(path)).await;
     read.unwrap_or_else(|_elapsed| Err(ReadFileError::Timeout { path: path.to_owned() }))
 }
@@ -43,15 +43,13 @@ async fn read_now(path: &str) -> Result<Confidential, ReadFileError> {
     result.map(|_length| bytes).map_err(failed)
 }
 
-/// `typed` is relative to `base`.
-pub async fn look_at(base: &Path, typed: &str, now_ms: i64) -> PathFacts {
+pub async fn look_at(typed: &str, now_ms: i64) -> PathFacts {
     let (folder, start) = typed.rsplit_once('/').map_or((".", typed), |(folder, name)| (&typed[..=folder.len()], name));
-    let names = tokio::time::timeout(FILE_TIMEOUT, names_in(&base.join(with_home(folder)), start)).await;
-    let file =
-        read(&base.join(with_home(typed)).display().to_string()).await.map(|content| match content.bytes.len() {
-            FILE_MAX => format!("{} or more", format::size(FILE_MAX as u64)),
-            _ => secret_value::describe(&content.bytes, now_ms),
-        });
+    let names = tokio::time::timeout(FILE_TIMEOUT, names_in(&with_home(folder), start)).await;
+    let file = read(&with_home(typed).display().to_string()).await.map(|content| match content.bytes.len() {
+        FILE_MAX => format!("{} or more", format::size(FILE_MAX as u64)),
+        _ => secret_value::describe(&content.bytes, now_ms),
+    });
     PathFacts { file, names: names.ok().flatten().unwrap_or_default() }
 }
 
@@ -85,11 +83,12 @@ mod tests {
         for name in ["keys/one.txt", "keys/.hidden"] {
             std::fs::write(base.path().join(name), "4711\n").unwrap();
         }
+        let below = |typed: &str| format!("{}/{typed}", base.path().display());
         for (typed, names) in [("k", &["keys/"][..]), ("keys/", &["old/", "one.txt"]), ("keys/.", &[".hidden"])] {
-            let found = look_at(base.path(), typed, 0).await;
+            let found = look_at(&below(typed), 0).await;
             assert!(found.file.is_err() && found.names == names, "{typed}: {found:?}");
         }
-        assert_eq!(look_at(base.path(), "keys/one.txt", 0).await.file.unwrap(), "5 bytes with a line end");
+        assert_eq!(look_at(&below("keys/one.txt"), 0).await.file.unwrap(), "5 bytes with a line end");
     }
 
     #[tokio::test]
@@ -106,6 +105,6 @@ mod tests {
     #[test]
     fn only_a_leading_tilde_is_the_home_folder() {
         assert_eq!(with_home("~/key.pem"), std::env::home_dir().unwrap().join("key.pem"));
-        assert_eq!(with_home("a/~/~b"), Path::new("a/~/~b"));
+        assert_eq!(with_home("a/~/~b"), PathBuf::from("a/~/~b"));
     }
 }

@@ -14,6 +14,7 @@ mod nodes;
 mod operation;
 mod overlay;
 mod parts;
+
 mod preview;
 mod raft;
 mod rotation;

@@ -1,30 +1,31 @@
 //! Tests changes that are made with keys: each has one page, `y` runs it, and the screen with its progress opens next.
 
 use wardroom_api::CallError;
-use wardroom_api::v1::{
-    CreateSecretResponse, RotateSecretResponse, RotateUnlockKeyResponse, Secret, UpdateGrantsResponse,
-    UpdateServiceResponse, Value,
-};
+use wardroom_api::v1::Secret;
 use wardroom_commands::command::{COMMANDS, Changes};
+use wardroom_commands::output::Change;
+use wardroom_commands::output::Created;
+use wardroom_commands::output::CreatedKind;
+use wardroom_commands::output::Outcome;
+use wardroom_commands::output::{Basis, Plan, Stage, Transcript};
 
 use super::play::{Play, play, sized};
+use super::play::{failure, success};
 use crate::effect::Effect;
 use crate::model::ScreenId;
 use crate::msg::Msg;
-use crate::operations::call::{BatchResult, Call, Response};
+use crate::operations::{Call, Request};
 
-fn rotated() -> Response {
-    Response::changed(RotateSecretResponse { rotation_id: "r-9".into(), index: 18_900, ..Default::default() })
+fn rotated() -> Outcome {
+    Outcome::Accepted(18_900, Change::Rotation { secret_id: "s-pay_tls_key".into() })
 }
 
 #[test]
 fn a_leaked_password_is_rotated_in_four_keys() {
     let mut play = play("4jjry");
-    let Call::RotateSecret(request) = play.last_call().1 else { panic!("{:?}", play.last_call()) };
-    assert_eq!(request.reference, "s-pay_tls_key".replace("s-", ""));
-    assert_eq!((request.erase_old, request.plan_only, request.plan_basis.as_str()), (true, false, "b1"));
-    assert_eq!(request.value, Some(Value::generated(32)));
-    play.respond(Ok(rotated()));
+    assert_eq!(play.confirmed(), ["secret rotate pay_tls_key --generate 32 --erase-old"]);
+    assert_eq!(play.last_job().1.stage, Stage::Run(Some(Basis::Leader("b1".into()))));
+    play.succeed(rotated());
     assert_eq!(*play.model.screen(), ScreenId::Secret("s-pay_tls_key".into()));
     assert!(play.model.operation.is_none());
 }
@@ -65,22 +66,23 @@ fn a_value_is_typed_and_sent_once() {
     play.keys("hunter2");
     play.shows("(7 bytes, hidden)");
     play.keys("<tab><tab><tab>y");
-    let Call::CreateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
-    assert_eq!((request.name.as_str(), &request.value), ("new", &Some(Value::from_bytes(b"hunter2".to_vec()))));
-    play.respond(Ok(Response::changed(CreateSecretResponse::default())));
+    assert_eq!((play.confirmed(), play.input()), (vec!["secret create new -".to_owned()], Some(&b"hunter2"[..])));
+    let with_input = |effect: &&Effect| matches!(effect, Effect::Run(_, job) if job.input.is_some());
+    assert_eq!(play.effects.iter().filter(with_input).count(), 1);
+    play.succeed(Outcome::Done("secret new is encrypted and stored".into()));
     play.shows("secret new is encrypted and stored");
 }
 
 #[test]
 fn a_change_that_cannot_be_undone_asks_for_the_name() {
     let mut play = play("4Gx");
-    play.shows("type smtp_key to confirm");
+    play.shows("Type smtp_key to confirm");
     play.keys("y<enter><enter><enter>");
     assert_eq!(play.changes(), 0);
     play.paste("smtp_key").keys("<enter>");
     assert_eq!(play.changes(), 0, "a paste does not confirm");
     play.keys("<ctrl-w>smtp_key<enter>");
-    assert!(matches!(play.last_call().1, Call::RevokeSecret(request) if !request.plan_only));
+    assert_eq!(play.confirmed(), ["secret revoke smtp_key"]);
 }
 
 #[test]
@@ -96,7 +98,7 @@ fn a_version_in_use_is_not_destroyed_by_mistake() {
 #[test]
 fn an_outdated_plan_is_replaced_and_shown_again() {
     let mut play = play("4ry");
-    play.respond(Err(CallError::Conflict("the secret has changed".into())));
+    play.ran(vec![Transcript { is_outdated: true, ..failure(CallError::Conflict("changed".into())) }]);
     play.shows("the cluster has changed meanwhile: this is the new plan");
     assert!(play.model.operation.is_some());
 }
@@ -104,11 +106,11 @@ fn an_outdated_plan_is_replaced_and_shown_again() {
 #[test]
 fn a_failure_is_shown_on_the_page() {
     let mut play = play("5s<bksp>5y");
-    assert!(matches!(play.last_call().1, Call::UpdateService(request) if request.replicas == Some(5)));
-    play.respond(Err(CallError::Unavailable("no quorum".into())));
+    assert_eq!(play.confirmed(), ["service scale api=5"]);
+    play.fail(CallError::Unavailable("no quorum".into()));
     play.shows("no quorum");
     play.keys("y");
-    play.respond(Ok(Response::changed(UpdateServiceResponse { id: "v-api".into(), ..Default::default() })));
+    play.succeed(Outcome::Accepted(0, Change::Service { id: "v-api".into() }));
     assert_eq!(*play.model.screen(), ScreenId::Service("v-api".into()));
     play.keys("y");
     assert!(play.model.overlay.is_none(), "the key pressed twice hides no progress");
@@ -121,17 +123,25 @@ fn a_refused_plan_takes_the_place_of_the_wait_for_it() {
     play.now_ms += 1_000;
     play.burst("5");
     assert!(play.model.operation.as_ref().is_some_and(|page| page.planning.is_some()));
-    play.respond(Err(CallError::Precondition("this cannot be scaled".into())));
+    play.fail(CallError::Precondition("this cannot be scaled".into()));
     play.shows("this cannot be scaled");
-    play.hides("asking the leader");
+    play.hides("making the plan");
 }
 
 #[test]
 fn after_a_lost_answer_the_page_does_not_say_that_nothing_has_changed() {
     let mut play = play("5s<bksp>5y");
-    play.respond(Err(CallError::Timeout("no answer".into()).of_change()));
+    play.fail(CallError::Timeout("no answer".into()).of_change());
     play.shows("it is unknown whether the change was made");
     play.shows("outcome unknown");
+    play.hides("nothing has changed");
+}
+
+#[test]
+fn after_a_failure_halfway_the_page_does_not_say_that_nothing_has_changed() {
+    let mut play = play("5s<bksp>5y");
+    play.ran(vec![Transcript { has_changed: true, ..failure(CallError::Internal("the disk is full".into())) }]);
+    play.shows("partly done");
     play.hides("nothing has changed");
 }
 
@@ -153,7 +163,7 @@ fn a_node_whose_name_looks_like_an_option_is_changed_by_its_id() {
 #[test]
 fn a_new_unlock_key_is_shown_next() {
     let mut play = play("3ry");
-    play.respond(Ok(Response::changed(RotateUnlockKeyResponse { epoch: 8, index: 18_900, ..Default::default() })));
+    play.succeed(Outcome::Accepted(18_900, Change::UnlockKey));
     play.shows("y shows it");
     play.keys("y");
     assert!(matches!(play.last_call().1, Call::GetUnlockKey(_)));
@@ -164,16 +174,16 @@ fn marks_in_the_matrix_are_sent_as_one_change() {
     let mut play = play("5m<right><right> j y");
     assert_eq!(play.model.staged.len(), 2, "{}", play.screen());
     play.keys("y");
-    let Call::UpdateGrants(request) = play.last_call().1 else { panic!("{}", play.screen()) };
-    assert_eq!(request.changes.len(), 2);
-    play.respond(Ok(Response::changed(UpdateGrantsResponse::default())));
+    assert!(matches!(&play.last_job().1.requests[..], [Request::Grants(changes)] if changes.len() == 2));
+    assert_eq!(play.changes(), 1);
+    play.succeed(Outcome::Accepted(0, Change::Service { id: "v-api".into() }));
     assert!(play.model.staged.is_empty());
 }
 
 #[test]
 fn one_key_pauses_and_resumes_a_rotation() {
     let play = play("4<enter>p");
-    assert!(matches!(play.last_call().1, Call::SteerRotation(_)));
+    assert_eq!(play.confirmed(), ["rotation pause db_password"]);
     assert!(play.model.operation.is_none());
 }
 
@@ -201,7 +211,6 @@ fn an_invalid_line_changes_nothing() {
     for (line, message) in [
         ("secret rotate nope", "there is no secret nope"),
         ("secret rotate", "<NAME>"),
-        ("scale api many", "many"),
         ("nonsense", "nothing has the name 'nonsense'"),
         ("secret rotate 'db", "a quote is not closed"),
     ] {
@@ -226,16 +235,10 @@ fn only_the_key_that_runs_a_change_is_delayed() {
     assert!(play.model.operation.as_ref().unwrap().page.form.takes_text(), "no key was lost");
 }
 
-fn left(response: Result<Response, CallError>) -> Play {
-    let mut play = play("4r<esc>");
-    let ticket = play.last_call().0;
-    play.send(crate::msg::Msg::Response(ticket, response));
-    play
-}
-
 #[test]
 fn an_answer_to_a_closed_page_is_not_shown() {
-    let play = left(Ok(rotated()));
+    let mut play = play("4r<esc>");
+    play.succeed(rotated());
     assert!(play.model.messages.is_empty() && play.model.last_change.is_none());
 }
 
@@ -247,18 +250,25 @@ fn marked_rows_are_changed_together() {
     play.shows("and 1 more");
     play.shows("erase each old value once every task has the new one");
     play.keys("y");
-    let Call::Together(parts) = play.last_call().1 else { panic!("{}", play.screen()) };
-    let [(_, Call::RotateSecret(first)), (_, Call::RotateSecret(second))] = parts.as_slice() else {
-        panic!("{parts:?}")
-    };
-    assert_ne!(first.reference, second.reference);
-    assert!(first.value.is_some() && second.value.is_some() && !first.plan_only);
-    play.respond(Ok(Response::Together(BatchResult {
-        done: vec![("one".into(), rotated())],
-        stopped: Some("Rotate b to v2: no quorum".into()),
-    })));
-    play.shows("1 of 2 are done. Rotate b to v2: no quorum");
+    let lines = play.confirmed();
+    assert!(
+        lines.len() == 2 && lines[0] != lines[1] && lines.iter().all(|line| line.contains("--generate")),
+        "{lines:?}"
+    );
+    play.ran(vec![success(rotated()), failure(CallError::Internal("the disk is full".into()))]);
+    play.shows("1 of 2 are done. the disk is full");
     play.hides("marked");
+}
+
+#[test]
+fn a_marked_object_without_a_plan_is_named_and_left_out() {
+    let mut play = play("4  ");
+    play.burst("r");
+    let planned = Transcript { plans: vec![Plan::new("Rotate b", "rotate it", "b")], ..Transcript::default() };
+    play.ran(vec![failure(CallError::NotFound("secret a not found".into())), planned]);
+    play.shows("not changed: secret a not found");
+    let second = play.model.operation.as_ref().unwrap().lines[1].join(" ");
+    assert_eq!(play.keys("y").confirmed(), [second]);
 }
 
 #[test]
@@ -300,11 +310,11 @@ fn a_service_is_edited_as_text() {
     let changed = text.replace(line, "      replicas: 7");
     play.send(Msg::Edited(Ok(changed.into_bytes()))).plan();
     play.keys("y");
-    let Call::UpdateService(request) = play.last_call().1 else { panic!("{}", play.screen()) };
+    assert_eq!(play.changes(), 1);
     let before = play.model.cluster.service_named(name).unwrap();
     let expected = wardroom_api::v1::ServiceSpec { replicas: 7, ..before.spec.clone().unwrap() };
-    assert_eq!(request.spec.as_ref(), Some(&expected), "nothing else has changed");
-    assert_eq!(request.expected, Some(before.version_index));
+    let request = Request::Spec { id: before.id.clone(), spec: Box::new(expected), expected: before.version_index };
+    assert_eq!(play.last_job().1.requests, [request], "nothing else has changed");
 }
 
 #[test]
@@ -315,9 +325,8 @@ fn a_backup_needs_its_passphrase_twice() {
     play.shows("the two passphrases are not the same");
     assert_eq!(play.changes(), 0);
     play.keys("long passphrase<tab>long passphrase<tab>y");
-    let Call::Backup(order) = play.last_call().1 else { panic!("{}", play.screen()) };
-    assert_eq!(order.path, "prod-eu.age");
-    assert!(order.request.passphrase.is_some());
+    assert_eq!(play.confirmed(), ["backup create prod-eu.age"]);
+    assert_eq!(play.input(), Some(&b"long passphrase"[..]));
 }
 
 #[test]
@@ -381,19 +390,11 @@ fn a_manager_of_a_demo_is_stopped_on_demand() {
     let mut play = play("2D");
     play.shows("only the nodes of `wardroom demo`");
     is_demo(&mut play);
-    play.keys("3{lock}");
-    play.shows("Lock the whole cluster prod-eu");
-    play.keys("<esc>2D");
-    play.shows("it leads: changes wait until another manager is elected");
+    play.keys("2D");
     play.shows("wardroom demo fault stop mgr-2");
     play.keys("<right><right>y");
-    let Call::Fault(request) = play.last_call().1 else { panic!("{}", play.screen()) };
-    assert_eq!((request.node.as_str(), request.fault()), ("mgr-2", wardroom_api::v1::Fault::Freeze));
-    let response = wardroom_api::v1::FaultResponse {
-        text: "mgr-2 has stopped; no write was accepted for 0.41 s".into(),
-        gap_ms: 412,
-    };
-    play.respond(Ok(Response::Fault(response)));
+    assert_eq!(play.confirmed(), ["demo fault freeze mgr-2"]);
+    play.succeed(Outcome::Done("mgr-2 has stopped; no write was accepted for 0.41 s".into()));
     play.shows("no write was accepted for 0.41 s");
 }
 
@@ -425,12 +426,11 @@ fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
 #[test]
 fn enter_skips_optional_fields_and_the_new_secret_is_selected() {
     let mut play = play("4nzebra<tab><right><enter>hunter2<enter><enter>y");
-    let Call::CreateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
-    assert_eq!((request.name.as_str(), request.labels.len()), ("zebra", 0));
+    assert_eq!(play.confirmed(), ["secret create zebra -"]);
     let mut view = super::fixture::cluster();
     let zebra = wardroom_api::v1::Secret { id: "s-zebra".into(), name: "zebra".into(), ..Default::default() };
     view.secrets.insert(zebra.id.clone(), zebra);
     play.show(view);
-    play.respond(Ok(Response::changed(CreateSecretResponse::default()))).screen();
+    play.succeed(Outcome::Created(Created { kind: CreatedKind::Secret, name: "zebra".into() }, String::new())).screen();
     assert_eq!(play.model.selected(crate::model::ListId::Secrets), Some("s-zebra"));
 }

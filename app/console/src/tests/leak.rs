@@ -68,7 +68,7 @@ fn a_leaked_value_is_reported_until_it_is_gone_and_its_remedy_is_one_key_away() 
     play.keys("4/webhook<enter>");
     play.shows("x to be erased");
     play.keys("1f");
-    play.shows("Revoke pay_webhook_sig v1");
+    play.shows("wardroom secret revoke pay_webhook_sig@1");
     assert_eq!(play.changes(), 0, "nothing is destroyed before its name is typed");
     let mut play = home(rotated(VersionState::Destroyed));
     play.hides("the old value");

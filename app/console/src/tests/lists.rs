@@ -31,7 +31,7 @@ fn a_text_field_offers_no_letter_as_a_command() {
     play.shows("(1 byte, hidden)");
     assert_eq!(play.changes(), 0);
     play.keys("<tab>");
-    assert!(last_line(&mut play).contains("y rotate now"));
+    assert!(last_line(&mut play).contains("y rotate it"));
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_click_on_the_last_line_presses_the_key() {
     click(&mut play, "r rotate");
     play.shows("Rotate db_password");
     play.now_ms += 400;
-    click(&mut play, "y rotate now");
+    click(&mut play, "y rotate it");
     assert_eq!(play.changes(), 0, "the mouse changes nothing");
     play.shows("press y on the keyboard");
     click(&mut play, "esc leave");

@@ -271,7 +271,7 @@ fn a_manager_that_is_being_unlocked_may_be_gone_for_a_moment() {
 #[test]
 fn a_call_to_a_locked_manager_opens_the_unlock_screen() {
     let mut play = play("3ry");
-    play.respond(Err(CallError::Locked(LOCKED.into())));
+    play.fail(CallError::Locked(LOCKED.into()));
     play.shows("This manager is locked");
 }
 

@@ -126,7 +126,7 @@ fn a_rotation_travels_from_task_to_task() {
     play.shows("about 37 s to go");
     play.shows("api.149 starting, for 3 s");
     play.keys("p");
-    assert!(matches!(play.last_call().1, crate::operations::call::Call::SteerRotation(_)), "p pauses it");
+    assert_eq!(play.confirmed(), ["rotation pause db_password"], "p pauses it");
 }
 
 /// The rotation of `db_password` has failed, and every task is back on the previous version.

@@ -3,6 +3,7 @@
 
 mod bytes;
 mod changes;
+mod confirming;
 mod fixture;
 mod fixture_work;
 mod hidden;

@@ -4,7 +4,6 @@ use wardroom_api::v1::{Holding, OpenCopy, Rotation, RotationPhase, VersionState}
 
 use super::fixture;
 use super::play::sized;
-use crate::operations::Call;
 
 #[test]
 fn a_lost_copy_is_shown_with_its_secret_until_it_is_written_off() {
@@ -40,5 +39,5 @@ fn a_lost_copy_is_shown_with_its_secret_until_it_is_written_off() {
     play.shows("v1 is not erased everywhere");
     play.keys("{write off}");
     play.shows("wardroom secret write-off pay_tls_key");
-    assert!(matches!(play.last_call().1, Call::WriteOffCopies(request) if request.plan_only));
+    assert_eq!(play.last_job().1.stage, wardroom_commands::output::Stage::Plan);
 }

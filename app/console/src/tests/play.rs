@@ -4,9 +4,11 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Size;
-use wardroom_api::v1::{Confidential, Plan, PlanAction, PlanStep, WatchMessage, watch_message};
+use wardroom_api::v1::{Confidential, PlanAction, WatchMessage, watch_message};
 use wardroom_api::{CallError, ClusterView, FeedEvent};
 use wardroom_commands::arguments;
+use wardroom_commands::output::{Outcome, Plan, Stage, Transcript};
+use wardroom_view::plan_text::Rotated;
 
 use super::fixture::{NOW, cluster};
 use crate::effect::{Effect, Ticket};
@@ -14,7 +16,7 @@ use crate::input::Key;
 use crate::keymap;
 use crate::model::{Link, Model, Rebuild};
 use crate::msg::Msg;
-use crate::operations::{Call, Response};
+use crate::operations::{Call, Job, Request, Response};
 use crate::screens;
 use crate::theme::Theme;
 use crate::update::{rebuild_rows, store_geometry, update};
@@ -95,10 +97,6 @@ impl Play {
     fn press(&mut self, key: Key) {
         self.now_ms += KEY_MS;
         self.send(Msg::Key(key));
-        if let Some(at_ms) = self.model.operation.as_ref().and_then(|page| page.run_at_ms) {
-            self.now_ms = at_ms;
-            self.send(Msg::Tick);
-        }
         self.plan();
     }
 
@@ -118,32 +116,54 @@ impl Play {
         self
     }
 
-    /// Answers the last request for a plan, if it was the last effect.
+    /// Answers the request for a plan, if the page waits for one. The plans of the real commands are tested with a real
+    /// cluster, in `tests/console`.
     pub fn plan(&mut self) {
-        let Some(ticket) = self.model.operation.as_ref().and_then(|page| page.planning) else {
-            return;
+        while let Some((ticket, _)) = self.model.operation.as_ref().and_then(|page| page.planning) {
+            let plans = self.last_job().1.requests.iter().map(|request| sample_plan(request, &self.model.cluster));
+            let transcripts = plans.map(|plan| Transcript { plans: vec![plan], ..Transcript::default() }).collect();
+            self.send(Msg::Ran(ticket, transcripts));
+        }
+    }
+
+    pub fn last_job(&self) -> (Ticket, &Job) {
+        let mut jobs = self.effects.iter().rev().filter_map(|effect| match effect {
+            Effect::Run(ticket, job) => Some((*ticket, job)),
+            _ => None,
+        });
+        jobs.next().unwrap()
+    }
+
+    /// The command lines of the last job, which must be a confirmed one.
+    #[track_caller]
+    pub fn confirmed(&self) -> Vec<String> {
+        let (_, job) = self.last_job();
+        assert_ne!(job.stage, Stage::Plan, "{:?}", self.model.operation.as_ref().map(|page| &page.note));
+        let line = |request: &Request| match request {
+            Request::Line(words) => words.join(" "),
+            other => panic!("{other:?}"),
         };
-        let step = |action: PlanAction, subject: &str, detail: &str| PlanStep {
-            action: action.into(),
-            subject: subject.into(),
-            detail: detail.into(),
-        };
-        let plan = Plan {
-            runnable: true,
-            basis: "b1".into(),
-            steps: vec![
-                step(
-                    PlanAction::Swap,
-                    "service edge",
-                    "pay_tls_cert changes in place in 2 tasks on id-wrk-1, id-wrk-2",
-                ),
-                step(PlanAction::Destroy, "version 1", "once every task has confirmed the new one"),
-            ],
-            arrives: vec!["id-wrk-1".into(), "id-wrk-2".into()],
-            ..Plan::default()
-        };
-        let response = wardroom_api::v1::UpdateGrantsResponse { plan: Some(plan), ..Default::default() };
-        self.send(Msg::Response(ticket, Ok(Response::changed(response))));
+        job.requests.iter().map(line).collect()
+    }
+
+    /// The hidden input of the last job.
+    pub fn input(&self) -> Option<&[u8]> {
+        self.last_job().1.input.as_ref().map(|input| input.bytes.as_slice())
+    }
+
+    /// Answers the last job.
+    pub fn ran(&mut self, transcripts: Vec<Transcript>) -> &mut Self {
+        let ticket = self.last_job().0;
+        self.now_ms += KEY_MS;
+        self.send(Msg::Ran(ticket, transcripts))
+    }
+
+    pub fn succeed(&mut self, outcome: Outcome) -> &mut Self {
+        self.ran(vec![success(outcome)])
+    }
+
+    pub fn fail(&mut self, error: CallError) -> &mut Self {
+        self.ran(vec![failure(error)])
     }
 
     pub fn paste(&mut self, text: &str) -> &mut Self {
@@ -171,10 +191,11 @@ impl Play {
         calls.into_iter().next().unwrap()
     }
 
-    /// The number of calls that would change the cluster.
+    /// The number of calls and jobs that would change the cluster.
     pub fn changes(&self) -> usize {
         let changes = |effect: &&Effect| match effect {
             Effect::Call(_, call) => !only_reads(call),
+            Effect::Run(_, job) => job.stage != Stage::Plan,
             _ => false,
         };
         self.effects.iter().filter(changes).count()
@@ -226,24 +247,34 @@ impl Play {
 }
 
 fn only_reads(call: &Call) -> bool {
-    match call {
-        Call::RotateSecret(request) => request.plan_only,
-        Call::RevokeSecret(request) => request.plan_only,
-        Call::UpdateService(request) => request.plan_only,
-        Call::UpdateGrants(request) => request.plan_only,
-        Call::RollbackService(request) => request.plan_only,
-        Call::PruneVersions(request) => request.plan_only,
-        Call::WriteOffCopies(request) => request.plan_only,
-        Call::UpdateNode(request) => request.plan_only,
-        Call::RemoveNode(request) => request.plan_only,
-        Call::RotateRoot(request) => request.plan_only,
-        Call::RotateUnlockKey(request) => request.plan_only,
-        Call::RotateDek(request) => request.plan_only,
-        Call::UpdateCluster(request) => request.plan_only,
-        Call::Together(parts) => parts.iter().all(|(_, call)| only_reads(call)),
-        Call::Status | Call::List(_) | Call::ReadConfig(_) | Call::GetLock | Call::Daemon => true,
-        _ => false,
-    }
+    matches!(call, Call::Status | Call::List(_) | Call::ReadConfig(_) | Call::GetLock | Call::Demo | Call::Daemon)
+}
+
+pub fn success(outcome: Outcome) -> Transcript {
+    Transcript { outcomes: vec![outcome], has_changed: true, ..Transcript::default() }
+}
+
+pub fn failure(error: CallError) -> Transcript {
+    Transcript { error: Some(error.into()), ..Transcript::default() }
+}
+
+/// A plan for the object that the request names.
+fn sample_plan(request: &Request, view: &ClusterView) -> Plan {
+    let words = if let Request::Line(words) = request { words.as_slice() } else { &[] };
+    let mut plan = match (words, words.last()) {
+        ([_, verb, name, ..], _) if verb == "rotate" && view.secret_named(name).is_some() => {
+            let secrets = vec![view.secret_named(name).unwrap().id.clone()];
+            let rotated =
+                Rotated { secrets, erases_old: words.iter().any(|word| word == "--erase-old"), value_of: None };
+            Plan { rotated: Some(rotated), ..Plan::new(format!("Rotate {name}"), "rotate it", name) }
+        }
+        (_, name) => Plan::new("A change", "do it", name.map_or("", String::as_str)),
+    };
+    plan.step(PlanAction::Swap, "service edge", "pay_tls_cert changes in place in 2 tasks on id-wrk-1, id-wrk-2");
+    plan.step(PlanAction::Destroy, "version 1", "once every task has confirmed the new one");
+    plan.effects.arrives = vec!["id-wrk-1".into(), "id-wrk-2".into()];
+    plan.effects.basis = "b1".into();
+    Plan { is_checked: true, ..plan }
 }
 
 pub fn text(buffer: &Buffer) -> String {

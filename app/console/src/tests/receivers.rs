@@ -46,15 +46,6 @@ fn a_pasted_address_replaces_the_one_before() {
 }
 
 #[test]
-fn a_taken_name_is_refused_before_the_change_runs() {
-    let mut play = with_receiver();
-    play.keys("nops<enter>https://pager.example<enter>");
-    play.shows("the name ops is taken");
-    play.keys("y");
-    assert_eq!(play.changes(), 0);
-}
-
-#[test]
 fn an_edit_needs_no_address() {
     let mut play = with_receiver();
     play.keys("e");

@@ -286,15 +286,12 @@ fn audit_records_are_bounded_on_this_side() {
 }
 
 #[test]
-fn each_of_many_marked_secrets_gets_the_same_call_as_it_would_alone() {
+fn each_of_many_marked_secrets_has_its_own_command_line() {
     for key in ["x", "r"] {
         let play = shown(large(3_000, 0), &format!("4/secret_<enter>*{key}"));
-        let lines = &play.model.operation.as_ref().unwrap().planned;
-        let together = crate::operations::read_lines(lines, &play.model.cluster).unwrap();
-        let Call::Together(parts) = together.call else { panic!("{key}") };
-        assert_eq!(parts.len(), 3_000);
-        for at in [0, 1, 2_999] {
-            assert_eq!(parts[at].1, crate::operations::read(&lines[at], &play.model.cluster).unwrap().call);
-        }
+        let requests = &play.last_job().1.requests;
+        let distinct: std::collections::BTreeSet<String> =
+            requests.iter().map(|request| format!("{request:?}")).collect();
+        assert_eq!((requests.len(), distinct.len()), (3_000, 3_000), "{key}");
     }
 }

@@ -1,9 +1,6 @@
 //! Tests what every screen has in common: its tabs, its size, and that reasons are shown in full.
 
-use wardroom_api::v1::Plan;
-
 use super::play::{play, sized};
-use crate::operations::Response;
 use crate::theme::Theme;
 
 #[test]
@@ -28,14 +25,9 @@ fn a_reason_is_never_cut() {
     let reason =
         "no other manager answers: start one first, or the cluster cannot be changed any more until somebody does";
     let mut console = play("6G{promote or demote}");
-    let ticket = console.last_call().0;
-    let check =
-        wardroom_api::v1::PlanCheck { level: wardroom_api::v1::CheckLevel::Blocked.into(), text: reason.into() };
-    let plan = Plan { checks: vec![check], ..Plan::default() };
-    // Replaces the ticket, because the script has already answered the first request.
-    console.model.operation.as_mut().unwrap().planning = Some(ticket);
-    let response = wardroom_api::v1::UpdateNodeResponse { plan: Some(plan), ..Default::default() };
-    console.send(crate::msg::Msg::Response(ticket, Ok(Response::changed(response))));
+    // The script has already answered the request for a plan.
+    console.model.operation.as_mut().unwrap().planning = Some((console.last_job().0, false));
+    console.fail(wardroom_api::CallError::Precondition(reason.into()));
     let screen = console.screen().replace(['\n'], " ");
     let words: Vec<&str> = screen.split_whitespace().collect();
     assert!(words.join(" ").contains(reason), "{screen}");

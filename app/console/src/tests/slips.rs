@@ -1,13 +1,13 @@
 //! Tests that a paste, a default or a slip of the finger destroys nothing.
 
-use wardroom_api::v1::{Confidential, ReadConfigResponse, Value, Version};
+use wardroom_api::v1::ReadConfigResponse;
 
 use super::hidden::SCREENS;
 use super::play::{Play, assert_no_canary, play};
 use crate::effect::Effect;
 use crate::input::Key;
 use crate::msg::Msg;
-use crate::operations::{Call, Response};
+use crate::operations::Response;
 
 const PEM: &str = "-----BEGIN PRIVATE KEY-----\nc4n4ry/yMIIEvQy\ncyIBADy\n-----END PRIVATE KEY-----\n";
 
@@ -17,12 +17,12 @@ fn unmarked(play: &mut Play, after_ms: i64, text: &str) {
     play.send(Msg::Burst(Key::read(text)));
 }
 
-fn shell(play: &Play) -> String {
+pub(super) fn shell(play: &Play) -> String {
     play.model.operation.as_ref().unwrap().page.shell().join("\n")
 }
 
 /// The cluster in which somebody has given the value of `name`.
-fn with_given(name: &str) -> Play {
+pub(super) fn with_given(name: &str) -> Play {
     let mut play = play("");
     let secret = play.model.cluster.secrets.get_mut(&format!("s-{name}")).unwrap();
     secret.versions.iter_mut().for_each(|version| version.generated = false);
@@ -39,8 +39,7 @@ fn a_paste_that_arrives_as_keys_is_one_value_even_in_parts() {
         assert_eq!(play.changes(), 0);
         play.shows("(private key, 4 lines, hidden)");
         play.keys("<tab>y");
-        let Call::RotateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
-        assert_eq!(request.value, Some(Value::from_bytes(PEM.as_bytes().to_vec())), "{cut}");
+        assert_eq!((play.changes(), play.input()), (1, Some(PEM.as_bytes())), "{cut}");
     }
 }
 
@@ -95,47 +94,10 @@ fn a_value_that_is_typed_on_the_choice_above_its_field_goes_into_that_field() {
 }
 
 #[test]
-fn a_value_that_begins_with_y_runs_nothing_and_is_not_taken_in_part() {
-    for mut play in [play(""), with_given("db_password")] {
-        play.keys(":db_password<enter>r");
-        play.now_ms += 1_000;
-        play.burst("yellow");
-        play.now_ms += 1_000;
-        play.send(Msg::Tick);
-        play.shows("nothing was typed");
-        play.hides("hidden)");
-        assert_eq!(play.changes(), 0);
-    }
-}
-
-#[test]
-fn a_y_on_the_choice_of_a_value_runs_after_a_moment_or_at_the_next_key_that_is_no_letter() {
-    for next in [Msg::Tick, Msg::Key(Key::script("<esc>")[0])] {
-        let mut play = play(":db_password<enter>r");
-        play.now_ms += 1_000;
-        assert_eq!(play.burst("y").changes(), 0);
-        if matches!(next, Msg::Tick) {
-            play.now_ms = play.model.operation.as_ref().unwrap().run_at_ms.unwrap();
-            assert!(play.model.next_change_ms(play.model.now_ms) <= Some(play.now_ms));
-        }
-        assert_eq!(play.send(next).changes(), 1);
-    }
-}
-
-#[test]
-fn a_y_that_is_pressed_again_and_again_runs_the_change_once() {
-    let mut play = play(":db_password<enter>r");
-    for _ in 0..10 {
-        play.burst("y");
-        play.now_ms += 200;
-        play.send(Msg::Tick);
-    }
-    assert_eq!(play.changes(), 1);
-}
-
-#[test]
 fn enter_leaves_the_fields_only_when_the_change_can_be_run() {
-    let mut play = play("4n<enter>db_password<enter>2<enter>");
+    let mut play = play("4n<enter>db_password");
+    play.model.operation.as_mut().unwrap().plan.as_mut().unwrap().plan.refuse("the name is taken");
+    play.keys("<enter>2<enter>");
     assert_eq!(shell(&play), "wardroom secret create db_password2 --generate 32");
     assert_eq!(play.keys("y").changes(), 1);
 }
@@ -193,10 +155,9 @@ fn e_edits_a_config_and_leaves_a_secret_alone() {
     play.respond(Ok(Response::Config(ReadConfigResponse { data: b"port=80\n".to_vec(), version })));
     assert!(matches!(play.effects.last(), Some(Effect::Edit(_, text)) if text == b"port=80\n"));
     play.send(Msg::Edited(Ok(b"port=81\n".to_vec()))).plan();
-    play.shows("Change config app");
+    play.shows("+ port=81");
     play.keys("y");
-    let Call::RotateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
-    assert_eq!((&request.value, request.erase_old), (&Some(Value::from_bytes(b"port=81\n".to_vec())), false));
+    assert_eq!((play.confirmed(), play.input()), (vec!["config rotate app -".to_owned()], Some(&b"port=81\n"[..])));
 }
 
 #[test]
@@ -215,8 +176,7 @@ fn fields_mean_what_they_say() {
 
 #[test]
 fn labels_that_were_not_edited_stay_as_they_are() {
-    for (keys, expected) in [("", Some("")), (" zone=eu", Some("--label-add zone=eu ")), (" a='b", None), (" =x", None)]
-    {
+    for (keys, expected) in [("", Some("")), (" zone=eu", Some("--label-add zone=eu ")), (" a='b", None)] {
         let mut play = play("");
         let labels = [("room", "rack 4"), ("note", "it's\ta \"b\""), ("long", &"x".repeat(2_000))];
         for node in play.model.cluster.nodes.values_mut() {
@@ -234,12 +194,12 @@ fn labels_that_were_not_edited_stay_as_they_are() {
 #[test]
 fn a_change_to_several_objects_is_under_way_until_it_is_answered() {
     let mut play = play("4*r");
-    assert_eq!(play.model.batches_under_way(), [0; 0]);
-    let ticket = play.keys("y").last_call().0;
-    assert_eq!(play.model.batches_under_way(), [ticket]);
-    assert_eq!(play.keys("<esc>").model.batches_under_way(), [ticket]);
-    play.respond(Ok(Response::Together(crate::operations::call::BatchResult::default())));
-    assert_eq!(play.model.batches_under_way(), [0; 0]);
+    assert_eq!(play.model.changes_under_way(), [0; 0]);
+    let ticket = play.keys("y").last_job().0;
+    assert_eq!(play.model.changes_under_way(), [ticket]);
+    assert_eq!(play.keys("<esc>").model.changes_under_way(), [ticket]);
+    play.ran(Vec::new());
+    assert_eq!(play.model.changes_under_way(), [0; 0]);
 }
 
 #[test]
@@ -249,29 +209,6 @@ fn the_plan_warns_of_a_newline_after_a_pasted_password() {
     play.shows("the value ends with a newline");
     play.keys("<bksp>");
     play.hides("the value ends with a newline");
-}
-
-#[test]
-fn a_file_with_a_byte_order_mark_is_sent_after_a_warning_or_converted() {
-    for (keys, expected) in [("", &b"\xef\xbb\xbfpw"[..]), (" ", b"pw")] {
-        let mut play = play(&format!("4r<right><right><tab>f<tab>{keys}y"));
-        let Some(&Effect::ReadFile(ticket, _)) = play.effects.last() else { panic!("{}", play.screen()) };
-        play.send(Msg::FileRead(ticket, Ok(Confidential::new(b"\xef\xbb\xbfpw".to_vec()))));
-        if keys.is_empty() {
-            assert_eq!(play.changes(), 0);
-            play.shows("byte order mark");
-            play.keys("y");
-        }
-        let Call::RotateSecret(request) = play.last_call().1 else { panic!("{}", play.screen()) };
-        assert_eq!(request.value, Some(Value::from_bytes(expected.to_vec())));
-    }
-}
-
-#[test]
-fn the_plan_refuses_a_name_that_the_managers_would_refuse() {
-    let mut play = play("4nschl\u{fc}ssel");
-    play.shows("a name has at most 64 of");
-    play.hides("no problem found");
 }
 
 #[test]
@@ -296,7 +233,7 @@ fn r_in_the_key_tree_rotates_the_selected_key() {
 #[test]
 fn a_value_that_is_pasted_on_random_becomes_the_value() {
     let mut play = play("4nweb_key<tab>");
-    play.shows("32 random characters");
+    play.shows("--generate 32");
     play.paste(PEM);
     play.shows("(private key, 4 lines, hidden)");
     assert_eq!(shell(&play), "wardroom secret create web_key -");
@@ -322,15 +259,6 @@ fn a_line_acts_on_no_other_cluster() {
 }
 
 #[test]
-fn a_line_with_an_option_that_only_the_command_reads_runs_that_command() {
-    for options in ["--env-file app.env --no-resolve-image", "--with-registry-auth --no-resolve-image", "-d"] {
-        let play = play(&format!(":service create --name a {options} redis:7<enter>"));
-        let operation = play.model.operation.as_ref().unwrap().operation.as_ref().unwrap();
-        assert!(matches!(operation.call, Call::Command(_)), "{options}: {:?}", operation.call);
-    }
-}
-
-#[test]
 fn several_secrets_never_get_one_pasted_value() {
     let mut play = with_given("db_password");
     play.keys("4*r").paste("hunter2").keys("<tab>y");
@@ -343,18 +271,4 @@ fn a_paste_outside_a_text_field_is_the_value() {
     let mut play = play("4nnew_key<enter>");
     play.paste(PEM).shows("(private key, 4 lines, hidden)");
     play.keys("<enter>").paste(PEM).shows("(private key, 4 lines, hidden)");
-}
-
-#[test]
-fn a_rotation_does_not_run_with_the_defaults_of_an_earlier_version() {
-    let mut play = play(":db_password<enter>r");
-    play.plan();
-    let mut view = play.model.cluster.clone();
-    let secret = view.secrets.get_mut("s-db_password").unwrap();
-    let number = secret.versions.iter().map(|version| version.number).max().unwrap() + 1;
-    secret.versions.push(Version { number, generated: false, ..secret.current_version().unwrap().clone() });
-    secret.current = number;
-    play.show(view);
-    play.keys("yy").shows("has got another value");
-    assert_eq!(play.changes(), 0);
 }

@@ -10,7 +10,7 @@ use crate::effect::{Effect, Ticket};
 use crate::input::Key;
 use crate::keymap::Action;
 use crate::model::{Dirty, Level, Link, Locked, Model, PendingRequest};
-use crate::operations::{Call, ConsoleChange, Response};
+use crate::operations::{Call, Response};
 
 /// Handles a refusal because the manager is locked.
 pub fn refused(model: &mut Model) {
@@ -28,7 +28,7 @@ fn enter(model: &mut Model) {
     if let Some(page) = &mut model.operation {
         page.wipe();
     }
-    if model.operation.as_ref().is_some_and(|page| page.page.console_change == Some(ConsoleChange::Lock)) {
+    if model.operation.as_ref().is_some_and(|page| page.lines == [["swarm", "lock"]]) {
         model.operation = None;
     }
     model.wants_frame(Dirty::Now);

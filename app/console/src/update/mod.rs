@@ -36,6 +36,8 @@ pub use rebuild::rebuild_rows;
 /// the end marker.
 const PASTE_WINDOW_MS: i64 = 100;
 
+const SUBJECTS_FOLLOWED_MAX: usize = 100;
+
 /// Applies one message at the time `now_ms`, in Unix milliseconds.
 pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
     model.now_ms = now_ms;
@@ -87,9 +89,15 @@ fn dispatch(model: &mut Model, msg: Msg) {
             model.wants_frame(Dirty::Now);
             model.effects.push(Effect::Redraw);
         }
-        Msg::Feed(event) => feed::apply(model, *event),
+        Msg::Feed(event) => {
+            feed::apply(model, *event);
+            // Thousands of marked objects are compared only when the change is confirmed.
+            if model.operation.as_ref().is_some_and(|page| page.page.subjects.len() <= SUBJECTS_FOLLOWED_MAX) {
+                operation::follow_subjects(model);
+            }
+        }
         Msg::Response(ticket, response) => feed::on_response(model, ticket, response),
-        Msg::FileRead(ticket, read) => operation::file_read(model, ticket, read),
+        Msg::Ran(ticket, transcripts) => operation::ran(model, ticket, transcripts),
         Msg::PathSeen(ticket, facts) => operation::paths::seen(model, ticket, facts),
         Msg::Edited(response) => edit::edited(model, response),
         Msg::Tick => tick(model),
@@ -103,7 +111,7 @@ fn dispatch(model: &mut Model, msg: Msg) {
 /// Updates ages, countdowns and waits.
 fn tick(model: &mut Model) {
     catch_up::accept_older_view(model);
-    operation::letters::tick(model);
+
     reveal::tick(model);
     lock::tick(model);
     secret_pages::tick(model);

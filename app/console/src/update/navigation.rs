@@ -1,7 +1,9 @@
 //! Moves between screens, and back to earlier ones.
 
+use wardroom_commands::output::CreatedKind;
+
 use crate::model::{Filter, Level, ListId, Model, Rebuild, ScreenId, TABS};
-use crate::operations::{CreatedKind, PageError};
+use crate::operations::{PageError, row_key};
 
 pub fn show(model: &mut Model, screen: ScreenId) {
     model.overlay = None;
@@ -93,7 +95,7 @@ pub fn part(model: &mut Model, step: isize) {
 /// Selects what the user has created, so that the next key is for that row.
 pub fn select_created(model: &mut Model) {
     let Some(created) = &model.created else { return };
-    let Some(key) = created.row_key(&model.cluster) else { return };
+    let Some(key) = row_key(created, &model.cluster) else { return };
     let lists: &[ListId] = match created.kind {
         CreatedKind::Secret => &[ListId::Secrets, ListId::Memory],
         CreatedKind::Config => &[ListId::Configs],

@@ -7,7 +7,7 @@ mod erasure_tests;
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Holding, HoldingState, Kind, Node, SuspectMachine, Version};
+use wardroom_api::v1::{Holding, HoldingState, Kind, Node, Secret, SuspectMachine, Version};
 
 pub use self::erasure::Erasure;
 use crate::{format, members, secrets};
@@ -34,6 +34,20 @@ pub struct Copies<'a> {
 impl<'a> Copies<'a> {
     /// Version 0 means all versions.
     pub fn of(view: &'a ClusterView, secret_id: &str, version: u32) -> Self {
+        Self::with_versions(
+            view,
+            secret_id,
+            view.secrets.get(secret_id).map_or(&[], |secret| &secret.versions),
+            version,
+        )
+    }
+
+    /// The copies of all versions of a secret that the view need not contain.
+    pub fn of_secret(view: &'a ClusterView, secret: &Secret) -> Self {
+        Self::with_versions(view, &secret.id, &secret.versions, 0)
+    }
+
+    fn with_versions(view: &'a ClusterView, secret_id: &str, versions: &[Version], version: u32) -> Self {
         let is_meant = |holding: &&Holding| version == 0 || holding.version == version;
         let open = view.open_copies.of(secret_id).filter(is_meant);
         let (mut awaited, lost): (Vec<_>, Vec<_>) = open.partition(|copy| is_watched(view, copy));
@@ -45,8 +59,7 @@ impl<'a> Copies<'a> {
                 old_templates.extend(templates_left_behind(view, file));
             }
         }
-        let versions = view.secrets.get(secret_id).into_iter().flat_map(|secret| &secret.versions);
-        let versions = versions.filter(|known| version == 0 || known.number == version);
+        let versions = versions.iter().filter(|known| version == 0 || known.number == version);
         let may_have = |machine: &&SuspectMachine| versions.clone().any(|it| may_have(machine, secret_id, it));
         Self { awaited, lost, old_templates, machines: suspect_machines(view).filter(may_have).collect() }
     }

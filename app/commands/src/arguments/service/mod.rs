@@ -93,9 +93,6 @@ pub struct Waiting {
 
 #[derive(Debug, Args)]
 pub struct ServiceRollback {
-    /// Show the plan without changing anything
-    #[arg(long)]
-    pub plan: bool,
     #[command(flatten)]
     pub waiting: Waiting,
     /// Id, name or unique id prefix
@@ -192,9 +189,6 @@ pub struct ServiceUpdate {
     /// Return to the previous configuration
     #[arg(long)]
     pub rollback: bool,
-    /// Show the plan without changing anything
-    #[arg(long)]
-    pub plan: bool,
     #[command(flatten)]
     pub waiting: Waiting,
     /// Id, name or unique id prefix
@@ -242,9 +236,6 @@ pub enum Stack {
         /// Names of stacks
         #[arg(value_name = "STACK", required = true)]
         names: Vec<String>,
-        /// Do not ask before a generated value is destroyed
-        #[arg(short, long)]
-        yes: bool,
     },
 }
 
@@ -257,7 +248,6 @@ pub struct Files {
 }
 
 #[derive(Debug, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct StackDeploy {
     #[command(flatten)]
     pub files: Files,
@@ -274,9 +264,6 @@ pub struct StackDeploy {
     /// Accept Docker's option; workers look up a tag if the image is missing
     #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"], hide = true)]
     pub resolve_image: Option<String>,
-    /// Show the plan without changing anything
-    #[arg(long)]
-    pub plan: bool,
     /// Name of the stack, which begins the names of its services and secrets
     #[arg(value_name = "STACK")]
     pub name: String,

@@ -194,8 +194,7 @@ impl<const UPDATE: bool> FromArgMatches for GivenSettings<UPDATE> {
         self.given.sort_by_key(|given| given.edit != Edit::Remove);
         let ignored = ignored_options(UPDATE)
             .filter(|(name, _)| values(name).is_some_and(|values: Vec<String>| !values.is_empty()));
-        self.notes =
-            ignored.map(|(name, option)| format!("note: --{name} has no effect here: {}", option.reason)).collect();
+        self.notes = ignored.map(|(name, option)| format!("--{name} has no effect here: {}", option.reason)).collect();
         Ok(())
     }
 }

@@ -137,7 +137,7 @@ async fn follow(
     let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Audit], false).resume_from(index);
     loop {
         let mut view = ClusterView::default();
-        view.apply(&next_message(&mut feed, &mut session.output).await?);
+        view.apply(&next_message(&mut feed, &session.output).await?);
         for record in view.audit.into_values() {
             print_next(&mut last, record, selection, session)?;
         }

@@ -5,13 +5,17 @@ use std::io::{self, IsTerminal};
 
 use serde_json::json;
 use wardroom_api::v1;
+use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_view::format::count;
 
 use super::credential::PASSPHRASE_BYTES_MAX;
 use crate::arguments::BackupCreate;
 use crate::backup_file::{BackupFile, copy, record, request_stream};
+use crate::input::Input;
 use crate::input::password_prompt;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::session::Session;
 
 pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Report> {
@@ -26,10 +30,22 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
         );
     }
     crate::backup_file::refuse_private_keys(&create.recipients)?;
+    if !session.approve_plan(Ask::Never, plan(create)).await? {
+        return Ok(());
+    }
     let file = if is_stdout { None } else { Some(BackupFile::create(path)?) };
-    let request = v1::BackupRequest { recipients: create.recipients.clone(), passphrase: passphrase(create)? };
+    let request =
+        v1::BackupRequest { recipients: create.recipients.clone(), passphrase: passphrase(create, &session.input)? };
     let written = if let Some(file) = file {
-        file.write(&session.client, request, |_| {}).await?
+        let output = &session.output;
+        let show_progress = |bytes| {
+            if output.is_live() {
+                output.progress(&format!("{} written", wardroom_view::format::size(bytes)));
+            }
+        };
+        let written = file.write(&session.client, request, show_progress).await;
+        output.end_progress();
+        written?
     } else {
         let parts = request_stream(&session.client, request).await?;
         let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
@@ -43,6 +59,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
         return Ok(());
     }
     let path = path.display().to_string();
+    session.output.done(format!("the backup is in {path}"));
     if session.output.is_json() {
         return session.output.json(&json!({ "file": path, "index": written.index, "bytes": written.bytes }));
     }
@@ -51,16 +68,29 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     Ok(())
 }
 
+fn plan(create: &BackupCreate) -> Plan {
+    let path = create.file.display().to_string();
+    let key = if create.recipients.is_empty() {
+        "opened by the passphrase; anybody with the file can guess without a limit, so make it long".to_owned()
+    } else {
+        format!("opened by {}", create.recipients.join(", "))
+    };
+    Plan::new("Back up the cluster", "write it", &path)
+        .with_step(PlanAction::Create, &path, key)
+        .caution("the file contains every secret: store it and its key separately")
+}
+
 /// The passphrase, unless the backup is encrypted for recipients.
-fn passphrase(create: &BackupCreate) -> Result<Option<v1::Confidential>, Report> {
+fn passphrase(create: &BackupCreate, input: &Input) -> Result<Option<v1::Confidential>, Report> {
     if !create.recipients.is_empty() {
         return Ok(None);
     }
     let passphrase = match &create.passphrase_file {
-        Some(file) => password_prompt::from_file(file, PASSPHRASE_BYTES_MAX)?,
+        Some(file) => password_prompt::from_file(file, PASSPHRASE_BYTES_MAX, input)?,
         None => password_prompt::ask_twice(
             "Passphrase for the backup: ",
             "choose the encryption with --recipient age1... or --passphrase-file FILE|-",
+            input,
         )?,
     };
     if passphrase.is_empty() {
@@ -86,6 +116,6 @@ mod tests {
         fs::write(file.path(), "\n").unwrap();
         let create =
             BackupCreate { recipients: vec![], passphrase_file: Some(file.path().to_owned()), file: "-".into() };
-        assert_eq!(passphrase(&create).unwrap_err().exit, Exit::Usage);
+        assert_eq!(passphrase(&create, &Input::Standard).unwrap_err().exit, Exit::Usage);
     }
 }

@@ -11,6 +11,7 @@ use wardroom_keys::{Encoding, SecretBytes, encoding};
 use wardroom_report::{Report, sanitize};
 
 use crate::arguments::Opening;
+use crate::input::Input;
 use crate::input::password_prompt;
 
 /// Longer than every passphrase.
@@ -51,16 +52,21 @@ pub struct BackupContents {
 }
 
 /// Opens a backup with the credential that the options name.
-pub fn open(opening: &Opening, backup: &Path, take: Option<TakeValue<'_>>) -> Result<BackupContents, Report> {
+pub fn open(
+    opening: &Opening,
+    backup: &Path,
+    input: &Input,
+    take: Option<TakeValue<'_>>,
+) -> Result<BackupContents, Report> {
     let Some(open_backup) = OPEN_BACKUP.get() else {
         return Err(Report::failure("this wardroom is an operator's client and cannot open a backup")
             .hint("install a wardroom that was built with the feature `embedded`"));
     };
-    open_backup(backup, read(opening, backup)?, take)
+    open_backup(backup, read(opening, backup, input)?, take)
 }
 
 /// Reads the credential that the options name, or prompts for it. Refuses the wrong kind before decryption.
-pub fn read(opening: &Opening, backup: &Path) -> Result<BackupCredential, Report> {
+pub fn read(opening: &Opening, backup: &Path, input: &Input) -> Result<BackupCredential, Report> {
     if backup == Path::new("-") {
         return Err(
             Report::usage("a backup cannot be read from standard input").hint("save it to a file, and name that")
@@ -71,18 +77,20 @@ pub fn read(opening: &Opening, backup: &Path) -> Result<BackupCredential, Report
         (Some(_), _) if by_passphrase => Err(Report::usage("this backup is encrypted with a passphrase")
             .hint("use --passphrase-file FILE|-, or omit the option to get a prompt")),
         (_, Some(_)) if !by_passphrase => Err(to_recipients()),
-        (Some(file), _) => identity(file).map(BackupCredential::Identity),
-        (None, Some(file)) => Ok(BackupCredential::Passphrase(password_prompt::from_file(file, PASSPHRASE_BYTES_MAX)?)),
+        (Some(file), _) => identity(file, input).map(BackupCredential::Identity),
+        (None, Some(file)) => {
+            Ok(BackupCredential::Passphrase(password_prompt::from_file(file, PASSPHRASE_BYTES_MAX, input)?))
+        }
         (None, None) if by_passphrase => {
             let instead = "use --passphrase-file FILE|-";
-            password_prompt::ask("Passphrase of the backup: ", instead).map(BackupCredential::Passphrase)
+            password_prompt::ask("Passphrase of the backup: ", instead, input).map(BackupCredential::Passphrase)
         }
         (None, None) => Err(to_recipients()),
     }
 }
 
-fn identity(file: &Path) -> Result<SecretBytes, Report> {
-    let text = password_prompt::from_file(file, IDENTITY_BYTES_MAX)?;
+fn identity(file: &Path, input: &Input) -> Result<SecretBytes, Report> {
+    let text = password_prompt::from_file(file, IDENTITY_BYTES_MAX, input)?;
     if text.expose().starts_with(FIRST_LINE) || text.expose().starts_with(ARMOR) {
         return Err(Report::usage("the identity file is encrypted itself, usually with a passphrase")
             .hint("pipe the output of `age -d FILE` into --identity-file -"));
@@ -155,7 +163,7 @@ mod tests {
     }
 
     fn refused(opening: &Opening, backup: &Path) -> Report {
-        read(opening, backup).err().unwrap()
+        read(opening, backup, &Input::Standard).err().unwrap()
     }
 
     #[test]
@@ -170,9 +178,9 @@ mod tests {
             identity_file: identity.then(|| key.path().to_owned()),
             passphrase_file: (!identity).then(|| passphrase.path().to_owned()),
         };
-        let credential = read(&by(false), scrypt.path());
+        let credential = read(&by(false), scrypt.path(), &Input::Standard);
         assert!(matches!(credential, Ok(BackupCredential::Passphrase(text)) if text.equals(b"correct horse")));
-        let credential = read(&by(true), recipient.path());
+        let credential = read(&by(true), recipient.path(), &Input::Standard);
         assert!(matches!(credential, Ok(BackupCredential::Identity(key)) if key.equals(b"AGE-SECRET-KEY-1QQ")));
         assert!(refused(&by(true), scrypt.path()).hint.unwrap().contains("--passphrase-file"));
         assert!(refused(&by(false), recipient.path()).hint.unwrap().contains("--identity-file"));
@@ -191,7 +199,10 @@ mod tests {
         let crlf = file("age-encryption.org/v1\r\n-> scrypt abc 18\r\n");
         assert!(wants_passphrase(crlf.path()).unwrap_err().message.ends_with("its line ends are CRLF"));
         for text in ["age-encryption.org/v1\n-> scrypt abc 18\n", "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n"] {
-            assert!(identity(file(text).path()).err().unwrap().message.contains("encrypted itself"), "{text}");
+            assert!(
+                identity(file(text).path(), &Input::Standard).err().unwrap().message.contains("encrypted itself"),
+                "{text}"
+            );
         }
     }
 }

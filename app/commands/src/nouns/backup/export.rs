@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use wardroom_api::v1::PlanAction;
 use wardroom_api::{CONFIG, SOURCE};
 use wardroom_keys::SecretBytes;
 use wardroom_report::{Exit, Report, sanitize};
@@ -13,14 +14,16 @@ use wardroom_view::format::count;
 
 use super::credential;
 use crate::arguments::BackupExport;
+use crate::input::Input;
+use crate::output::Ask;
 use crate::output::Output;
-use crate::plan;
+use crate::output::Plan;
 use crate::time;
 
 /// The prefix of the names of each kind, and its folder. Secrets have no prefix, so they come last.
 const KINDS: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("", "secrets")];
 
-pub fn run(export: &BackupExport, output: &mut Output) -> Result<(), Report> {
+pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), Report> {
     let shown = sanitize(&export.folder.display().to_string()).into_owned();
     if export.folder.symlink_metadata().is_ok() {
         return Err(Report::new(Exit::Conflict, format!("{shown} exists already")).hint("name a new folder"));
@@ -29,11 +32,13 @@ pub fn run(export: &BackupExport, output: &mut Output) -> Result<(), Report> {
         "every current value of the backup is written to {shown} in plain text. No audit chain records who \
          reads these files, and no revocation erases them. Prefer a folder in memory, such as one below /dev/shm."
     ));
-    if plan::may_ask(export.yes) {
-        plan::confirm("export", "confirm")?;
-    } else if !export.yes {
-        return Err(Report::usage("cannot ask for confirmation: standard input is not a terminal")
-            .hint("run the command with --yes"));
+    let plan = Plan::new("Export the values of a backup", "write them", "export").with_step(
+        PlanAction::Create,
+        &shown,
+        "a file in plain text for each secret, config and source",
+    );
+    if !output.approve(Ask::Always, plan)? {
+        return Ok(());
     }
     let failed = |error: io::Error| {
         Report::failure(format!("cannot write {shown}: {error}"))
@@ -41,14 +46,16 @@ pub fn run(export: &BackupExport, output: &mut Output) -> Result<(), Report> {
     };
     let mut folder = NewFolder::create(&export.folder).map_err(failed)?;
     let mut take = |name: &str, value: &SecretBytes| folder.write(name, value).map_err(failed);
-    let facts = credential::open(&export.opening, &export.file, Some(&mut take))?;
+    let facts = credential::open(&export.opening, &export.file, input, Some(&mut take))?;
     folder.is_complete = true;
     let [configs, sources, secrets] = folder.files;
     let made = time::rfc3339(facts.created_at_ms);
     let files = [count(secrets, "secret"), count(configs, "config"), count(sources, "login")].join(", ");
     let document =
         json!({ "folder": shown, "created": made, "secrets": secrets, "configs": configs, "sources": sources });
-    output.line_or_json(&format!("{shown}: {files}, as of {made}"), &document)
+    let text = format!("{shown}: {files}, as of {made}");
+    output.done(&text);
+    output.line_or_json(&text, &document)
 }
 
 /// A folder that only its owner can read. It is removed when it is dropped before it is complete.

@@ -15,6 +15,7 @@ use wardroom_spec::enum_names;
 
 use super::credential::{self, BackupContents, BackupCredential};
 use crate::arguments::{BackupRestore, BackupVerify};
+use crate::input::Input;
 use crate::output::Output;
 use crate::session::Session;
 use crate::{object, time};
@@ -28,22 +29,23 @@ const QUEUED_CHUNKS: usize = 4;
 
 /// `wardroom backup verify`: decrypts a backup on this machine, without a cluster, and prints what it contains. The
 /// decrypted data is not stored.
-pub fn verify(verify: &BackupVerify, output: &mut Output) -> Result<(), Report> {
-    print_contents(verify, &credential::open(&verify.opening, &verify.file, None)?, output)
+pub fn verify(verify: &BackupVerify, input: &Input, output: &Output) -> Result<(), Report> {
+    print_contents(verify, &credential::open(&verify.opening, &verify.file, input, None)?, output)
 }
 
 /// The same, and marks the backup as verified in its cluster's list.
 pub async fn verify_and_record(verify: &BackupVerify, session: &mut Session) -> Result<(), Report> {
-    let facts = credential::open(&verify.opening, &verify.file, None)?;
-    print_contents(verify, &facts, &mut session.output)?;
+    let facts = credential::open(&verify.opening, &verify.file, &session.input, None)?;
+    print_contents(verify, &facts, &session.output)?;
     let backup = Some(v1::BackupRecord { index: facts.index, ..Default::default() });
     if let Err(error) = session.call(v1::RecordBackupRequest { backup, verified_cluster: facts.cluster_id }).await {
         session.output.warn(&format!("the backup is good, but was not marked as verified: {error}"));
     }
+    session.output.done(format!("{}: complete, and all secrets can be decrypted", verify.file.display()));
     Ok(())
 }
 
-fn print_contents(verify: &BackupVerify, facts: &BackupContents, output: &mut Output) -> Result<(), Report> {
+fn print_contents(verify: &BackupVerify, facts: &BackupContents, output: &Output) -> Result<(), Report> {
     let file = verify.file.display().to_string();
     if output.is_json() {
         return output.json(&object!(facts =>
@@ -68,7 +70,7 @@ fn print_contents(verify: &BackupVerify, facts: &BackupContents, output: &mut Ou
 
 /// Sends the backup to the daemon.
 pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), Report> {
-    let credential = credential::read(&restore.opening, &restore.file)?;
+    let credential = credential::read(&restore.opening, &restore.file, &session.input)?;
     let confidential = |secret: &wardroom_keys::SecretBytes| Some(v1::Confidential::new(secret.expose().to_vec()));
     let mut head = v1::RestoreHead {
         listen: restore.addresses.listen_addr.clone().unwrap_or_default(),

@@ -4,14 +4,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, WatchFeed};
-use wardroom_report::{Exit, Report, sanitize};
+use wardroom_report::{Exit, Report};
 use wardroom_spec::duration;
 use wardroom_view::{backups, format};
 
 use crate::arguments::{BACKUP_FOLDER, BackupSchedule};
 use crate::follow::wait::next_message;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::output::Table;
 use crate::session::Session;
 use crate::{object, time};
@@ -24,7 +27,14 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     let monitoring = session.monitoring("scheduled backups").await?;
     let before = monitoring.backup_schedule.clone();
     if arguments.off {
+        let plan = Plan::new("End the schedule of backups", "end it", "")
+            .with_step(PlanAction::Cut, "the schedule", "the leader writes no more backups")
+            .with_step(PlanAction::Keep, "the files", "stay where they are");
+        if !session.approve_plan(Ask::Never, plan).await? {
+            return Ok(());
+        }
         session.call(v1::ScheduleBackupsRequest { schedule: None }).await?;
+        session.output.done("the schedule is off");
         session.output.info("no more backups are written; the existing files stay");
         return Ok(());
     }
@@ -40,6 +50,21 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
         return print(last, session);
     }
     let held_since_ms = session.cluster().await?.outside_held_since_ms;
+    let mut plan = Plan::new("Schedule of backups", "set it", "");
+    plan.step(PlanAction::Create, "backups", format!("one now, then {}", backups::schedule(&schedule)));
+    for warning in former_recipients(&monitoring, &schedule) {
+        plan.warn(warning);
+    }
+    let surplus: Vec<String> =
+        backups::surplus(&monitoring.backups, &schedule.folder, schedule.keep.saturating_sub(1), held_since_ms)
+            .map(backups::place)
+            .collect();
+    for place in &surplus {
+        plan.step(PlanAction::Destroy, place, "beyond the number of backups to keep");
+    }
+    if !session.approve_plan(Ask::Never, plan).await? {
+        return Ok(());
+    }
     let set = session.call(v1::ScheduleBackupsRequest { schedule: Some(schedule.clone()) }).await.map_err(Report::from);
     // A folder that cannot be written has the same exit code, whenever that is found.
     let index =
@@ -50,8 +75,16 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     };
     let first = tokio::time::timeout(FIRST_BACKUP_TIMEOUT, first_backup(index, session)).await.map_err(late)??;
     print(&first, session)?;
-    for note in consequences(&monitoring, &schedule, held_since_ms) {
-        session.output.info(&sanitize(&note));
+    session.output.done("the schedule is set, and its first backup is written");
+    session.output.info(&format!("recipients: {}", schedule.recipients.join(", ")));
+    for warning in former_recipients(&monitoring, &schedule) {
+        session.output.warn(&warning);
+    }
+    if let Some(old) = monitoring.backup_schedule.filter(|old| Path::new(&old.folder) != Path::new(&schedule.folder)) {
+        session.output.note(&format!("the backups in {} stay until you delete them", old.folder));
+    }
+    for place in surplus {
+        session.output.info(&format!("beyond --keep, and removed by its manager: {place}"));
     }
     session.output.note(&format!(
         "backups are written {}. Whichever manager leads writes them, so each needs that folder; copy them to \
@@ -67,21 +100,11 @@ fn print(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), Report>
         .line_or_json(&format!("{}: {}", backups::place(backup), format::size(backup.bytes)), &document(backup))
 }
 
-/// What a new schedule means for those who could open backups, and for the files, once its first backup is written.
-fn consequences(before: &v1::Monitoring, new: &v1::BackupSchedule, held_since_ms: i64) -> Vec<String> {
-    let mut notes = vec![format!("recipients: {}", new.recipients.join(", "))];
-    if let Some(old) = &before.backup_schedule {
-        let former = old.recipients.iter().filter(|recipient| !new.recipients.contains(recipient));
-        notes
-            .extend(former.map(|it| format!("warning: {it} opens no new backup; --recipient replaces the whole list")));
-        if Path::new(&old.folder) != Path::new(&new.folder) {
-            notes.push(format!("note: the backups in {} stay until you delete them", old.folder));
-        }
-    }
-    let surplus = backups::surplus(&before.backups, &new.folder, new.keep.saturating_sub(1), held_since_ms);
-    notes
-        .extend(surplus.map(|backup| format!("beyond --keep, and removed by its manager: {}", backups::place(backup))));
-    notes
+/// A warning for each recipient that the new schedule no longer has.
+fn former_recipients(before: &v1::Monitoring, new: &v1::BackupSchedule) -> Vec<String> {
+    let old = before.backup_schedule.iter().flat_map(|old| &old.recipients);
+    let former = old.filter(|recipient| !new.recipients.contains(recipient));
+    former.map(|recipient| format!("{recipient} opens no new backup; --recipient replaces the whole list")).collect()
 }
 
 /// Omitted options stay as they are.
@@ -109,7 +132,7 @@ async fn first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRec
     let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], false);
     let mut view = ClusterView::default();
     loop {
-        view.take(next_message(&mut feed, &mut session.output).await?);
+        view.take(next_message(&mut feed, &session.output).await?);
         let Some(monitoring) = view.monitoring.as_ref().filter(|_| view.index >= index) else { continue };
         if let Some(first) = monitoring.backups.iter().find(|backup| backup.scheduled && backup.index >= index) {
             return Ok(first.clone());

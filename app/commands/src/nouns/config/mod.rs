@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report};
@@ -15,20 +16,39 @@ use crate::batch;
 use crate::filter::{Filters, NAMED};
 use crate::input::config_data;
 use crate::nouns::secret;
+use crate::output::Ask;
+use crate::output::CreatedKind;
+use crate::output::Plan;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::session::id_prefix::{ExplainedPrefixes, SelectedObject};
 use crate::{inspect, object, time};
 
 pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), Report> {
+    let name = &create.name;
+    let is_typed_later = session.only_plans() && session.input.is_typed_later(&create.file);
     let message = v1::CreateSecretRequest {
-        name: format!("{CONFIG}{}", create.name),
-        value: Some(config_data::read(&create.file)?),
+        name: format!("{CONFIG}{name}"),
+        value: if is_typed_later {
+            None
+        } else {
+            Some(config_data::read(&create.file, &session.input, &session.output)?)
+        },
         labels: labels::parse(&create.labels)?,
         template_driver: create.template_driver.clone().unwrap_or_default(),
         ..Default::default()
     };
+    let plan = async {
+        let mut plan = Plan::new(format!("New config {name}"), "create it", name);
+        plan.step(PlanAction::Create, name, "v1, which no service has yet");
+        secret::check_new_name(&message.name, &mut plan, session).await?;
+        Ok(plan)
+    };
+    if !session.approve(Ask::Never, plan).await? {
+        return Ok(());
+    }
     let response = session.call(message).await?;
+    session.output.created(CreatedKind::Config, name, format!("created config {name}"));
     let document = json!({ "id": response.id, "name": create.name, "version": 1, "index": response.index });
     session.output.line_or_json(&response.id, &document)
 }
@@ -62,7 +82,7 @@ async fn selected(reference: &str, session: &Session) -> Result<v1::Secret, Repo
     let config = one(reference, session).await?;
     let selected = SelectedObject { noun: "config", reference, id: &config.id, name: shown(&config.name) };
     selected.check_for_change()?;
-    ExplainedPrefixes::default().note(&selected);
+    ExplainedPrefixes::default().note(&selected, &session.output);
     Ok(config)
 }
 
@@ -160,7 +180,7 @@ pub async fn rotate(rotate: &ConfigRotate, session: &mut Session) -> Result<(), 
         source: Source { file: Some(rotate.file.clone()), ..Source::default() },
         erase_old: false,
         expires: None,
-        change: rotate.change.clone(),
+        detach: rotate.detach,
     };
     secret::rotate::run(&arguments, session).await
 }
@@ -173,8 +193,13 @@ pub async fn roll_back(arguments: &SecretRollback, session: &mut Session) -> Res
 pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
         let config = selected(reference, session).await?;
+        if !session.approve(Ask::Never, secret::remove::plan(&config, session)).await? {
+            return Ok(None);
+        }
         let message = v1::RemoveSecretRequest { reference: config.id };
-        session.explained(session.call(message).await, Kind::Secret, reference).await.map(|answer| answer.id)
+        let answer = session.explained(session.call(message).await, Kind::Secret, reference).await?;
+        session.output.done(format!("config {} is removed", shown(&config.name)));
+        Ok(Some(answer.id))
     })
     .await
 }

@@ -6,20 +6,45 @@ use std::path::Path;
 
 use serde_json::json;
 use wardroom_api::v1;
+use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG;
+use wardroom_view::format::count;
 
 use crate::arguments::ContextImport;
 use crate::connection::endpoint::{self, ClusterEndpoint};
-use crate::go_template::standard_output;
+
+use crate::batch;
 use crate::input::secret_value;
+use crate::output::Ask;
+use crate::output::Listing;
+use crate::output::Plan;
 use crate::output::Table;
 use crate::secret_value::Addition;
 use crate::session::Session;
-use crate::{batch, plan};
 
-/// The first word of the detail of each secret that is copied.
-const COPIED: &str = "copied";
+/// What becomes of a secret of the Swarm.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    /// It is copied with a value that is known, for this reason.
+    Copied(&'static str),
+    /// It is copied with the value that a temporary service reads.
+    ReadByService,
+    Left(&'static str),
+}
+
+impl Fate {
+    fn is_copied(self) -> bool {
+        !matches!(self, Self::Left(_))
+    }
+
+    fn detail(self) -> &'static str {
+        match self {
+            Self::Copied(detail) | Self::Left(detail) => detail,
+            Self::ReadByService => "copied with the value that a service reads",
+        }
+    }
+}
 
 /// A secret of the Swarm, and the value that was found for it.
 struct SwarmSecret {
@@ -27,7 +52,7 @@ struct SwarmSecret {
     /// The current version, with Docker's id and name.
     current: v1::Version,
     value: Option<v1::Value>,
-    detail: &'static str,
+    fate: Fate,
 }
 
 pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Report> {
@@ -36,53 +61,69 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
         return Err(Report::usage("secrets can only be imported from a Docker Swarm into a wardroom cluster")
             .hint("name the context of the Swarm, and select the target cluster with --context or --host"));
     }
-    let source = Session::new(theirs, standard_output(session.output.format.clone()))?;
+    let source = Session::connect(theirs, session.output.clone())?;
     let here: BTreeSet<String> = session.secrets().await?.into_iter().map(|secret| secret.name).collect();
     let mut found = Vec::new();
     for secret in source.secrets().await?.into_iter().filter(|secret| secret.current > 0) {
         let current = secret.versions.iter().find(|version| version.number == secret.current);
         let current = current.cloned().unwrap_or_default();
-        let (value, detail) = if here.contains(&secret.name) {
-            (None, "exists already")
+        let (value, fate) = if here.contains(&secret.name) {
+            (None, Fate::Left("exists already"))
         } else {
             value_of(&secret, &current.name, import, &source).await?
         };
-        found.push(SwarmSecret { secret, current, value, detail });
-    }
-    if import.read_values && !import.plan {
-        read(&mut found, import, &source).await?;
+        found.push(SwarmSecret { secret, current, value, fate });
     }
     let mut grants = grants(&source, session).await?;
+    keep_possible(&mut grants, &here, &found);
+    let mut plan = Plan::new(format!("Import from {}", import.name), "import it", &import.name);
+    for one in &found {
+        let action = if one.fate.is_copied() { PlanAction::Create } else { PlanAction::Keep };
+        plan.step(action, &one.secret.name, one.fate.detail());
+    }
+    for change in grants.iter().filter(|change| !change.add.is_empty()) {
+        plan.step(PlanAction::Swap, &change.service, format!("gets {}", count(change.add.len(), "secret")));
+    }
+    plan.listing = Some(listing(import, &found, &grants, true));
+    if !session.approve_plan(Ask::Never, plan).await? {
+        return session.check_new_secrets(copied(&found)).await;
+    }
+    read(&mut found, import, &source).await?;
     let mut failed = Vec::new();
-    if import.plan {
-        let new = found.iter().filter(|one| one.detail.starts_with(COPIED));
-        let new = new.map(|one| plan::new_secret(&one.secret.name)).collect();
-        failed.extend(plan::check_new_secrets(new, session).await.err());
+    for one in found.iter_mut().filter(|one| one.value.is_some()) {
+        let made = create(one, session).await;
+        if made.is_err() {
+            one.fate = Fate::Left("could not be created");
+        }
+        batch::keep(&mut failed, made)?;
+    }
+    keep_possible(&mut grants, &here, &found);
+    for change in grants.iter_mut().filter(|change| !change.add.is_empty()) {
+        let granted = grant(change.clone(), session).await;
+        if granted.is_err() {
+            change.add.clear();
+        }
+        batch::keep(&mut failed, granted)?;
+    }
+    let Listing { table, document } = listing(import, &found, &grants, false);
+    if session.output.is_json() {
+        session.output.json(&document)?;
     } else {
-        for one in found.iter_mut().filter(|one| one.value.is_some()) {
-            let made = create(one, session).await;
-            if made.is_err() {
-                one.detail = "could not be created";
-            }
-            batch::keep(&mut failed, made)?;
-        }
+        session.output.table(&table)?;
     }
-    let copied = found.iter().filter(|one| one.detail.starts_with(COPIED));
-    let copied: BTreeSet<&str> = copied.map(|one| one.secret.name.as_str()).collect();
-    for change in &mut grants {
-        let is_there =
-            |grant: &v1::Grant| here.contains(&grant.secret_name) || copied.contains(grant.secret_name.as_str());
-        change.add.retain(is_there);
-        if !change.add.is_empty() && !import.plan {
-            let granted = grant(change.clone(), session).await;
-            if granted.is_err() {
-                change.add.clear();
-            }
-            batch::keep(&mut failed, granted)?;
-        }
-    }
-    show(import, &found, &grants, session)?;
     batch::combine_errors(failed)
+}
+
+fn copied(found: &[SwarmSecret]) -> BTreeSet<&str> {
+    found.iter().filter(|one| one.fate.is_copied()).map(|one| one.secret.name.as_str()).collect()
+}
+
+/// Drops the grants of secrets that this cluster neither has nor gets.
+fn keep_possible(grants: &mut [v1::GrantChange], here: &BTreeSet<String>, found: &[SwarmSecret]) {
+    let copied = copied(found);
+    for change in grants {
+        change.add.retain(|grant| here.contains(&grant.secret_name) || copied.contains(grant.secret_name.as_str()));
+    }
 }
 
 async fn grant(change: v1::GrantChange, session: &Session) -> Result<(), Report> {
@@ -97,39 +138,41 @@ async fn value_of(
     docker_name: &str,
     import: &ContextImport,
     source: &Session,
-) -> Result<(Option<v1::Value>, &'static str), Report> {
+) -> Result<(Option<v1::Value>, Fate), Report> {
     if secret.name.starts_with(CONFIG) {
         let message = v1::ReadConfigRequest { reference: secret.id.clone(), ..Default::default() };
-        return Ok((Some(v1::Value::from_bytes(source.call(message).await?.data)), "copied with its data"));
+        return Ok((
+            Some(v1::Value::from_bytes(source.call(message).await?.data)),
+            Fate::Copied("copied with its data"),
+        ));
     }
     let file = |folder: &Path| {
         [docker_name, &secret.name].map(|name| folder.join(name)).into_iter().find(|path| path.is_file())
     };
     if let Some(path) = import.values.as_deref().and_then(file) {
-        let (value, additions) = secret_value::of_file(&path)?;
+        let (value, additions) = secret_value::of_file(&path, &source.input)?;
         let state = match additions.first() {
             None => "copied with the value in its file",
             Some(Addition::ByteOrderMark) => "copied with the value in its file, which begins with a byte order mark",
             Some(Addition::Utf16) => "copied with the value in its file, which is encoded as UTF-16",
             Some(Addition::Newline) => "copied with the value in its file, which ends with a newline",
         };
-        return Ok((Some(value), state));
+        return Ok((Some(value), Fate::Copied(state)));
     }
     if !secret.template_driver.is_empty() {
         // A service would read the expanded template, not the template itself.
-        return Ok((None, "is a template, which Docker does not return; use --values FOLDER"));
+        return Ok((None, Fate::Left("is a template, which Docker does not return; use --values FOLDER")));
     }
     Ok(if import.read_values {
-        (None, "copied with the value that a service reads")
+        (None, Fate::ReadByService)
     } else {
-        (None, "has no known value; use --values FOLDER or --read-values")
+        (None, Fate::Left("has no known value; use --values FOLDER or --read-values"))
     })
 }
 
 /// Reads all missing values with one service.
 async fn read(found: &mut [SwarmSecret], import: &ContextImport, source: &Session) -> Result<(), Report> {
-    let mut open: Vec<&mut SwarmSecret> =
-        found.iter_mut().filter(|one| one.detail.ends_with("a service reads")).collect();
+    let mut open: Vec<&mut SwarmSecret> = found.iter_mut().filter(|one| one.fate == Fate::ReadByService).collect();
     if open.is_empty() {
         return Ok(());
     }
@@ -188,16 +231,11 @@ async fn specs(session: &Session) -> Result<BTreeMap<String, v1::ServiceSpec>, R
     Ok(specs.map(|spec| (spec.name.clone(), spec)).collect())
 }
 
-fn show(
-    import: &ContextImport,
-    found: &[SwarmSecret],
-    grants: &[v1::GrantChange],
-    session: &mut Session,
-) -> Result<(), Report> {
+fn listing(import: &ContextImport, found: &[SwarmSecret], grants: &[v1::GrantChange], is_plan: bool) -> Listing {
     let mut table = Table::new(&["ACTION", "SECRET", "DETAIL"]);
     for one in found {
-        let action = if one.detail.starts_with(COPIED) { "create" } else { "leave" };
-        table.row([action, &one.secret.name, one.detail]);
+        let action = if one.fate.is_copied() { "create" } else { "leave" };
+        table.row([action, &one.secret.name, one.fate.detail()]);
     }
     for change in grants {
         for grant in &change.add {
@@ -205,9 +243,5 @@ fn show(
             table.row(["grant", &grant.secret_name, &detail]);
         }
     }
-    if session.output.is_json() {
-        let document = json!({ "context": import.name, "plan": import.plan, "steps": table.objects() });
-        return session.output.json(&document);
-    }
-    session.output.table(&table)
+    Listing { document: json!({ "context": import.name, "plan": is_plan, "steps": table.objects() }), table }
 }

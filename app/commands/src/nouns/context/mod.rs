@@ -7,6 +7,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use wardroom_api::Host;
+use wardroom_api::v1::PlanAction;
 use wardroom_ca::{Clock, SystemClock};
 use wardroom_report::{Exit, Report};
 
@@ -15,10 +16,12 @@ use crate::batch;
 use crate::connection::context_store::{self, Contexts, DEFAULT};
 use crate::connection::endpoint::{self, Variable};
 use crate::connection::remote;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::output::{Output, Table};
 use crate::time;
 
-pub fn run(command: &Context, selection: &Selection, output: &mut Output) -> Result<(), Report> {
+pub fn run(command: &Context, selection: &Selection, output: &Output) -> Result<(), Report> {
     let variable: Variable<'_> = &endpoint::environment;
     let folder = context_store::folder(variable).ok_or_else(endpoint::no_config_dir)?;
     match command {
@@ -37,7 +40,7 @@ pub fn run(command: &Context, selection: &Selection, output: &mut Output) -> Res
     }
 }
 
-fn create(name: &str, selection: &Selection, folder: &Path, output: &mut Output) -> Result<(), Report> {
+fn create(name: &str, selection: &Selection, folder: &Path, output: &Output) -> Result<(), Report> {
     context_store::check_name(name)?;
     let host = selection.host.as_deref().map(Host::parse).transpose();
     let host = host.map_err(|error| Report::usage(error.to_string()))?;
@@ -70,7 +73,7 @@ fn create(name: &str, selection: &Selection, folder: &Path, output: &mut Output)
 }
 
 /// Warns, with Docker's wording, if a variable overrides the current context.
-fn overridden(name: &str, variable: Variable<'_>, output: &mut Output) {
+fn overridden(name: &str, variable: Variable<'_>, output: &Output) {
     for nearer in ["WARDROOM_HOST", "WARDROOM_CONTEXT"] {
         if variable(nearer).is_some_and(|text| !text.is_empty()) {
             output.info(&format!(
@@ -113,7 +116,7 @@ fn row(contexts: &Contexts, name: &str) -> Row {
     row
 }
 
-fn list(quiet: bool, folder: &Path, output: &mut Output) -> Result<(), Report> {
+fn list(quiet: bool, folder: &Path, output: &Output) -> Result<(), Report> {
     let contexts = Contexts::load(folder)?;
     let own = Row {
         name: DEFAULT.to_owned(),
@@ -147,9 +150,17 @@ fn table(rows: &[Row], now_ms: i64) -> Table {
     table
 }
 
-fn remove(names: &[String], force: bool, folder: &Path, output: &mut Output) -> Result<(), Report> {
+fn remove(names: &[String], force: bool, folder: &Path, output: &Output) -> Result<(), Report> {
     let mut refused = Vec::new();
     for name in names {
+        let plan = Plan::new(format!("Remove the context {name}"), "remove it", name).with_step(
+            PlanAction::Destroy,
+            name,
+            "its address, key and certificate on this machine",
+        );
+        if !output.approve(Ask::Never, plan)? {
+            continue;
+        }
         let removed = context_store::change(folder, |contexts| {
             if name == DEFAULT {
                 return Err(Report::usage("default: context \"default\" cannot be removed")
@@ -165,7 +176,10 @@ fn remove(names: &[String], force: bool, folder: &Path, output: &mut Output) -> 
             contexts.remove(name)
         });
         match removed {
-            Ok(()) => output.line(name)?,
+            Ok(()) => {
+                output.done(format!("removed context {name}"));
+                output.line(name)?;
+            }
             Err(report) => refused.push(report),
         }
     }

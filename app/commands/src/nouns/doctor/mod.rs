@@ -58,7 +58,7 @@ enum StatusError {
     Call(CallError),
 }
 
-pub async fn run(selection: &Selection, output: &mut Output) -> Result<(), Report> {
+pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
     let facts = MachineFacts::get(selection).await?;
     let folder = facts.state_dir();
     let engine = Engine::from_environment().info().await;

@@ -9,6 +9,7 @@ use wardroom_spec::compose::dotenv::{self, Dollar, Variable};
 use zeroize::Zeroizing;
 
 use super::file_bytes;
+use crate::input::Input;
 use crate::output::{Output, Table};
 
 /// Endings that mark a part of a variable's name as secret.
@@ -20,10 +21,10 @@ const PLACEHOLDERS: [&str; 7] = ["change", "example", "password", "secret", "tod
 
 const SECRET_LENGTH_MIN: usize = 12;
 
-pub fn run(template_file: &Path, files: &[PathBuf], output: &mut Output) -> Result<(), Report> {
+pub fn run(template_file: &Path, files: &[PathBuf], input: &Input, output: &Output) -> Result<(), Report> {
     let mut problems = Problems::default();
     let mut read = |path: &Path| {
-        let (name, bytes) = file_bytes(path)?;
+        let (name, bytes) = file_bytes(path, input)?;
         Ok::<_, Report>(dotenv::parse(&name, &bytes, Dollar::Literal, &mut problems))
     };
     let template = read(template_file)?;

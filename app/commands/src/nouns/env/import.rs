@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use wardroom_api::v1;
+use wardroom_api::v1::PlanAction;
 use wardroom_docker::earlier_values::{Replaced, last_deployed, replaced, restored};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::dotenv::{self, Dollar, Variable};
@@ -12,12 +13,15 @@ use zeroize::Zeroizing;
 
 use super::{LABEL, file_bytes};
 use crate::arguments::{DollarChoice, EnvImport};
+use crate::batch;
 use crate::nouns::stack::compare::note_removed;
 use crate::nouns::stack::note_deployed;
+use crate::output::Ask;
+use crate::output::Plan;
+use crate::output::check_runnable;
 use crate::output::{Output, Table};
 use crate::secret_value::TOO_LONG;
 use crate::session::Session;
-use crate::{batch, plan};
 
 /// What the import does with a variable.
 #[derive(Clone, Copy, PartialEq)]
@@ -36,6 +40,16 @@ enum ImportStep {
     Empty,
 }
 
+impl ImportStep {
+    fn action(self) -> PlanAction {
+        match self {
+            Self::Create => PlanAction::Create,
+            Self::Rotate | Self::Restore(_) | Self::Revive(_) => PlanAction::Swap,
+            Self::Replaced(_) | Self::Stays | Self::Record(_) | Self::Empty => PlanAction::Keep,
+        }
+    }
+}
+
 /// A variable of the file, and what becomes of it.
 struct PlannedImport {
     secret: String,
@@ -44,9 +58,9 @@ struct PlannedImport {
 }
 
 pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report> {
-    plan::check_confirmable(import.confirmation)?;
+    session.check_confirmable()?;
     let mut problems = Problems::default();
-    let (file, bytes) = file_bytes(&import.file)?;
+    let (file, bytes) = file_bytes(&import.file, &session.input)?;
     let dollar = match import.dollar {
         None => Dollar::Unclear,
         Some(DollarChoice::Literal) => Dollar::Literal,
@@ -89,6 +103,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         }
     }
     let mut table = Table::new(&["VARIABLE", "SECRET", "BYTES", "STATE"]);
+    let mut plan = Plan::new(format!("Import the environment {}", import.name), "import it", &import.name);
     let mut steps = Vec::new();
     for (name, at) in variables {
         let value = at.value.unwrap_or_default();
@@ -111,14 +126,16 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         let restarts =
             if restarted.is_empty() { String::new() } else { format!("; may restart {}", restarted.join(", ")) };
         table.row([&name, &secret, &value.len().to_string(), &format!("{state}{restarts}")]);
+        plan.step(step.action(), &secret, format!("{state}{restarts}"));
         steps.push(PlannedImport { secret, value, step });
     }
     let created = steps.iter().filter(|planned| planned.step == ImportStep::Create);
     let created: Vec<&str> = created.map(|planned| planned.secret.as_str()).collect();
-    plan::check_new_secrets(created.iter().copied().map(plan::new_secret).collect(), session).await?;
+    session.check_new_secrets(created.iter().copied()).await?;
     note_removed(&created, session).await?;
-    note_kept(&import.name, &kept, &mut table, &mut session.output);
-    if !plan::confirm_list(import.confirmation, &table, &import.name, "import", session)? {
+    note_kept(&import.name, &kept, &mut table, &session.output);
+    plan.listing = Some(table.into());
+    if !session.approve_plan(Ask::Always, plan).await? {
         return Ok(());
     }
     let mut missed = Vec::new();
@@ -132,7 +149,9 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
             Err(report) => missed.push(report),
         }
     }
-    batch::combine_errors(missed)
+    batch::combine_errors(missed)?;
+    session.output.done(format!("imported environment {}", import.name));
+    Ok(())
 }
 
 /// Returns the index of the change, if the secret has got a value.
@@ -195,7 +214,7 @@ fn kept(env: &str, variables: &[Variable], existing: &[v1::Secret]) -> BTreeMap<
     kept.collect()
 }
 
-fn note_kept(env: &str, kept: &BTreeMap<String, Absence>, table: &mut Table, output: &mut Output) {
+fn note_kept(env: &str, kept: &BTreeMap<String, Absence>, table: &mut Table, output: &Output) {
     for (secret, absence) in kept {
         let reason = match absence {
             Absence::Empty => "empty in the file",
@@ -255,7 +274,7 @@ async fn compare(
     if let Some(replaced) = replaced(secret, &plan) {
         return Ok((ImportStep::Replaced(replaced), Vec::new()));
     }
-    plan::check_runnable(&plan).map_err(|report| report.after(format!("secret {}", secret.name)))?;
+    check_runnable(&plan).map_err(|report| report.after(format!("secret {}", secret.name)))?;
     let step = match restored(secret, &plan) {
         Some(number) if secret.version(number).is_some_and(|it| !it.has_value()) => ImportStep::Revive(number),
         Some(number) => ImportStep::Restore(number),

@@ -10,18 +10,18 @@ use wardroom_report::Report;
 use wardroom_view::environments::LABEL;
 use zeroize::Zeroizing;
 
-use crate::limited_read;
+use crate::input::Input;
 
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Reads a `.env` file, or standard input for `-`. Returns it with its name for messages.
-fn file_bytes(path: &Path) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
+fn file_bytes(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
     let is_stdin = path.as_os_str() == "-";
     let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
     let failed = |reason: String| {
         Report::failure(format!("cannot read {name}: {reason}")).hint("name a .env file, or - for standard input")
     };
-    match limited_read::read(path, FILE_BYTES_MAX) {
+    match input.read(path, FILE_BYTES_MAX) {
         Err(error) => Err(failed(error.to_string())),
         Ok(bytes) if bytes.len() > FILE_BYTES_MAX => Err(failed("it is larger than 1 MiB".to_owned())),
         Ok(bytes) => Ok((name, bytes)),

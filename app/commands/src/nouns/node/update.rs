@@ -2,20 +2,23 @@
 //! manager shows the plan and asks for confirmation. As in Docker, scripts are not asked.
 
 use serde_json::{Value, json};
+use wardroom_api::Word;
 use wardroom_api::v1::{self, Kind, Role};
-use wardroom_api::{Method, Written};
 use wardroom_report::Report;
 use wardroom_spec::enum_names;
 
-use crate::arguments::{Confirmation, NodeChange, NodeRm, NodeUpdate};
+use crate::arguments::{NodeChange, NodeRm, NodeUpdate};
+use crate::batch;
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::requests::node::{role_request, update_request};
 use crate::session::Session;
-use crate::{batch, plan};
 
 pub async fn update(update: &NodeUpdate, session: &mut Session) -> Result<(), Report> {
     let request = update_request(update)?;
     unambiguous(&update.reference, session).await?;
-    let Some(answer) = change(request, update.confirmation, session).await? else {
+    let Some(answer) = change(request, session).await? else {
         return Ok(());
     };
     let document = json!({ "id": answer.id, "hostname": answer.hostname, "index": answer.index });
@@ -26,13 +29,13 @@ pub async fn update(update: &NodeUpdate, session: &mut Session) -> Result<(), Re
 pub async fn set_role(nodes: &NodeChange, role: Role, session: &mut Session) -> Result<(), Report> {
     let mut changed = Vec::new();
     let outcome = batch::each(&nodes.references, session, async |session, reference| {
-        let Some(document) = set_one(reference, role, nodes.confirmation, session).await? else { return Ok(()) };
+        let Some(document) = set_one(reference, role, session).await? else { return Ok(()) };
         let is_new = document["changed"] == true;
         changed.push(document);
         if session.output.is_json() { Ok(()) } else { session.output.line(&role_message(reference, role, is_new)) }
     })
     .await;
-    if session.output.is_json() && !nodes.confirmation.plan {
+    if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(changed))?;
     }
     outcome
@@ -57,17 +60,15 @@ fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
         .hint(format!("give the id: {}", each.collect::<Vec<_>>().join(" or "))))
 }
 
-async fn set_one(
-    reference: &str,
-    role: Role,
-    confirmation: Confirmation,
-    session: &mut Session,
-) -> Result<Option<Value>, Report> {
+async fn set_one(reference: &str, role: Role, session: &mut Session) -> Result<Option<Value>, Report> {
     unambiguous(reference, session).await?;
     let node = session.node(reference).await?;
     let is_new = node.desired_role() != role;
-    if (is_new || confirmation.plan) && change(role_request(reference, role), confirmation, session).await?.is_none() {
+    if (is_new || session.only_plans()) && change(role_request(reference, role), session).await?.is_none() {
         return Ok(None);
+    }
+    if !is_new {
+        session.output.done(role_message(reference, role, false));
     }
     Ok(Some(json!({ "reference": reference, "id": node.id, "changed": is_new })))
 }
@@ -84,48 +85,54 @@ fn role_message(reference: &str, role: Role, changed: bool) -> String {
 /// Makes the change, or shows its plan and returns nothing.
 async fn change(
     mut request: v1::UpdateNodeRequest,
-    confirmation: Confirmation,
-    session: &mut Session,
+    session: &Session,
 ) -> Result<Option<v1::UpdateNodeResponse>, Report> {
     let reference = request.reference.clone();
-    let removes = request.role() == Role::Worker;
-    if !approve(&mut request, removes, "demote", confirmation, &reference, session).await? {
+    let ask = if request.role() == Role::Worker { ask_for_manager(&reference, session).await? } else { Ask::Never };
+    let plan = update_plan(&request).about(Kind::Node);
+    if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(None);
     }
-    session.call_about(request, Kind::Node, &reference).await.map(Some)
+    let answer = session.call_about(request, Kind::Node, &reference).await?;
+    session.output.accepted(answer.index, Change::Node { id: answer.id.clone() });
+    Ok(Some(answer))
 }
 
-/// Like [`plan::approve`], but asks only before a change that removes a manager.
-async fn approve<M: Method<Answer: Written>>(
-    request: &mut M,
-    removes: bool,
-    verb: &str,
-    mut confirmation: Confirmation,
-    reference: &str,
-    session: &mut Session,
-) -> Result<bool, Report> {
-    if !confirmation.plan && plan::may_ask(confirmation.yes) {
-        confirmation.yes = !removes || session.node(reference).await?.desired_role() != Role::Manager;
+fn update_plan(request: &v1::UpdateNodeRequest) -> Plan {
+    let name = &request.reference;
+    match (request.role(), request.availability()) {
+        (Role::Manager, _) => Plan::new(format!("Make {name} a manager"), "promote it", name)
+            .caution("a manager stores every secret, encrypted, and their key"),
+        (Role::Worker, _) => Plan::new(format!("Make {name} a worker"), "demote it", name)
+            .caution("its copies of the state and the keys are wiped"),
+        (_, v1::Availability::Drain) => Plan::new(format!("Drain {name}"), "drain it", name),
+        (_, v1::Availability::Unspecified) => Plan::new(format!("Change the labels of {name}"), "change them", name),
+        (_, availability) => Plan::new(format!("Make {name} {}", availability.word()), "change it", name),
     }
-    plan::approve(request, confirmation, verb, (Kind::Node, reference), session).await
+}
+
+/// Only the loss of a manager needs a question.
+async fn ask_for_manager(reference: &str, session: &Session) -> Result<Ask, Report> {
+    let may_ask = session.needs_plan(Ask::OnTerminal)?;
+    Ok(Ask::on_terminal_if(may_ask && session.node(reference).await?.desired_role() == Role::Manager))
 }
 
 pub async fn remove(remove: &NodeRm, session: &mut Session) -> Result<(), Report> {
-    let confirmation = remove.change.confirmation;
-    let remove_one = async |session: &mut Session, reference: &str| {
+    batch::change(&remove.change.references, session, async |session, reference| {
         unambiguous(reference, session).await?;
         let mut request =
             v1::RemoveNodeRequest { reference: reference.to_owned(), force: remove.force, ..Default::default() };
-        if !approve(&mut request, true, "remove", confirmation, reference, session).await? {
-            return Ok(String::new());
+        let plan = Plan::new(format!("Remove {reference}"), "remove it", reference)
+            .about(Kind::Node)
+            .caution("to return, the machine must join again with a token");
+        if !session.approve_request(ask_for_manager(reference, session).await?, &mut request, plan).await? {
+            return Ok(None);
         }
-        session.call_about(request, Kind::Node, reference).await.map(|answer| answer.id)
-    };
-    if !confirmation.plan {
-        return batch::change(&remove.change.references, session, remove_one).await;
-    }
-    let show = async |session: &mut Session, reference: &str| remove_one(session, reference).await.map(drop);
-    batch::each(&remove.change.references, session, show).await
+        let answer = session.call_about(request, Kind::Node, reference).await?;
+        session.output.done(format!("{reference} is removed, and can no longer connect"));
+        Ok(Some(answer.id))
+    })
+    .await
 }
 
 #[cfg(test)]

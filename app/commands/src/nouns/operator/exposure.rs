@@ -1,6 +1,7 @@
 //! `wardroom operator exposure`: lists the current values that an operator has set or could read before it lost
 //! access to them, and rotates those that need no person.
 
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, schedule};
 use wardroom_api::{ClusterView, SOURCE};
 use wardroom_report::{Exit, Report};
@@ -8,11 +9,14 @@ use wardroom_view::access::history::{former_operators, history};
 use wardroom_view::exposure::known_values::{Knowledge, PastAccess};
 use wardroom_view::format::count;
 
-use crate::arguments::{Confirmation, OperatorExposure};
+use crate::arguments::OperatorExposure;
+use crate::batch;
+use crate::output::Ask;
+use crate::output::Plan;
+use crate::output::check_runnable;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::time;
-use crate::{batch, plan};
 
 struct KnownValue {
     secret: v1::Secret,
@@ -99,25 +103,27 @@ pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<
     })?;
     let automatic: Vec<String> =
         known.iter().filter(|it| it.next().is_some()).map(|it| it.secret.name.clone()).collect();
+    if arguments.rotate && automatic.is_empty() {
+        session.output.note("none of these values can be rotated automatically");
+    }
     if !arguments.rotate || automatic.is_empty() {
         return session.output.rows(&table(name, &known));
     }
-    rotate(name, &known, &automatic, arguments.confirmation, session).await
+    rotate(name, &known, &automatic, session).await
 }
 
-async fn rotate(
-    name: &str,
-    known: &[KnownValue],
-    automatic: &[String],
-    confirmation: Confirmation,
-    session: &mut Session,
-) -> Result<(), Report> {
-    plan::check_confirmable(confirmation)?;
-    if !plan::confirm_list(confirmation, &table(name, known), name, "confirm", session)? {
+async fn rotate(name: &str, known: &[KnownValue], automatic: &[String], session: &mut Session) -> Result<(), Report> {
+    let mut plan = Plan::new(format!("Rotate the values that {name} could read"), "confirm it", name);
+    for value in known {
+        let action = if value.next().is_some() { PlanAction::Swap } else { PlanAction::Keep };
+        plan.step(action, &value.secret.name, value.remedy());
+    }
+    plan.listing = Some(table(name, known).into());
+    if !session.approve_plan(Ask::Always, plan).await? {
         return batch::each(automatic, session, async |session, secret| {
             // The managers check a source without a value in the request.
             let request = v1::RotateSecretRequest { reference: secret.to_owned(), ..Default::default() };
-            plan::check_runnable(&plan::request_plan(&request, (v1::Kind::Secret, secret), session).await?)
+            check_runnable(&session.leader_plan(&request, Kind::Secret, secret).await?)
         })
         .await;
     }
@@ -125,9 +131,10 @@ async fn rotate(
         let at = known.binary_search_by(|known| natural_order(&known.secret.name, secret));
         let value = at.ok().and_then(|at| known[at].next());
         let request = v1::RotateSecretRequest { reference: secret.to_owned(), value, ..Default::default() };
-        Ok(session.call(request).await?.rotation_id)
+        Ok(Some(session.call(request).await?.rotation_id))
     })
     .await?;
+    session.output.done(format!("{} begun", count(automatic.len(), "rotation")));
     let left = known.len() - automatic.len();
     let by_hand = if left == 0 { String::new() } else { format!("; {} must be rotated by hand", count(left, "value")) };
     session

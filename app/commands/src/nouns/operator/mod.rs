@@ -4,6 +4,7 @@
 pub mod access;
 pub mod exposure;
 pub mod list;
+mod plans;
 pub mod teams;
 
 use std::collections::BTreeMap;
@@ -19,11 +20,15 @@ use wardroom_sources::job_identity;
 use wardroom_spec::duration;
 
 use crate::arguments::{OperatorAdd, OperatorRenew, OperatorUpdate};
+use crate::batch;
 use crate::connection::context_store;
 use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
 use crate::input::text_file;
+use crate::output::Ask;
+use crate::output::CreatedKind;
+use crate::output::Outcome;
 use crate::session::Session;
-use crate::{batch, plan};
+use crate::time;
 
 /// Whether a certificate or token is for a new operator, or replaces that of a known one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,6 +43,9 @@ pub async fn add(add: &OperatorAdd, session: &mut Session) -> Result<(), Report>
         session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
     }
     check_not_empty([&add.team, &add.unix_user])?;
+    if !session.approve(Ask::Never, plans::add(add, session)).await? {
+        return Ok(());
+    }
     if let Some(user) = &add.unix_user {
         return add_unix_user(add, user, session).await;
     }
@@ -74,15 +82,8 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
     if is_runner && renew.out.is_some() {
         return Err(Report::usage("a runner has a token, which is printed").hint("leave out --out"));
     }
-    if !renew.yes && !plan::may_ask(false) {
-        return Err(Report::usage("cannot ask for confirmation: standard input is not a terminal")
-            .hint("run the command with --yes; the present certificate or token then stops working"));
-    }
-    if !renew.yes {
-        let old = if is_runner { "token" } else { "certificate" };
-        session.output.info(&format!("Cluster: {}", session.target));
-        session.output.info(&format!("The present {old} of {name} stops working at once."));
-        plan::confirm(&renew.reference, "renew")?;
+    if !session.approve_plan(Ask::Always, plans::renew(&known, renew, time::now_ms())).await? {
+        return Ok(());
     }
     if is_runner {
         add_runner(&add, Occasion::Renewal, session).await
@@ -123,6 +124,18 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion, session: &m
     if occasion == Occasion::Renewal {
         renew_own_context(&bundle, session)?;
     }
+    let done = if occasion == Occasion::New { "added" } else { "renewed" };
+    session.output.created(
+        CreatedKind::Operator,
+        &add.name,
+        format!(
+            "{done} {} as {}. The key is in {}: hand that file over safely, and delete it here. With it, they run: \
+             wardroom context create NAME --bundle FILE",
+            add.name,
+            add.role.word(),
+            out.display()
+        ),
+    );
     print_result(add, occasion, &answer, &out, context.as_deref(), session)
 }
 
@@ -159,6 +172,7 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
     };
     let v1::AddOperatorResponse { id, index, .. } = session.call(message).await?;
     let role = add.role.word();
+    session.output.created(CreatedKind::Operator, &add.name, format!("Unix user {user} is {role} now"));
     let document =
         json!({ "id": id, "name": add.name, "role": role, "team": add.team, "unix_user": user, "index": index });
     session.output.line_or_json(&id, &document)?;
@@ -189,7 +203,12 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     let reference = &update.reference;
     let role = update.role.unwrap_or_default().into();
     let message = v1::UpdateOperatorRequest { reference: reference.clone(), team, role };
+    if !session.approve(Ask::Never, plans::update(&message, session)).await? {
+        return Ok(());
+    }
+    let sentence = format!("{reference} is now {}", plans::new_position(&message));
     let answer = session.call_about(message, Kind::Operator, reference).await?;
+    session.output.done(sentence);
     session.output.line_or_json(reference, &json!({ "id": answer.id, "index": answer.index }))?;
     session.output.flush()?;
     // The change is made, also if an admin has taken its own rights away.
@@ -208,7 +227,7 @@ async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session
         return Err(Report::usage("a runner needs the names of its secrets")
             .hint("add --secret NAME, --secret 'prod.*' or --team TEAM"));
     }
-    let secrets = if add.secrets.is_empty() { vec!["*".to_owned()] } else { add.secrets.clone() };
+    let secrets = runner_patterns(add);
     if add.out.is_some() || add.expiry.is_some() || add.save_context.is_some() {
         return Err(Report::usage("a runner has a token instead of a certificate").hint("use only --secret and --ttl"));
     }
@@ -224,7 +243,7 @@ async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session
         issuer_ca_pem: add
             .ca_file
             .as_deref()
-            .map(text_file::read)
+            .map(|file| text_file::read(file, &session.input))
             .transpose()?
             .map(|pem| pem.to_string())
             .unwrap_or_default(),
@@ -235,6 +254,8 @@ async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session
     let join = join.map_err(|_| Report::failure("the manager returned no valid token").hint("upgrade the managers"))?;
     let needs_identity = add.issuer.is_some();
     let text = RunnerToken { managers: answer.managers, join, needs_identity }.text();
+    session.output.created(CreatedKind::Operator, &add.name, format!("runner {} has a new token", add.name));
+    session.output.frontend.report(Outcome::RunnerToken(v1::Confidential::new(text.expose().to_vec())));
     let token = std::str::from_utf8(text.expose()).unwrap_or_default();
     if session.output.is_json() {
         return session.output.json(&json!({
@@ -270,6 +291,11 @@ async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session
         add.name
     ));
     Ok(())
+}
+
+/// Without patterns, a runner gets all that its team owns.
+fn runner_patterns(add: &OperatorAdd) -> Vec<String> {
+    if add.secrets.is_empty() { vec!["*".to_owned()] } else { add.secrets.clone() }
 }
 
 /// The jobs that may use the token, if they have to prove their identity.
@@ -381,18 +407,18 @@ fn print_result(
     Ok(())
 }
 
-pub async fn remove(references: &[String], yes: bool, session: &mut Session) -> Result<(), Report> {
+pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        if plan::may_ask(yes) {
-            session.output.info(&format!("Cluster: {}", session.target));
-            plan::confirm(reference, "remove")?;
+        if !session.approve(Ask::OnTerminal, plans::remove(reference, session)).await? {
+            return Ok(None);
         }
         let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);
         let message = v1::RemoveOperatorRequest { reference: reference.to_owned() };
         session.call_about(message, Kind::Operator, reference).await?;
+        session.output.done(format!("{reference} is removed"));
         // The removal is done, also if an admin has removed itself and may read nothing more.
         let _ = exposure::mention(&[&name.unwrap_or_default()], session).await;
-        Ok(reference.to_owned())
+        Ok(Some(reference.to_owned()))
     })
     .await
 }

@@ -8,8 +8,11 @@ use wardroom_report::Report;
 use wardroom_view::format::{count, service_name};
 use wardroom_view::{access, copies};
 
+use super::plans;
 use crate::arguments::TeamUpdate;
 use crate::batch;
+use crate::output::Ask;
+use crate::output::CreatedKind;
 use crate::output::Table;
 use crate::session::Session;
 
@@ -17,8 +20,12 @@ const FEATURE: &str = "teams";
 
 pub async fn create(name: &str, patterns: &[String], session: &mut Session) -> Result<(), Report> {
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
+    if !session.approve(Ask::Never, plans::create_team(name, patterns, session)).await? {
+        return Ok(());
+    }
     let request = v1::CreateTeamRequest { name: name.to_owned(), patterns: patterns.to_vec() };
     let index = session.call(request).await?.index;
+    session.output.created(CreatedKind::Team, name, format!("created team {name}"));
     print_result(name, index, session).await
 }
 
@@ -29,7 +36,11 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
     }
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
     let request = v1::UpdateTeamRequest { name: name.clone(), add: add.clone(), remove: remove.clone() };
+    if !session.approve(Ask::Never, plans::update_team(&request, session)).await? {
+        return Ok(());
+    }
     let index = session.call(request).await?.index;
+    session.output.done(format!("changed team {name}"));
     print_result(name, index, session).await?;
     if remove.is_empty() {
         return Ok(());
@@ -63,8 +74,12 @@ async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
     batch::change(names, session, async |session, name| {
+        if !session.approve(Ask::Never, plans::remove_team(name, session)).await? {
+            return Ok(None);
+        }
         session.call(v1::RemoveTeamRequest { name: name.to_owned() }).await?;
-        Ok(name.to_owned())
+        session.output.done(format!("removed team {name}"));
+        Ok(Some(name.to_owned()))
     })
     .await
 }

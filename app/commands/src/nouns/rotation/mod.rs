@@ -2,12 +2,17 @@
 
 use serde_json::{Value, json};
 use wardroom_api::Word;
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, RotationAction};
 use wardroom_report::{Exit, Report};
+use wardroom_view::format::count;
 use wardroom_view::rotations::{self, Count};
 
 use crate::arguments::{Inspect, RotationLs};
 use crate::follow::rotation::ExpectedEnd;
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::output::Table;
 use crate::session::Session;
 use crate::{batch, follow};
@@ -87,23 +92,61 @@ fn table(rotations: &[v1::Rotation], now_ms: i64, is_swarm: bool) -> Table {
 
 pub async fn steer(references: &[String], action: RotationAction, session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
-        Ok(order(reference, action, session).await?.rotation_id)
+        Ok(order(reference, action, session).await?.map(|answer| answer.rotation_id))
     })
     .await
 }
 
+/// Returns nothing if the change was only planned.
 async fn order(
     reference: &str,
     action: RotationAction,
     session: &Session,
-) -> Result<v1::SteerRotationResponse, Report> {
+) -> Result<Option<v1::SteerRotationResponse>, Report> {
+    let plan = async { Ok(plan(&one(reference, session).await?, action)) };
+    if !session.approve(Ask::Never, plan).await? {
+        return Ok(None);
+    }
     let message = v1::SteerRotationRequest { reference: reference.to_owned(), action: action.into() };
-    session.call_about(message, Kind::Secret, reference).await
+    let answer = session.call_about(message, Kind::Secret, reference).await?;
+    // The change is made, whether or not its rotation can be read.
+    if let Ok(rotation) = one(&answer.rotation_id, session).await {
+        session.output.accepted(answer.index, Change::Rotation { secret_id: rotation.secret_id });
+    }
+    Ok(Some(answer))
+}
+
+fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
+    let v1::Rotation { secret_name: name, from, to, .. } = rotation;
+    let (title, verb) = match action {
+        RotationAction::Pause => ("Pause", "pause it"),
+        RotationAction::Resume => ("Resume", "resume it"),
+        _ => ("Cancel", "cancel it"),
+    };
+    let mut plan = Plan::new(format!("{title} the rotation of {name} to v{to}"), verb, name);
+    if !rotations::is_running(rotation) {
+        plan.refuse(format!("the rotation of {name} is over: {}", rotation.phase().word()));
+        return plan;
+    }
+    if rotation.phase() == v1::RotationPhase::RollingBack {
+        plan.refuse(format!("the rotation of {name} is being rolled back already"));
+    }
+    for service in &rotation.services {
+        let all = count(service.tasks, "task");
+        let done = service.proven;
+        let (effect, detail) = match action {
+            RotationAction::Cancel => (PlanAction::Swap, format!("{done} of {all} return to v{from}")),
+            RotationAction::Pause => (PlanAction::Keep, format!("{done} of {all} have v{to}, the others wait")),
+            _ => (PlanAction::Swap, format!("{} of {all} still get v{to}", service.tasks.saturating_sub(done))),
+        };
+        plan.step(effect, &service.service_name, detail);
+    }
+    plan
 }
 
 pub async fn cancel(reference: &str, detach: bool, session: &mut Session) -> Result<(), Report> {
-    let ordered = order(reference, RotationAction::Cancel, session).await?;
-    if detach {
+    let Some(ordered) = order(reference, RotationAction::Cancel, session).await? else { return Ok(()) };
+    if !session.waits(detach) {
         return session
             .output
             .line_or_json(reference, &json!({ "rotation_id": ordered.rotation_id, "index": ordered.index }));

@@ -47,7 +47,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
             session.output.line_or_json(&format!("the report is in {}", path.display()), &document(&exposure))
         }
         None if session.output.is_json() => session.output.json(&document(&exposure)),
-        None => print(&exposure, &mut session.output),
+        None => print(&exposure, &session.output),
     }
 }
 
@@ -60,7 +60,7 @@ fn write_new(path: &Path, text: &str) -> Result<(), Report> {
     })
 }
 
-fn print(exposure: &Exposure, output: &mut Output) -> Result<(), Report> {
+fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     output.line(&format!("Who had {} {}, {} (UTC):", exposure.secret, exposure.version_names(), exposure.period()))?;
     let mut holders = Table::new(&["WHO", "WHERE", "WHEN", "NOW"]);
     for holder in &exposure.holders {

@@ -5,10 +5,12 @@ pub mod exposure;
 mod holders;
 pub mod open_copies;
 pub mod policy;
+pub mod remove;
 pub mod revoke;
 pub mod rotate;
 
 use serde_json::{Value, json};
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterObject, SOURCE, Word};
 use wardroom_report::{Exit, Report, sanitize};
@@ -18,15 +20,18 @@ use wardroom_view::copies::{self, Copies};
 use wardroom_view::secrets::ends_at_ms;
 use wardroom_view::states::States;
 
-use self::open_copies::RemovedSecret;
-use crate::arguments::{Inspect, List, SecretCreate, SecretRm, SecretUpdate};
+use crate::arguments::Source;
+use crate::arguments::{Inspect, List, SecretCreate, SecretUpdate};
+use crate::batch;
 use crate::filter::Filters;
 use crate::input::secret_value;
+use crate::output::Ask;
+use crate::output::CreatedKind;
+use crate::output::Plan;
 use crate::output::{Output, PrintedPages, Table, natural_order};
 use crate::requests::secret::{create_request, source_path, update_request};
 use crate::session::id_prefix::SelectedObject;
 use crate::session::{Pages, Session};
-use crate::{batch, plan};
 use crate::{inspect, object, time};
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
@@ -40,17 +45,25 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     if create.next.from.is_some() && session.target.is_swarm() {
         return Err(Session::not_on_docker_swarm("sources"));
     }
-    let value = match source_path(create) {
-        None => secret_value::read(&create.source)?,
-        Some(_) if create.source.file.is_some() || create.source.generate.is_some() => {
-            return Err(Report::usage("a file and --from cannot be used together").hint("remove one of them"));
-        }
-        Some(from) => v1::Value::at_source(&from),
+    let from = source_path(create);
+    if from.is_some() && (create.source.file.is_some() || create.source.generate.is_some()) {
+        return Err(Report::usage("a file and --from cannot be used together").hint("remove one of them"));
+    }
+    let value = match &from {
+        Some(from) => Some(v1::Value::at_source(from)),
+        None if is_typed_later(&create.source, session) => None,
+        None => Some(secret_value::read(&create.source, &session.input, &session.output)?),
     };
-    secret_value::note_certificate(&value, session.target.is_swarm(), &mut session.output);
-    note_past(create.expires, &mut session.output);
-    let message = v1::CreateSecretRequest { value: Some(value), ..request };
-    let response = session.call(message).await?;
+    if let Some(value) = &value {
+        secret_value::note_certificate(value, session.target.is_swarm(), &session.output);
+    }
+    note_past(create.expires, &session.output);
+    if !session.approve(Ask::Never, creation_plan(create, &request, session)).await? {
+        return Ok(());
+    }
+    let response = session.call(v1::CreateSecretRequest { value, ..request }).await?;
+    let name = &create.name;
+    session.output.created(CreatedKind::Secret, name, format!("secret {name} is encrypted and stored"));
     let document = json!({
         "id": response.id,
         "name": create.name,
@@ -61,6 +74,40 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     session.output.line_or_json(&response.id, &document)
 }
 
+/// Whether the command only makes a plan, for a value that a person would have to type.
+fn is_typed_later(source: &Source, session: &Session) -> bool {
+    session.only_plans() && source.file.as_ref().is_some_and(|file| session.input.is_typed_later(file))
+}
+
+async fn creation_plan(
+    create: &SecretCreate,
+    request: &v1::CreateSecretRequest,
+    session: &Session,
+) -> Result<Plan, Report> {
+    let name = &create.name;
+    let mut plan = Plan::new(format!("New secret {name}"), "create it", name);
+    let value = match create.source.generate {
+        Some(length) => format!("v1 with {length} random characters"),
+        None => "v1".to_owned(),
+    };
+    plan.step(PlanAction::Create, name, format!("{value}, encrypted on every manager's disk"));
+    plan.step(PlanAction::Keep, "services", "cannot read it until it is granted");
+    if session.target.is_swarm() && (request.schedule.is_some() || request.max_age_ms > 0) {
+        plan.refuse("a Docker Swarm has no schedules; this needs a wardroom cluster");
+    }
+    check_new_name(name, &mut plan, session).await?;
+    Ok(plan)
+}
+
+/// Refuses the plan of a new secret or config whose name is taken, and fails if the managers would refuse the name.
+pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> Result<(), Report> {
+    if session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name.eq_ignore_ascii_case(name)) {
+        plan.refuse(format!("the name {} is taken: rotate that one, or choose another name", plan.name));
+        return Ok(());
+    }
+    session.check_new_secrets([name]).await
+}
+
 /// Refuses `--expires` for a cluster that would ignore it.
 async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(), Report> {
     if end.is_some() {
@@ -69,7 +116,7 @@ async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(
     Ok(())
 }
 
-fn note_past(end: Option<time::End>, output: &mut Output) {
+fn note_past(end: Option<time::End>, output: &Output) {
     if let Some(at_ms) = end.map(time::End::at_ms).filter(|at_ms| (1..time::now_ms()).contains(at_ms)) {
         output.note(&format!("{} UTC is in the past", wardroom_view::time::date(at_ms)));
     }
@@ -151,58 +198,16 @@ fn state(secret: &v1::Secret) -> &'static str {
     version.map_or("empty", |version| version.state().word())
 }
 
-/// On a terminal, asks before generated values are destroyed, because they exist nowhere else.
-pub fn confirm_removal(secrets: &[v1::Secret], name: &str, yes: bool, output: &mut Output) -> Result<(), Report> {
-    let is_generated = |secret: &&v1::Secret| secret.current_version().is_some_and(|version| version.generated);
-    let generated: Vec<String> = secrets.iter().filter(is_generated).map(|secret| secret.name.clone()).collect();
-    if generated.is_empty() || !plan::may_ask(yes) {
-        return Ok(());
-    }
-    output.flush()?;
-    output.info(&format!("The value of {} was generated, and may exist nowhere else.", copies::list(&generated)));
-    plan::confirm(name, "remove")
-}
-
-pub async fn remove(arguments: &SecretRm, session: &mut Session) -> Result<(), Report> {
-    let mut removed = Vec::new();
-    let outcome = batch::change(&arguments.of.references, session, async |session, reference| {
-        let secret = whole_secret(reference, session).await?;
-        let services = session.services().await?;
-        // The managers refuse to remove one that is in use.
-        if !services.iter().filter_map(|service| service.spec.as_ref()).any(|spec| spec.grants_secret(&secret.id)) {
-            confirm_removal(std::slice::from_ref(&secret), &secret.name, arguments.yes, &mut session.output)?;
-        }
-        let before = services_without_rollback(&services, &secret.id);
-        let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
-        let answer = session.call_about(message, Kind::Secret, reference).await?;
-        if !before.is_empty() {
-            session
-                .output
-                .note(&format!("can no longer be rolled back, because the previous spec used {reference}: {before}"));
-        }
-        removed.push(RemovedSecret { secret, index: answer.index });
-        Ok(answer.id)
-    })
-    .await;
-    open_copies::warn_of_removed(removed, session).await;
-    outcome
-}
-
-/// The services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.
-fn services_without_rollback(services: &[v1::Service], secret_id: &str) -> String {
-    let names = services.iter().filter_map(|service| {
-        let before = service.previous_spec.as_ref()?;
-        before.grants_secret(secret_id).then_some(before.name.as_str())
-    });
-    names.collect::<Vec<_>>().join(", ")
-}
-
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
     check_can_expire(update.expires, session).await?;
     let message = update_request(update)?;
-    whole_secret(&update.reference, session).await?;
+    let secret = whole_secret(&update.reference, session).await?;
+    if !session.approve_plan(Ask::Never, policy::update_plan(&secret, &message)).await? {
+        return Ok(());
+    }
     let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
-    note_past(update.expires, &mut session.output);
+    session.output.done(format!("the settings of {} are saved", secret.name));
+    note_past(update.expires, &session.output);
     for (what, span) in
         [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
     {

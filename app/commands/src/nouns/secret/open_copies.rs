@@ -12,7 +12,8 @@ use wardroom_view::{old_values, secrets};
 
 use crate::arguments::SecretWriteOff;
 use crate::follow::wait::{self, Observation};
-use crate::plan;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::requests::secret::write_off_request;
 use crate::session::Session;
 use crate::time;
@@ -23,17 +24,24 @@ const ERASURE_TIMEOUT: Duration = Duration::from_secs(30);
 const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Result<(), Report> {
-    plan::check_confirmable(arguments.confirmation)?;
+    session.check_confirmable()?;
     let mut request = write_off_request(arguments)?;
     let (kind, name) = match &arguments.name {
         Some(_) => (Kind::Secret, request.reference.clone()),
         None => (Kind::Node, request.hostname.clone()),
     };
-    if !plan::approve(&mut request, arguments.confirmation, "write off", (kind, &name), session).await? {
+    let which = match &arguments.name {
+        Some(typed) => format!("of {typed}"),
+        None => format!("on {name}"),
+    };
+    let plan = Plan::new(format!("Write off copies {which}"), "write them off", &name).about(kind);
+    if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
     let answer = session.call(request).await?;
-    if arguments.confirmation.yes {
+    session.output.done(format!("the copies {which} are written off"));
+    // Otherwise the plan has shown them.
+    if !session.needs_plan(Ask::Always)? {
         let checks = answer.plan.iter().flat_map(|plan| &plan.checks);
         for warning in checks.filter(|check| check.level() == v1::CheckLevel::Warn) {
             session.output.warn(&warning.text);
@@ -182,20 +190,17 @@ pub struct RemovedSecret {
 /// Warns of the copies of removed secrets that may still exist.
 pub async fn warn_of_removed(mut removed: Vec<RemovedSecret>, session: &mut Session) {
     removed.retain(|it| !it.secret.name.starts_with(CONFIG) && !session.target.is_swarm());
-    let Some(last) = removed.last() else { return };
+    let Some(last) = removed.last().filter(|_| session.waits(false)) else { return };
     let observe =
         |view: &ClusterView| match removed.iter().map(|it| Copies::of(view, &it.secret.id, 0).awaited.len()).sum() {
             0_usize => Observation::Done(Box::new(view.clone())),
             awaited => Observation::Pending { progress: awaited, timeout: SHORT_TIMEOUT },
         };
     let kinds = [Kind::Cluster, Kind::Holding, Kind::Node, Kind::Task];
-    let (Ok(mut view) | Err(mut view)) =
-        wait::until_stalled(&session.client, &kinds, last.index, observe, |_| {}).await;
+    let (Ok(view) | Err(view)) = wait::until_stalled(&session.client, &kinds, last.index, observe, |_| {}).await;
     for RemovedSecret { secret, .. } in removed {
-        let (id, name) = (secret.id.clone(), secret.name.clone());
-        // Its versions say which suspect machines may have it.
-        view.secrets.insert(id.clone(), secret);
-        let left = Copies::of(&view, &id, 0);
+        let name = &secret.name;
+        let left = Copies::of_secret(&view, &secret);
         if left.is_empty() {
             continue;
         }

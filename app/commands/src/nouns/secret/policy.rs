@@ -1,12 +1,15 @@
-//! Describes a secret's rotation schedule, and implements `secret prune`.
+//! Describes a secret's rotation schedule, plans a change of its policy, and implements `secret prune`.
 
 use serde_json::json;
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, schedule};
 use wardroom_report::Report;
 use wardroom_spec::duration;
+use wardroom_view::format::count;
 
 use crate::arguments::SecretPrune;
-use crate::plan;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::requests::secret::prune_request;
 use crate::session::Session;
 
@@ -34,16 +37,25 @@ fn days(milliseconds: u64) -> String {
 }
 
 pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Report> {
-    plan::check_confirmable(prune.confirmation)?;
+    session.check_confirmable()?;
     let mut request = prune_request(prune);
-    let about = match prune.references.as_slice() {
-        [one] => (Kind::Secret, one.as_str()),
-        _ => (Kind::Secret, "all"),
+    let name = match prune.references.as_slice() {
+        [one] => one.as_str(),
+        _ => "all",
     };
-    if !plan::approve(&mut request, prune.confirmation, "prune", about, session).await? {
+    let which = if prune.references.is_empty() { "all secrets".to_owned() } else { prune.references.join(", ") };
+    let plan = Plan::new(format!("Destroy old versions of {which}"), "prune it", name)
+        .about(Kind::Secret)
+        .caution("a destroyed version cannot be restored");
+    if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
-    let done = session.call_about(request, about.0, about.1).await?;
+    let before = match prune.references.as_slice() {
+        [one] => session.find::<v1::Secret>(one).await.ok(),
+        _ => None,
+    };
+    let done = session.call_about(request, Kind::Secret, name).await?;
+    session.output.done(pruned(&done.destroyed, before.as_ref()));
     if session.output.is_json() {
         return session.output.json(&json!({ "destroyed": done.destroyed, "index": done.index }));
     }
@@ -54,6 +66,61 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
         session.output.note("no version can be deleted: each is current, kept or still needed; --plan says why");
     }
     Ok(())
+}
+
+/// `db: v1 destroyed, v2 in use`. `destroyed` has the names of versions, and that of a first one is the secret's.
+fn pruned(destroyed: &[String], only: Option<&v1::Secret>) -> String {
+    match only {
+        _ if destroyed.is_empty() => "no version was destroyed".to_owned(),
+        Some(secret) => {
+            let gone = secret.versions.iter().filter(|version| destroyed.contains(&version.name));
+            let gone = wardroom_view::secrets::version_names(gone.map(|version| version.number));
+            let current = if secret.current == 0 { String::new() } else { format!(", v{} in use", secret.current) };
+            format!("{}: {gone} destroyed{current}", secret.name)
+        }
+        None => format!("{} destroyed", count(destroyed.len(), "old version")),
+    }
+}
+
+/// Lists the settings that the request changes.
+pub fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
+    let mut plan = Plan::new(format!("Edit {}", secret.name), "save it", &secret.name);
+    let span = |ms: u64| if ms == 0 { "none".to_owned() } else { days(ms) };
+    let spans = [
+        ("maximum age", secret.max_age_ms, request.max_age_ms),
+        ("lease", secret.lease_ms, request.lease_ms),
+        ("age limit of old versions", secret.keep_ms, request.keep_ms),
+    ];
+    for (setting, before, after) in spans {
+        if let Some(after) = after {
+            plan.step(PlanAction::Swap, setting, format!("{}, instead of {}", span(after), span(before)));
+        }
+    }
+    if let Some(keep) = request.keep_versions {
+        plan.step(PlanAction::Swap, "old versions", format!("{keep} kept, instead of {}", secret.keep_versions));
+    }
+    if request.keep_versions.is_some_and(|keep| keep < secret.keep_versions) || request.keep_ms > Some(0) {
+        plan.warn("old versions beyond the new limit are destroyed");
+    }
+    match request.ends_at_ms {
+        None => {}
+        Some(at_ms) if at_ms > 0 => plan.step(PlanAction::Swap, "expiry date", wardroom_view::time::date(at_ms)),
+        Some(_) => plan.step(PlanAction::Swap, "expiry date", "none"),
+    }
+    if request.schedule.is_some() || request.schedule_off {
+        let max_age_ms = request.max_age_ms.unwrap_or(secret.max_age_ms);
+        let after = v1::Secret { schedule: request.schedule.clone(), max_age_ms, ..v1::Secret::default() };
+        let rotation = if request.schedule_off { "off".to_owned() } else { rotates(&after) };
+        plan.step(PlanAction::Swap, "automatic rotation", rotation);
+    }
+    for (key, value) in &request.label_add {
+        plan.step(PlanAction::Swap, format!("label {key}"), value);
+    }
+    for key in &request.label_rm {
+        plan.step(PlanAction::Swap, format!("label {key}"), "is removed");
+    }
+    plan.step(PlanAction::Keep, "the value", "stays as it is");
+    plan
 }
 
 #[cfg(test)]

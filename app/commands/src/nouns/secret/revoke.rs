@@ -18,7 +18,9 @@ use crate::follow;
 use crate::follow::keys::{KeyProgress, KeyTarget, ManagerProgress, Stage};
 use crate::follow::wait::{self, Observation};
 use crate::nouns::secret;
-use crate::plan;
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::requests::secret::split_version;
 use crate::session::Session;
 use crate::time;
@@ -28,18 +30,34 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), Report> {
     let (name, version) = split_version(&arguments.name)?;
-    let change = &arguments.change;
+
     let secret = if version == 0 { secret::whole_secret(name, session).await? } else { session.secret(name).await? };
     let shown = arguments.name.replacen(name, secret::shown(name, &secret), 1);
-    plan::check_confirmable(change.confirmation)?;
+    session.check_confirmable()?;
     let mut request =
         v1::RevokeSecretRequest { reference: secret.id.clone(), version, shred: arguments.shred, ..Default::default() };
-    let verb = if arguments.shred { "revoke and shred" } else { "revoke" };
-    if !plan::approve(&mut request, change.confirmation, verb, (Kind::Secret, &shown), session).await? {
+    let verb = if arguments.shred { "revoke and shred it" } else { "revoke it" };
+    let what = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
+    let caution = if session.target.is_swarm() {
+        "services lose it; Docker stores the value until the secret is removed"
+    } else {
+        "this cannot be undone: the encrypted value is destroyed at once"
+    };
+    let plan = Plan::new(format!("Revoke {what}"), verb, &shown).about(Kind::Secret).caution(caution);
+    if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
     let answer = session.call(request).await?;
-    if change.detach {
+    session.output.accepted(
+        answer.index,
+        Change::Erasure {
+            secret_id: secret.id.clone(),
+            secret_name: secret.name.clone(),
+            version,
+            order: answer.order,
+        },
+    );
+    if !session.waits(arguments.detach) {
         let mut document = json!({ "secret": secret.name, "version": version, "index": answer.index });
         if arguments.shred {
             document["order"] = answer.order.into();

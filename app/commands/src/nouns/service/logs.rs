@@ -144,10 +144,12 @@ fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Resu
         text.extend_from_slice(&line.text);
     }
     text.push(b'\n');
+    if !line.error || !session.output.frontend.has_streams() {
+        return Ok(session.output.frontend.print(&text)?);
+    }
     // Prints the earlier lines first.
     session.output.flush()?;
-    let written = if line.error { io::stderr().write_all(&text) } else { io::stdout().write_all(&text) };
-    Ok(written?)
+    Ok(io::stderr().write_all(&text)?)
 }
 
 /// Removes control characters except tabs.

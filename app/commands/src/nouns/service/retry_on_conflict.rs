@@ -11,37 +11,41 @@ use wardroom_report::{Exit, Report};
 
 use crate::follow::service::ServiceChange;
 use crate::inspect;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::session::Session;
 
 /// After this many conflicts, another program is probably changing the service all the time.
 const ATTEMPTS: usize = 10;
 
-/// Updates the service's spec with `change`. With `plan_only`, nothing is changed, and the answer has a plan.
+/// Updates the service's spec with `change`. Returns nothing if that was only planned.
 pub async fn update_with_retry(
     session: &Session,
     reference: &str,
-    plan_only: bool,
+    plan: impl Fn(&v1::Service) -> Plan,
     login: Option<v1::Confidential>,
     change: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
-) -> Result<(ServiceChange, Option<v1::Plan>), Report> {
+) -> Result<Option<ServiceChange>, Report> {
     let mut service = session.service(reference).await?;
     for _ in 0..ATTEMPTS {
         let spec = change(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
         session.note_granted(&spec.grants).await;
-        let message = v1::UpdateServiceRequest {
+        let mut message = v1::UpdateServiceRequest {
             reference: service.id.clone(),
-            plan_only,
             spec: Some(spec.clone()),
             expected: Some(service.version_index),
             registry_login: login.as_ref().map(|login| v1::Confidential::new(login.bytes.clone())),
             ..Default::default()
         };
+        if !session.approve_request(Ask::Never, &mut message, plan(&service).about(Kind::Service)).await? {
+            return Ok(None);
+        }
         let answer = session.call(message).await;
         match answer {
             Ok(answer) => {
                 let change =
                     ServiceChange { service_id: answer.id, index: answer.index, before: service.update_status };
-                return Ok((change, answer.plan));
+                return Ok(Some(change));
             }
             Err(error) if error.kind() == CallKind::Conflict => {
                 let now = session.service(&service.id).await?;

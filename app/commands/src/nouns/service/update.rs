@@ -5,15 +5,20 @@ use std::cell::RefCell;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
+use wardroom_view::format::count;
+use wardroom_view::format::service_name;
 
 use super::image;
 use super::retry_on_conflict::update_with_retry;
 use crate::arguments::{ServiceRollback, ServiceScale, ServiceUpdate, SpecChanges, Waiting};
 use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::requests::service::scale::{resized, size};
 use crate::requests::service::update_spec;
 use crate::session::Session;
-use crate::{batch, follow, plan};
+use crate::{batch, follow};
 
 pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(), Report> {
     if update.rollback {
@@ -44,15 +49,24 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
         Ok(spec)
     };
     // Boxed, because a session and a spec would take too much of the stack.
-    let (change, plan) = Box::pin(update_with_retry(session, &update.reference, update.plan, login, change)).await?;
-    notes.take().iter().for_each(|note| session.output.info(note));
-    if update.plan {
-        let plan = plan.unwrap_or_default();
-        return plan::show(&plan, &plan::plain_text(&plan), session);
-    }
+    let plan = |service: &v1::Service| update_plan(update, service_name(service));
+    let change = Box::pin(update_with_retry(session, &update.reference, plan, login, change)).await?;
+    notes.take().iter().for_each(|note| session.output.note(note));
+    let Some(change) = change else { return Ok(()) };
     session.output.line_before_end(&update.reference)?;
     let outcome = outcome_of(&change, &update.waiting, &mut ServiceWatch::default(), session).await;
     print_result(document(&change), outcome, session)
+}
+
+fn update_plan(update: &ServiceUpdate, name: &str) -> Plan {
+    let grants = update.changes.settings.given.iter().any(|given| given.key == "secrets");
+    let title = match (grants, update.changes.secret_rm.first()) {
+        (true, None) => format!("Give {name} a secret"),
+        (false, Some(removed)) => format!("Take {removed} from {name}"),
+        _ if update.force => format!("Replace every task of {name}"),
+        _ => format!("Change {name}"),
+    };
+    Plan::new(title, "change it", name)
 }
 
 /// Implements `service update --rollback`, Docker's second form of `service rollback`.
@@ -62,23 +76,20 @@ async fn roll_back_by_update(update: &ServiceUpdate, session: &mut Session) -> R
         return Err(Report::usage("other flags may not be combined with --rollback")
             .hint("roll back first, then make the other changes"));
     }
-    let rollback =
-        ServiceRollback { plan: update.plan, waiting: update.waiting.clone(), reference: update.reference.clone() };
+    let rollback = ServiceRollback { waiting: update.waiting.clone(), reference: update.reference.clone() };
     roll_back(&rollback, session).await
 }
 
 pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Result<(), Report> {
     let before = session.service(&rollback.reference).await?;
-    let message = v1::RollbackServiceRequest {
-        reference: before.id.clone(),
-        plan_only: rollback.plan,
-        plan_basis: String::new(),
-    };
-    let answer = session.call_about(message, Kind::Service, &rollback.reference).await?;
-    if rollback.plan {
-        let plan = answer.plan.unwrap_or_default();
-        return plan::show(&plan, &plan::plain_text(&plan), session);
+    let name = service_name(&before);
+    let mut message = v1::RollbackServiceRequest { reference: before.id.clone(), ..Default::default() };
+    let plan =
+        Plan::new(format!("Roll {name} back to its previous settings"), "roll it back", name).about(Kind::Service);
+    if !session.approve_request(Ask::Never, &mut message, plan).await? {
+        return Ok(());
     }
+    let answer = session.call_about(message, Kind::Service, &rollback.reference).await?;
     // On a Docker Swarm, old versions of secrets come back with the previous spec.
     let warnings = answer.plan.iter().flat_map(|plan| &plan.checks).filter(|_| session.target.is_swarm());
     for warning in warnings {
@@ -96,8 +107,10 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     let mut refused = Vec::new();
     for (reference, replicas) in sizes {
         let change = |spec: &v1::ServiceSpec| resized(spec, replicas);
-        match Box::pin(update_with_retry(session, reference, false, None, change)).await {
-            Ok((change, _)) => {
+        let plan = |service: &v1::Service| scale_plan(service, replicas);
+        match Box::pin(update_with_retry(session, reference, plan, None, change)).await {
+            Ok(None) => {}
+            Ok(Some(change)) => {
                 if !session.output.is_json() {
                     session.output.line(&format!("{reference} scaled to {replicas}"))?;
                 }
@@ -115,10 +128,20 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
         documents.push(follow::service::document(document(change), outcome.as_ref()));
         batch::keep(&mut refused, outcome.unwrap_or(Ok(())))?;
     }
-    if session.output.is_json() {
+    if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(documents))?;
     }
     batch::combine_errors(refused)
+}
+
+fn scale_plan(service: &v1::Service, replicas: u32) -> Plan {
+    let name = service_name(service);
+    let tasks = count(replicas, "task");
+    let plan = Plan::new(format!("Scale {name} to {tasks}"), "scale it", name);
+    match &service.spec {
+        Some(spec) if spec.replicas == replicas => plan.caution(format!("{name} already has {tasks}")),
+        _ => plan,
+    }
 }
 
 /// Waits for the result of the change; `None` with `--detach`.
@@ -128,7 +151,8 @@ pub async fn outcome_of(
     watch: &mut ServiceWatch,
     session: &mut Session,
 ) -> Option<Result<(), Report>> {
-    if waiting.detach {
+    session.output.accepted(change.index, Change::Service { id: change.service_id.clone() });
+    if !session.waits(waiting.detach) {
         let command = format!("wardroom service ps {}", change.service_id);
         follow::service::accepted(session, &command, waiting.quiet);
         return None;

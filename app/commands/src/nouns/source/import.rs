@@ -4,16 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
+use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Follow, schedule};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::duration::millis;
 
 use super::{call_test, test_request};
 use crate::arguments::SourceImport;
+use crate::batch;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::output::Table;
 use crate::requests;
 use crate::session::Session;
-use crate::{batch, plan};
 
 /// A limit that detects a wrong prefix. The managers do not list more values either.
 const VALUES_MAX: usize = 1_000;
@@ -22,7 +25,7 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
     let Some((_, prefix)) = import.from.split_once(':') else {
         return Err(Report::usage(format!("{} has no path", sanitize(&import.from))).hint("write SOURCE:PREFIX"));
     };
-    plan::check_confirmable(import.confirmation)?;
+    session.check_confirmable()?;
     let list = v1::TestSourceRequest { list: true, ..test_request(&import.from) };
     let mut places = call_test(list, session).await?.places;
     if places.is_empty() {
@@ -92,16 +95,20 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
     let present: Vec<String> = secrets.into_iter().map(|secret| secret.name).collect();
     let is_there = |name: &str| present.iter().any(|existing| existing.eq_ignore_ascii_case(name));
     let mut table = Table::new(&["SECRET", "FROM", "STATE"]);
+    let mut plan = Plan::new(format!("Import from {}", import.from), "import it", &import.from);
     for (name, from) in &found {
-        let state = if is_there(name) { "exists already" } else { "new" };
+        let (action, state) =
+            if is_there(name) { (PlanAction::Keep, "exists already") } else { (PlanAction::Create, "new") };
         table.row([name.as_str(), from, state]);
+        plan.step(action, name, if is_there(name) { state.to_owned() } else { format!("follows {from}") });
     }
     for (place, reason) in &unread {
         table.row(["-", place, reason]);
     }
-    if !plan::confirm_list(import.confirmation, &table, &import.from, "import", session)? {
-        let new = found.keys().filter(|name| !is_there(name)).map(|name| plan::new_secret(name));
-        missed.extend(plan::check_new_secrets(new.collect(), session).await.err());
+    plan.listing = Some(table.into());
+    if !session.approve_plan(Ask::Always, plan).await? {
+        let new = found.keys().map(String::as_str).filter(|name| !is_there(name));
+        missed.extend(session.check_new_secrets(new).await.err());
         return batch::combine_errors(missed);
     }
     for (name, from) in found.iter().filter(|(name, _)| !is_there(name)) {
@@ -110,7 +117,9 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
             Err(report) => missed.push(report),
         }
     }
-    batch::combine_errors(missed)
+    batch::combine_errors(missed)?;
+    session.output.done(format!("imported {}", import.from));
+    Ok(())
 }
 
 /// Whether the source has answered that it cannot return this value.

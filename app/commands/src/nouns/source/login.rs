@@ -8,6 +8,7 @@ use wardroom_sources::{Definition, Key, Kind};
 use zeroize::Zeroizing;
 
 use crate::arguments::SourceAdd;
+use crate::input::Input;
 use crate::input::text_file;
 
 type Text = Zeroizing<String>;
@@ -15,12 +16,12 @@ type Text = Zeroizing<String>;
 /// Returns the first of these variables that is set. An empty variable counts as not set.
 type Variables<'a> = &'a dyn Fn(&[&str]) -> Option<Text>;
 
-pub fn definition(add: &SourceAdd) -> Result<Definition, Report> {
+pub fn definition(add: &SourceAdd, input: &Input) -> Result<Definition, Report> {
     let variable = |names: &[&str]| {
         let mut values = names.iter().filter_map(|name| std::env::var(name).ok());
         values.find(|value| !value.is_empty()).map(Zeroizing::new)
     };
-    described(add, &variable)
+    described(add, &variable, input)
 }
 
 fn check_address(address: &str) -> Result<(), Report> {
@@ -32,7 +33,7 @@ fn check_address(address: &str) -> Result<(), Report> {
     Ok(())
 }
 
-fn described(add: &SourceAdd, variable: Variables<'_>) -> Result<Definition, Report> {
+fn described(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> Result<Definition, Report> {
     let kind = add.kind;
     let mut definition = Definition::new(kind);
     if let Some(endpoint) = &add.endpoint {
@@ -51,11 +52,11 @@ fn described(add: &SourceAdd, variable: Variables<'_>) -> Result<Definition, Rep
     set(&mut definition, Key::Role, given(add.role.as_deref()));
     set(&mut definition, Key::RoleEndpoint, given(add.role_endpoint.as_deref()));
     if let Some(path) = &add.ca_file {
-        definition.set(Key::Roots, text_file::read(path)?);
+        definition.set(Key::Roots, text_file::read(path, input)?);
     }
     match kind {
-        Kind::Vault => vault(add, variable, &mut definition)?,
-        Kind::AwsSm | Kind::AwsSsm => aws(add, variable, &mut definition)?,
+        Kind::Vault => vault(add, variable, input, &mut definition)?,
+        Kind::AwsSm | Kind::AwsSsm => aws(add, variable, input, &mut definition)?,
         Kind::AzureKv => azure(variable, &mut definition)?,
         Kind::Exec => {
             let missing = || {
@@ -64,7 +65,7 @@ fn described(add: &SourceAdd, variable: Variables<'_>) -> Result<Definition, Rep
             let program = add.program.clone().ok_or_else(missing)?;
             definition.set(Key::Program, Zeroizing::new(program));
         }
-        Kind::Postgres | Kind::Mariadb => database(add, variable, &mut definition)?,
+        Kind::Postgres | Kind::Mariadb => database(add, variable, input, &mut definition)?,
         Kind::Certificate => {
             let made = wardroom_sources::authority(&add.name).map_err(|error| Report::failure(error.to_string()))?;
             definition.set(Key::Certificate, made);
@@ -87,10 +88,11 @@ fn set(definition: &mut Definition, key: Key, value: Option<Text>) {
 }
 
 /// Takes the login from options, and from the variables and files of `psql` and `mariadb`.
-fn database(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Result<(), Report> {
+fn database(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definition) -> Result<(), Report> {
     let is_postgres = add.kind == Kind::Postgres;
     let home = variable(&["HOME"]).map(|home| PathBuf::from(home.as_str()));
-    let options = home.as_ref().and_then(|home| text_file::read(&home.join(".my.cnf")).ok()).filter(|_| !is_postgres);
+    let options =
+        home.as_ref().and_then(|home| text_file::read(&home.join(".my.cnf"), input).ok()).filter(|_| !is_postgres);
     let option = |key: &str| options.as_ref().and_then(|file| mariadb_option(file, key));
     let found = |names: &[&str], key: &str| if is_postgres { variable(names) } else { option(key) };
     if to.get(Key::Endpoint).is_none() {
@@ -106,10 +108,10 @@ fn database(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Re
     let in_file = || {
         let path = variable(&["PGPASSFILE"]).map(|path| PathBuf::from(path.as_str()));
         let path = path.or_else(|| home.as_ref().map(|home| home.join(".pgpass")))?;
-        in_pgpass(&text_file::read(&path).ok().filter(|_| is_postgres)?, to.get(Key::Endpoint)?, &user)
+        in_pgpass(&text_file::read(&path, input).ok().filter(|_| is_postgres)?, to.get(Key::Endpoint)?, &user)
     };
     let password = match &add.password_file {
-        Some(path) => Some(text_file::read(path)?),
+        Some(path) => Some(text_file::read(path, input)?),
         None => found(&["PGPASSWORD"], "password").or_else(in_file),
     };
     let missing = || {
@@ -145,7 +147,7 @@ fn in_pgpass(file: &str, endpoint: &str, user: &str) -> Option<Text> {
 }
 
 /// Takes the login from options, and from the variables and files of `vault` and `bao`.
-fn vault(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Result<(), Report> {
+fn vault(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definition) -> Result<(), Report> {
     if add.endpoint.is_none() {
         let missing =
             || Report::usage("--endpoint is required").hint("add --endpoint https://HOST:8200, or set VAULT_ADDR");
@@ -154,18 +156,18 @@ fn vault(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Resul
     if add.ca_file.is_none()
         && let Some(path) = variable(&["VAULT_CACERT", "BAO_CACERT"])
     {
-        to.set(Key::Roots, text_file::read(Path::new(path.as_str()))?);
+        to.set(Key::Roots, text_file::read(Path::new(path.as_str()), input)?);
     }
     let namespace = || variable(&["VAULT_NAMESPACE", "BAO_NAMESPACE"]);
     set(to, Key::Namespace, given(add.namespace.as_deref()).or_else(namespace));
     set(to, Key::KvVersion, given(add.kv.as_deref()));
     if let (Some(role), Some(path)) = (&add.role_id, &add.secret_id_file) {
         to.set(Key::RoleId, Zeroizing::new(role.clone()));
-        to.set(Key::SecretId, text_file::read(path)?);
+        to.set(Key::SecretId, text_file::read(path, input)?);
         return Ok(());
     }
     if let Some(path) = &add.token_file {
-        to.set(Key::Token, text_file::read(path)?);
+        to.set(Key::Token, text_file::read(path, input)?);
         return Ok(());
     }
     let given = add.cert_file.clone().zip(add.key_file.clone());
@@ -175,13 +177,14 @@ fn vault(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Resul
         Some((certificate, path_in(&["VAULT_CLIENT_KEY", "BAO_CLIENT_KEY"])?))
     });
     if let Some((certificate, key)) = certificate {
-        let both = format!("{}\n{}", text_file::read(&certificate)?.as_str(), text_file::read(&key)?.as_str());
+        let both =
+            format!("{}\n{}", text_file::read(&certificate, input)?.as_str(), text_file::read(&key, input)?.as_str());
         to.set(Key::Certificate, Zeroizing::new(both));
         return Ok(());
     }
     let in_home = || {
         let home = variable(&["HOME"])?;
-        text_file::read(&Path::new(home.as_str()).join(".vault-token")).ok()
+        text_file::read(&Path::new(home.as_str()).join(".vault-token"), input).ok()
     };
     let missing = || {
         Report::usage("no login to the store was found").hint(
@@ -195,12 +198,12 @@ fn vault(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Resul
 }
 
 /// Takes the login from the variables or files of `aws`.
-fn aws(add: &SourceAdd, variable: Variables<'_>, to: &mut Definition) -> Result<(), Report> {
+fn aws(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definition) -> Result<(), Report> {
     let home = variable(&["HOME"]).map(|home| PathBuf::from(home.as_str()).join(".aws"));
     let file = |names: &[&str], name: &str| {
         let path = variable(names).map(|path| PathBuf::from(path.as_str()));
         let path = path.or_else(|| home.as_ref().map(|home| home.join(name)));
-        path.and_then(|path| text_file::read(&path).ok()).unwrap_or_default()
+        path.and_then(|path| text_file::read(&path, input).ok()).unwrap_or_default()
     };
     let profile = given(add.profile.as_deref());
     let is_named = profile.is_some();

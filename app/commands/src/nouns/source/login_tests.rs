@@ -21,7 +21,7 @@ fn of(line: &str, set: &[(&str, &str)]) -> Result<Definition, String> {
         let mut found = names.iter().filter_map(|name| set.iter().find(|(known, _)| known == name));
         found.next().map(|(_, value)| Zeroizing::new((*value).to_owned()))
     };
-    described(&add(line), &variable).map_err(|report| report.message)
+    described(&add(line), &variable, &Input::Standard).map_err(|report| report.message)
 }
 
 #[test]

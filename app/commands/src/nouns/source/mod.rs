@@ -7,14 +7,19 @@ mod login;
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use wardroom_api::v1::PlanAction;
 use wardroom_api::{SOURCE, v1};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_sources::Key;
+use wardroom_view::copies;
 use wardroom_view::sources::{self, ADDRESS_LABEL, KIND_LABEL};
 
 use crate::arguments::{List, SourceAdd};
 use crate::batch;
 use crate::filter::{Filters, NAMED};
+use crate::output::Ask;
+use crate::output::CreatedKind;
+use crate::output::Plan;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 
@@ -38,11 +43,37 @@ pub async fn certificate(name: &str, session: &mut Session) -> Result<(), Report
 
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(names, session, async |session, name| {
-        let message = v1::RemoveSecretRequest { reference: one(name, session).await?.id };
-        session.call(message).await?;
-        Ok(name.to_owned())
+        let source = one(name, session).await?;
+        if !session.approve(Ask::Never, removal_plan(&source, session)).await? {
+            return Ok(None);
+        }
+        session.call(v1::RemoveSecretRequest { reference: source.id }).await?;
+        session.output.done(format!("removed source {name}"));
+        Ok(Some(name.to_owned()))
     })
     .await
+}
+
+async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Report> {
+    let name = sources::name(source);
+    let mut plan = Plan::new(format!("Remove the source {name}"), "remove it", name);
+    match source.labels.get(ADDRESS_LABEL) {
+        Some(address) => {
+            plan.step(PlanAction::Destroy, name, "the credentials that the managers store");
+            plan.step(PlanAction::Keep, address, "the values there stay as they are");
+        }
+        None => plan.step(PlanAction::Destroy, name, "the private key or credentials that the managers store"),
+    }
+    let secrets = session.secrets().await?.into_iter();
+    let followers: Vec<String> =
+        secrets.filter(|secret| sources::source_of(secret) == Some(name)).map(|secret| secret.name).collect();
+    if !followers.is_empty() {
+        plan.refuse(format!(
+            "it is followed by {}: remove those secrets, or turn their rotation off",
+            copies::list(&followers)
+        ));
+    }
+    Ok(plan)
 }
 
 pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
@@ -52,7 +83,24 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
         return Err(Report::failure(format!("source {} already exists", add.name))
             .hint("add --replace to change its login; its secrets are kept"));
     }
-    let definition = login::definition(add)?;
+    let name = &add.name;
+    let plan = if present.is_some() {
+        Plan::new(format!("New credentials for source {name}"), "test them, and store them", name).with_step(
+            PlanAction::Swap,
+            name,
+            "gets the new credentials only if they work; its secrets are kept",
+        )
+    } else {
+        Plan::new(format!("New source {name}"), "test it, and store it", name).with_step(
+            PlanAction::Create,
+            name,
+            "a manager tests the credentials, and stores them only if they work",
+        )
+    };
+    if !session.approve_plan(Ask::Never, plan).await? {
+        return Ok(());
+    }
+    let definition = login::definition(add, &session.input)?;
     let endpoint = definition.get(Key::Endpoint).or(definition.get(Key::Program));
     let endpoint = endpoint.unwrap_or_default().to_owned();
     if definition.is_unencrypted() {
@@ -89,6 +137,7 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
         };
         session.call(message).await?;
         let changed = session.call(change).await?;
+        session.output.done(format!("source {name} works with the change"));
         return session.output.line_or_json(&add.name, &json!({ "name": add.name, "index": changed.index }));
     }
     let message = v1::CreateSecretRequest {
@@ -98,6 +147,7 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
         ..Default::default()
     };
     let response = session.call(message).await?;
+    session.output.created(CreatedKind::Source, name, format!("added source {name}; a manager has tested it"));
     session.output.line_or_json(&add.name, &json!({ "name": add.name, "id": response.id, "index": response.index }))
 }
 

@@ -76,8 +76,8 @@ async fn check_with_managers(
         match session.call(message).await {
             Ok(_) => {}
             Err(error) if error.to_string().starts_with(UNKNOWN_CALL) => {
-                let text = "note: this manager is too old to check a deployment first, so a step may still be refused";
-                session.output.info(text);
+                let text = "this manager is too old to check a deployment first, so a step may still be refused";
+                session.output.note(text);
                 break;
             }
             Err(error) => {

@@ -9,7 +9,7 @@ use wardroom_docker::shown;
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::CONFIG;
 
-use crate::plan;
+use crate::output::check_runnable;
 use crate::session::Session;
 use crate::time;
 
@@ -58,7 +58,7 @@ pub async fn compare(
              whether the file has changed"
         ),
         None => {
-            plan::check_runnable(plan).map_err(|report| report.after(&subject))?;
+            check_runnable(plan).map_err(|report| report.after(&subject))?;
             if let Some(version) = restored(secret, plan) {
                 let is_gone = secret.version(version).is_some_and(|it| !it.has_value());
                 let gone = if is_gone { "; it was revoked or destroyed, so rotate it if it has leaked" } else { "" };

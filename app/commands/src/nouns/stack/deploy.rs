@@ -9,16 +9,20 @@ use wardroom_docker::earlier_values::{DEPLOYED, last_deployed};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::Stack;
 
+use super::StepAction;
 use super::check::check;
 use super::compare::{Comparison, summary};
+use super::completed::CompletedStep;
 use super::steps::{ExistingObjects, LabelChange, Step, steps, unknown_networks};
-use super::{StepRow, check_name, files, remove, show_steps};
+use super::{StepRow, check_name, files, remove};
 use crate::arguments::StackDeploy;
 use crate::connection::endpoint;
 use crate::follow::rotation::ExpectedEnd;
 use crate::follow::service::{ServiceChange, ServiceWatch};
 use crate::inspect;
 use crate::nouns::service::image;
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::session::Session;
 use crate::{batch, follow};
 
@@ -26,10 +30,10 @@ const STILL_IN_USE: &str = "a service has it until its update is over; the next 
 
 pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
-    let (files, mut problems) = files::load(&deploy.files.paths, false)?;
+    let (files, mut problems) = files::load(&deploy.files.paths, false, &session.input)?;
     let mut stack = files.stack(&deploy.name, &mut problems)?;
-    let values = files::values(&stack.secrets, &files.folder, &mut problems);
-    files::note_warnings(&problems, &mut session.output);
+    let values = files::values(&stack.secrets, &files.folder, &mut problems, &session.input, &session.output);
+    files::note_warnings(&problems, &session.output);
     problems.check()?;
 
     let services = session.services().await?;
@@ -77,10 +81,11 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
         kept: Vec::new(),
         with_login: deploy.with_registry_auth,
     };
-    if deploy.plan {
-        return work.show(&steps, session).await;
+    if !session.approve(Ask::Never, work.plan(&steps, session)).await? {
+        return Ok(());
     }
     work.all(&steps, session).await?;
+    super::report_deployed(&deploy.name, &session.output);
     work.finish(deploy.detach, session).await
 }
 
@@ -106,20 +111,21 @@ impl Deployment<'_> {
         let service = |index: &usize| format!("service {}", self.stack.services[*index].value.name);
         let row = |action, subject, detail: &str| StepRow { action, subject, detail: detail.to_owned() };
         match step {
-            Step::CreateSecret(index) => row("create", secret(index), ""),
-            Step::CompareSecret(index) => row("compare", secret(index), "a new version if the value has changed"),
-            Step::LabelSecret(index, change) => row("label", secret(index), &change.describe()),
-            Step::CreateService(index) => row("create", service(index), ""),
-            Step::UpdateService { index, .. } => row("update", service(index), ""),
-            Step::KeepService(index, _) => row("keep", service(index), "no change"),
-            Step::RemoveService(name) => row("remove", format!("service {name}"), ""),
-            Step::RemoveSecret(name) => row("remove", format!("secret {name}"), ""),
-            Step::KeepSecret(name) => row("keep", format!("secret {name}"), STILL_IN_USE),
+            Step::CreateSecret(index) => row(StepAction::Create, secret(index), ""),
+            Step::CompareSecret(index) => {
+                row(StepAction::Compare, secret(index), "a new version if the value has changed")
+            }
+            Step::LabelSecret(index, change) => row(StepAction::Label, secret(index), &change.describe()),
+            Step::CreateService(index) => row(StepAction::Create, service(index), ""),
+            Step::UpdateService { index, .. } => row(StepAction::Update, service(index), ""),
+            Step::KeepService(index, _) => row(StepAction::Keep, service(index), "no change"),
+            Step::RemoveService(name) => row(StepAction::Remove, format!("service {name}"), ""),
+            Step::RemoveSecret(name) => row(StepAction::Remove, format!("secret {name}"), ""),
+            Step::KeepSecret(name) => row(StepAction::Keep, format!("secret {name}"), STILL_IN_USE),
         }
     }
 
-    /// Prints the answer to `--plan`.
-    async fn show(&self, steps: &[Step], session: &mut Session) -> Result<(), Report> {
+    async fn plan(&self, steps: &[Step], session: &Session) -> Result<Plan, Report> {
         let mut rows = Vec::new();
         for step in steps {
             let mut row = self.describe(step);
@@ -129,7 +135,11 @@ impl Deployment<'_> {
                 }
                 Step::CompareSecret(index) => {
                     let comparison = self.comparisons.get(index);
-                    row.action = if matches!(comparison, Some(Comparison::Changed(_))) { "rotate" } else { "keep" };
+                    row.action = if matches!(comparison, Some(Comparison::Changed(_))) {
+                        StepAction::Rotate
+                    } else {
+                        StepAction::Keep
+                    };
                     row.detail = match comparison {
                         None | Some(Comparison::Current) => "the value has not changed".to_owned(),
                         Some(Comparison::Replaced(text)) => text.clone(),
@@ -140,7 +150,7 @@ impl Deployment<'_> {
             }
             rows.push(row);
         }
-        show_steps(self.name, &rows, session)
+        Ok(super::deployment_plan(self.name, &rows))
     }
 
     /// The manager's plan for an update. There is none if the service reads a secret that the deployment still has to
@@ -172,7 +182,7 @@ impl Deployment<'_> {
             .iter()
             .filter(|step| !matches!(step, Step::KeepService(..) | Step::KeepSecret(_)))
             .map(|step| self.describe(step))
-            .map(|row| format!("{} {}", row.action, row.subject))
+            .map(|row| format!("{} {}", row.action.word(), row.subject))
             .collect();
         let done = if done.is_empty() { "nothing".to_owned() } else { done.join(", ") };
         let message = format!("{}\ndone: {done}\nnot done: {}", report.message, left.join(", "));
@@ -185,14 +195,14 @@ impl Deployment<'_> {
 
     /// Waits unless `detach` is set, and prints the JSON document.
     async fn finish(&self, detach: bool, session: &mut Session) -> Result<(), Report> {
-        let outcome = if detach {
+        let outcome = if session.waits(detach) {
+            Some(self.wait(session).await)
+        } else {
             if !self.done.is_empty() {
                 let command = format!("wardroom stack ps {}", self.name);
                 follow::service::accepted(session, &command, false);
             }
             None
-        } else {
-            Some(self.wait(session).await)
         };
         if session.output.is_json() {
             let steps: Value = self.done.iter().map(CompletedStep::json).collect();
@@ -399,35 +409,6 @@ impl Deployment<'_> {
             v1::UpdateServiceRequest { registry_login: self.login(spec)?, ..update_request(spec, id, expected) };
         let response = session.call(message).await.map_err(failed("update service", &spec.name))?;
         Ok(CompletedStep { id: response.id, index: response.index, ..CompletedStep::of("service updated", &spec.name) })
-    }
-}
-
-#[derive(Default)]
-struct CompletedStep {
-    /// What the step did, such as `secret created`. Also used in the JSON output.
-    what: &'static str,
-    name: String,
-    id: String,
-    index: u64,
-    /// The version of a secret, if the step created one.
-    version: u32,
-    /// The id of the rotation to that version.
-    rotation: String,
-    /// The status of a service's previous update.
-    before: Option<v1::UpdateStatus>,
-}
-
-impl CompletedStep {
-    fn of(what: &'static str, name: &str) -> Self {
-        Self { what, name: name.to_owned(), ..Self::default() }
-    }
-
-    fn json(&self) -> Value {
-        let mut document = json!({ "what": self.what, "name": self.name, "id": self.id, "index": self.index });
-        if self.version > 0 {
-            document["version"] = self.version.into();
-        }
-        document
     }
 }
 

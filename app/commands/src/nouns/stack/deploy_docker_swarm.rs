@@ -5,6 +5,8 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::ExitStatus;
 use std::process::{Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -13,9 +15,13 @@ use wardroom_engine::{Engine, escaped};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::{Problems, Stack, override_file};
 
+use super::StepAction;
 use super::steps::external_networks;
-use super::{StepRow, check_name, files, show_steps, swarm_versions};
+use super::{StepRow, check_name, files, swarm_versions};
 use crate::arguments::StackDeploy;
+use crate::input::Input;
+use crate::output::Ask;
+use crate::output::Output;
 use crate::session::Session;
 
 /// The first version of Docker's client that can wait for a stack.
@@ -26,13 +32,13 @@ const FIRST_WITH_CONFIG: u32 = 23;
 pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
     let client = version()?;
-    let mut input = stdin_kept(deploy)?;
-    let (files, mut problems) = files::load(&deploy.files.paths, false)?;
+    let mut input = stdin_kept(deploy, &session.input)?;
+    let (files, mut problems) = files::load(&deploy.files.paths, false, &session.input)?;
     problems.check()?;
     // Problems with other keys are ignored here, because Docker's client checks them.
     let stack = files.stack(&deploy.name, &mut Problems::default())?;
-    let values = files::values(&stack.secrets, &files.folder, &mut problems);
-    files::note_warnings(&problems, &mut session.output);
+    let values = files::values(&stack.secrets, &files.folder, &mut problems, &session.input, &session.output);
+    files::note_warnings(&problems, &session.output);
     problems.check()?;
 
     let engine = session.target.engine()?;
@@ -43,13 +49,19 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     if let Some(input) = &mut input {
         input.rewind().map_err(|error| Report::failure(format!("cannot read standard input again: {error}")))?;
     }
-    if deploy.plan {
-        if client >= FIRST_WITH_CONFIG {
-            check_files(deploy)?;
+    if session.needs_plan(Ask::Never)? {
+        if session.only_plans() && client >= FIRST_WITH_CONFIG {
+            check_files(deploy, &session.output)?;
         }
         let detail = "Docker checks the services and prints the changes only during the deployment";
-        steps.push(StepRow { action: "deploy", subject: format!("stack {}", deploy.name), detail: detail.to_owned() });
-        return show_steps(&deploy.name, &steps, session);
+        steps.push(StepRow {
+            action: StepAction::Deploy,
+            subject: format!("stack {}", deploy.name),
+            detail: detail.to_owned(),
+        });
+        if !session.approve_plan(Ask::Never, super::deployment_plan(&deploy.name, &steps)).await? {
+            return Ok(());
+        }
     }
     let tree = files.tree.as_ref();
     let second = tree.and_then(|tree| override_file(tree, &files.folder, &versions));
@@ -58,17 +70,18 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     if let Some(second) = &second {
         docker.arg("-c").arg(format!("/proc/self/fd/{}", second.as_raw_fd()));
     }
-    if session.output.is_json() {
+    if session.output.is_json() && session.output.frontend.has_streams() {
         docker.stdout(Stdio::from(io::stderr()));
     }
-    let ended = docker.arg(&deploy.name).status().map_err(|error| no_client(&error))?;
+    let ended = run_client(docker.arg(&deploy.name), &session.output)?;
     if !ended.success() {
         return Err(Report::failure(format!("`docker stack deploy` failed: {ended}"))
             .hint("see its output above; completed steps remain, and another deployment continues from there"));
     }
     wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
+    super::report_deployed(&deploy.name, &session.output);
     if session.output.is_json() {
-        return show_steps(&deploy.name, &steps, session);
+        return session.output.json(&super::listing(&deploy.name, &steps).document);
     }
     if client < FIRST_WITH_DETACH && !deploy.detach {
         let text = format!(
@@ -93,16 +106,30 @@ async fn check_networks(stack: &Stack, engine: &Engine) -> Result<(), Report> {
 }
 
 /// Has Docker's client read the files, with which it also begins a deployment.
-fn check_files(deploy: &StackDeploy) -> Result<(), Report> {
+fn check_files(deploy: &StackDeploy, output: &Output) -> Result<(), Report> {
     let mut docker = Command::new("docker");
     docker.args(["stack", "config"]).stdout(Stdio::null());
     for path in &deploy.files.paths {
         docker.arg("-c").arg(path);
     }
-    if docker.status().map_err(|error| no_client(&error))?.success() {
+    if run_client(&mut docker, output)?.success() {
         return Ok(());
     }
     Err(Report::failure("Docker's client refuses the compose file").hint("correct what it names above"))
+}
+
+/// Runs Docker's client. The console gets what it has printed afterwards.
+fn run_client(docker: &mut Command, output: &Output) -> Result<ExitStatus, Report> {
+    if output.frontend.has_streams() {
+        return docker.status().map_err(|error| no_client(&error));
+    }
+    // In a group of its own, it does not stop halfway when the terminal hangs up.
+    let ended = docker.stdin(Stdio::null()).process_group(0).output().map_err(|error| no_client(&error))?;
+    output.frontend.print(&ended.stdout)?;
+    for line in String::from_utf8_lossy(&ended.stderr).lines() {
+        output.warn(line);
+    }
+    Ok(ended.status)
 }
 
 fn command(deploy: &StackDeploy, host: &EngineHost, client: u32) -> Command {
@@ -163,9 +190,12 @@ fn in_memory(text: &str) -> Result<File, Report> {
 }
 
 /// Copies standard input, because Docker's client has to read it again.
-fn stdin_kept(deploy: &StackDeploy) -> Result<Option<File>, Report> {
+fn stdin_kept(deploy: &StackDeploy, input: &Input) -> Result<Option<File>, Report> {
     if !deploy.files.paths.iter().any(|path| path.as_os_str() == "-") {
         return Ok(None);
+    }
+    if !matches!(input, Input::Standard) {
+        return Err(Report::usage("Docker's client reads the stack file itself").hint("name a file after -c"));
     }
     let mut text = String::new();
     let failed = |error: io::Error| Report::failure(format!("cannot read standard input: {error}"));

@@ -10,6 +10,7 @@ use wardroom_spec::compose::{
 use wardroom_spec::config_name::CONFIG;
 use zeroize::Zeroizing;
 
+use crate::input::Input;
 use crate::input::{config_data, secret_value};
 use crate::limited_read;
 use crate::output::Output;
@@ -41,14 +42,14 @@ impl LoadedFiles {
 }
 
 /// Reads and merges the files. A file that cannot be opened is an immediate error; errors in the files are collected.
-pub fn load(paths: &[PathBuf], skip_interpolation: bool) -> Result<(LoadedFiles, Problems), Report> {
+pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Result<(LoadedFiles, Problems), Report> {
     let mut problems = Problems::default();
     let mut trees = Vec::new();
     if paths.iter().filter(|path| is_stdin(path)).count() > 1 {
         return Err(Report::usage("standard input can be read only once").hint("use -c - once, and files for the rest"));
     }
     for path in paths {
-        let (name, bytes) = bytes(path)?;
+        let (name, bytes) = bytes(path, input)?;
         let Some(tree) = read(&name, &bytes, &mut problems) else {
             continue;
         };
@@ -63,9 +64,9 @@ fn is_stdin(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-fn bytes(path: &Path) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
+fn bytes(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>), Report> {
     let name = if is_stdin(path) { "stdin".to_owned() } else { path.display().to_string() };
-    let bytes = limited_read::read(path, FILE_BYTES_MAX).map_err(|error| {
+    let bytes = input.read(path, FILE_BYTES_MAX).map_err(|error| {
         Report::failure(format!("cannot read the compose file {name}: {error}"))
             .hint("check the path after -c, or pipe the file in with -c -")
     })?;
@@ -107,25 +108,38 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-pub fn note_warnings(problems: &Problems, output: &mut Output) {
+pub fn note_warnings(problems: &Problems, output: &Output) {
     for warning in problems.warnings() {
         output.note(&warning);
     }
 }
 
 /// Reads a value for each secret that the stack defines, in the order of `wanted`.
-pub fn values(wanted: &[StackSecret], folder: &Path, problems: &mut Problems) -> Vec<Option<v1::Value>> {
-    wanted.iter().map(|secret| value(secret, folder, problems)).collect()
+pub fn values(
+    wanted: &[StackSecret],
+    folder: &Path,
+    problems: &mut Problems,
+    input: &Input,
+    output: &Output,
+) -> Vec<Option<v1::Value>> {
+    wanted.iter().map(|secret| value(secret, folder, problems, input, output)).collect()
 }
 
-fn value(wanted: &StackSecret, folder: &Path, problems: &mut Problems) -> Option<v1::Value> {
+fn value(
+    wanted: &StackSecret,
+    folder: &Path,
+    problems: &mut Problems,
+    input: &Input,
+    output: &Output,
+) -> Option<v1::Value> {
     let (place, read) = match &wanted.origin {
         Origin::External => return None,
         Origin::Written(text) => return Some(v1::Value::from_bytes(text.value.clone().into_bytes())),
-        Origin::File(path) if wanted.name.starts_with(CONFIG) => {
-            (&path.place, config_data::read(&located(folder, &path.value)).map(|value| (value, Vec::new())))
-        }
-        Origin::File(path) => (&path.place, secret_value::of_file(&located(folder, &path.value))),
+        Origin::File(path) if wanted.name.starts_with(CONFIG) => (
+            &path.place,
+            config_data::read(&located(folder, &path.value), input, output).map(|value| (value, Vec::new())),
+        ),
+        Origin::File(path) => (&path.place, secret_value::of_file(&located(folder, &path.value), input)),
         Origin::Environment(name) => (&name.place, secret_value::of_variable(&name.value)),
     };
     match read {
@@ -160,9 +174,9 @@ mod tests {
             (b"\n", "contains only white space"),
         ] {
             std::fs::write(dir.path().join("p.txt"), saved).unwrap();
-            let (loaded, mut problems) = load(std::slice::from_ref(&file), false).unwrap();
+            let (loaded, mut problems) = load(std::slice::from_ref(&file), false, &Input::Standard).unwrap();
             let stack = loaded.stack("s", &mut problems).unwrap();
-            values(&stack.secrets, &loaded.folder, &mut problems);
+            values(&stack.secrets, &loaded.folder, &mut problems, &Input::Standard, &crate::fixture::output().0);
             let printed: String = problems.warnings().chain(problems.lines()).collect();
             assert!(printed.contains(expected), "{printed}");
         }

@@ -3,6 +3,7 @@
 
 mod check;
 pub mod compare;
+mod completed;
 mod deploy;
 mod deploy_docker_swarm;
 mod files;
@@ -15,12 +16,17 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use wardroom_api::v1;
+use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_spec::compose::{NAMESPACE, absolute_paths, emit, escape, is_name, shape};
 use wardroom_view::format::service_name;
 
 use crate::arguments::{StackConfig, StackDeploy};
 use crate::connection::endpoint::EndpointKind;
+use crate::input::Input;
+use crate::output::CreatedKind;
+use crate::output::Listing;
+use crate::output::Plan;
 use crate::output::{Output, Table, natural_order};
 use crate::session::Session;
 
@@ -36,8 +42,8 @@ pub async fn deploy(deploy: &StackDeploy, session: &mut Session) -> Result<(), R
 }
 
 /// Prints the merged files as YAML, with absolute paths. Files that could not be deployed are refused.
-pub fn config(config: &StackConfig, output: &mut Output) -> Result<(), Report> {
-    let (files, mut problems) = files::load(&config.files.paths, config.skip_interpolation)?;
+pub fn config(config: &StackConfig, input: &Input, output: &Output) -> Result<(), Report> {
+    let (files, mut problems) = files::load(&config.files.paths, config.skip_interpolation, input)?;
     if let Some(tree) = files.tree.as_ref().filter(|_| !config.skip_interpolation) {
         shape(tree, &mut problems);
     }
@@ -52,21 +58,67 @@ pub fn config(config: &StackConfig, output: &mut Output) -> Result<(), Report> {
 
 /// A step of a deployment, as `--plan` shows it.
 pub struct StepRow {
-    action: &'static str,
+    action: StepAction,
     /// Such as `service web`.
     subject: String,
     detail: String,
 }
 
-fn show_steps(stack: &str, steps: &[StepRow], session: &mut Session) -> Result<(), Report> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum StepAction {
+    Create,
+    Compare,
+    Rotate,
+    Label,
+    Update,
+    Keep,
+    Remove,
+    Deploy,
+}
+
+impl StepAction {
+    /// Scripts read these words.
+    fn word(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Compare => "compare",
+            Self::Rotate => "rotate",
+            Self::Label => "label",
+            Self::Update => "update",
+            Self::Keep => "keep",
+            Self::Remove => "remove",
+            Self::Deploy => "deploy",
+        }
+    }
+
+    fn effect(self) -> PlanAction {
+        match self {
+            Self::Create => PlanAction::Create,
+            Self::Compare | Self::Rotate | Self::Label | Self::Update | Self::Deploy => PlanAction::Swap,
+            Self::Keep => PlanAction::Keep,
+            Self::Remove => PlanAction::Destroy,
+        }
+    }
+}
+
+fn listing(stack: &str, steps: &[StepRow]) -> Listing {
     let mut table = Table::new(&["ACTION", "SUBJECT", "DETAIL"]);
     for StepRow { action, subject, detail } in steps {
-        table.row([*action, subject, detail]);
+        table.row([action.word(), subject, detail]);
     }
-    if session.output.is_json() {
-        return session.output.json(&json!({ "stack": stack, "steps": table.objects() }));
+    Listing { document: json!({ "stack": stack, "steps": table.objects() }), table }
+}
+
+fn deployment_plan(stack: &str, steps: &[StepRow]) -> Plan {
+    let mut plan = Plan::new(format!("Deploy the stack {stack}"), "deploy it", stack);
+    for StepRow { action, subject, detail } in steps {
+        plan.step(action.effect(), subject, detail);
     }
-    session.output.table(&table)
+    Plan { listing: Some(listing(stack, steps)), ..plan }
+}
+
+fn report_deployed(stack: &str, output: &Output) {
+    output.created(CreatedKind::Stack, stack, format!("deployed stack {stack}; its state shows when every task runs"));
 }
 
 fn is_of(labels: &BTreeMap<String, String>, stack: &str) -> bool {

@@ -3,29 +3,34 @@
 
 use serde_json::{Value, json};
 use wardroom_api::v1;
+use wardroom_api::v1::PlanAction;
 use wardroom_report::{Exit, Report};
 use wardroom_view::format::service_name;
 
 use super::{check_name, is_of, members};
 use crate::batch;
-use crate::nouns::secret::confirm_removal;
 use crate::nouns::secret::open_copies::{self, RemovedSecret};
+use crate::nouns::{secret, service};
+use crate::output::Ask;
+use crate::output::Plan;
 use crate::session::Session;
 
-pub async fn run(stacks: &[String], yes: bool, session: &mut Session) -> Result<(), Report> {
+pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
     stacks.iter().try_for_each(|stack| check_name(stack))?;
     let mut removed = Vec::new();
-    let outcome =
-        batch::each(stacks, session, async |session, stack| one(stack, yes, &mut removed, session).await).await;
-    if session.output.is_json() {
+    let outcome = batch::each(stacks, session, async |session, stack| one(stack, &mut removed, session).await).await;
+    if session.output.is_json() && !session.only_plans() {
         session.output.json(&Value::Array(removed))?;
     }
     outcome
 }
 
-async fn one(stack: &str, yes: bool, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
+async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
     let (services, secrets) = members(stack, session).await?;
-    confirm_removal(&secrets, stack, yes, &mut session.output)?;
+    let ask = Ask::on_terminal_if(secrets.iter().any(secret::remove::is_generated));
+    if !session.approve(ask, plan(stack, &services, &secrets, session)).await? {
+        return Ok(());
+    }
     let mut failed: Vec<Report> = Vec::new();
     for (name, id) in services.iter().map(|service| (service_name(service), &service.id)) {
         match service(name, id, session).await {
@@ -52,6 +57,7 @@ async fn one(stack: &str, yes: bool, removed: &mut Vec<Value>, session: &mut Ses
     }
     open_copies::warn_of_removed(removed_secrets, session).await;
     if failed.is_empty() {
+        session.output.done(format!("removed stack {stack}"));
         return Ok(());
     }
     let exit = failed.first().map_or(Exit::Failure, |report| report.exit);
@@ -59,6 +65,35 @@ async fn one(stack: &str, yes: bool, removed: &mut Vec<Value>, session: &mut Ses
     let text = format!("failed to remove some resources from stack: {stack}\n{}", messages.join("\n"));
     Err(Report::new(exit, text)
         .hint("everything else was removed; resolve the errors above, then remove the stack again"))
+}
+
+async fn plan(
+    stack: &str,
+    services: &[v1::Service],
+    secrets: &[v1::Secret],
+    session: &Session,
+) -> Result<Plan, Report> {
+    let view = session.view_for_plan(secret::remove::PLAN_KINDS).await?;
+    let mut plan = Plan::new(format!("Remove the stack {stack}"), "remove it", stack);
+    service::remove::add_to_plan(services, secrets, &view, &mut plan);
+    for member in secrets {
+        secret::remove::add_to_plan(member, services, &view, &mut plan);
+    }
+    for name in view.cluster.iter().flat_map(|cluster| network_names(cluster, stack)) {
+        plan.step(PlanAction::Destroy, name, "a network");
+    }
+    if plan.effects.steps.is_empty() {
+        plan.warn(format!("the stack {stack} has no services and no secrets"));
+    }
+    Ok(plan)
+}
+
+fn network_names(cluster: &v1::Cluster, stack: &str) -> Vec<String> {
+    let own = cluster
+        .networks
+        .iter()
+        .filter(|created| created.network.as_ref().is_some_and(|network| is_of(&network.labels, stack)));
+    own.map(|network| network.name.clone()).collect()
 }
 
 /// Removes the networks that `docker stack deploy` has created for a stack. Those of `wardroom stack deploy` belong to
@@ -70,9 +105,7 @@ async fn networks(stack: &str, session: &mut Session) -> Result<Vec<Value>, Repo
             .await
             .map_err(|error| Report::failure(error.to_string()))?
     } else {
-        let mut networks = session.cluster().await?.networks;
-        networks.retain(|created| created.network.as_ref().is_some_and(|network| is_of(&network.labels, stack)));
-        let names: Vec<String> = networks.into_iter().map(|network| network.name).collect();
+        let names = network_names(&session.cluster().await?, stack);
         if !names.is_empty() {
             let message = v1::UpdateClusterRequest { network_rm: names.clone(), ..Default::default() };
             session.call(message).await?;

@@ -8,6 +8,7 @@ use wardroom_docker::{labels_of, shown};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::{Stack, StackSecret, Version};
 
+use super::StepAction;
 use super::StepRow;
 use super::compare::{self, Comparison, noun, subject};
 use super::steps::is_used;
@@ -18,7 +19,7 @@ pub type Versions = BTreeMap<(&'static str, String), Version>;
 
 /// What happens to one entry of the files.
 struct Choice {
-    action: &'static str,
+    action: StepAction,
     detail: String,
     /// `None` if Docker's client may use the entry as it is written.
     version: Option<Version>,
@@ -37,11 +38,11 @@ pub async fn choose(
         let is_used = is_used(stack, &wanted.name);
         let choice = match (value, present.iter().find(|secret| secret.name == wanted.name)) {
             (None, _) if !is_used => continue,
-            (None, _) => external(wanted, stack, &present, &mut |text| session.output.info(text))?,
+            (None, _) => external(wanted, stack, &present, &mut |text| session.output.note(text))?,
             (Some(value), Some(secret)) => with_value(secret, value, is_used, session).await?,
             (Some(_), None) => {
                 new_names.push(wanted.name.as_str());
-                Choice { action: "create", detail: String::new(), version: None }
+                Choice { action: StepAction::Create, detail: String::new(), version: None }
             }
         };
         steps.push(StepRow { action: choice.action, subject: subject(&wanted.name), detail: choice.detail });
@@ -89,14 +90,14 @@ fn external(
         let names_current = |other: &StackSecret| other.name == secret.name || shown(&other.name) == current.name;
         if !stack.secrets.iter().any(|other| names_current(other) && is_used(stack, &other.name)) {
             note(&format!(
-                "note: {subject} was replaced, so the stack gets {}; write `name: {whole}` for the current version",
+                "{subject} was replaced, so the stack gets {}; write `name: {whole}` for the current version",
                 current.name
             ));
             version = current;
         }
     }
     Ok(Choice {
-        action: "keep",
+        action: StepAction::Keep,
         detail: format!("version {} ({})", version.number, version.name),
         version: (version.name != name).then(|| Version { name: version.name.clone(), labels: None }),
     })
@@ -116,15 +117,17 @@ async fn with_value(
     let current = secret.current_version().map_or(plain, |current| current.name.as_str());
     Ok(match compare::compare(secret, Some(value), is_used, session).await? {
         Comparison::Current => Choice {
-            action: "keep",
+            action: StepAction::Keep,
             detail: "the value has not changed".to_owned(),
             version: from_file(current, secret.current),
         },
-        Comparison::Replaced(detail) => {
-            Choice { action: "keep", detail, version: Some(Version { name: current.to_owned(), labels: None }) }
-        }
+        Comparison::Replaced(detail) => Choice {
+            action: StepAction::Keep,
+            detail,
+            version: Some(Version { name: current.to_owned(), labels: None }),
+        },
         Comparison::Changed(next) => Choice {
-            action: "rotate",
+            action: StepAction::Rotate,
             detail: format!("becomes {}", next.version_name),
             version: from_file(&next.version_name, next.version),
         },

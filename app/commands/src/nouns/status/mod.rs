@@ -61,7 +61,7 @@ pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report
 }
 
 /// Adds the managers' status to the view. The console receives it as events; this command requests it once.
-fn with_managers(mut view: ClusterView, status: &v1::StatusResponse) -> ClusterView {
+pub fn with_managers(mut view: ClusterView, status: &v1::StatusResponse) -> ClusterView {
     let managers = status.managers.iter();
     view.managers = managers.map(|manager| (manager.node_id.clone(), manager.clone())).collect();
     let lost = status.lost.iter();

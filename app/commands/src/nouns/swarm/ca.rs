@@ -10,24 +10,29 @@ use wardroom_spec::duration;
 
 use crate::arguments::SwarmCa;
 use crate::follow::wait::next_message;
-use crate::plan;
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::session::Session;
 use crate::time;
 
 const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node, Kind::Operator];
 
 pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
-    check(ca)?;
+    check(ca, session.only_plans())?;
     if !ca.rotate {
         return show(session).await;
     }
     let mut request =
         v1::RotateRootRequest { certificate_life_ms: ca.cert_expiry.map(duration::millis), ..Default::default() };
-    if !plan::approve(&mut request, ca.confirmation, "rotate the root of", (Kind::Cluster, ""), session).await? {
+    let plan = Plan::for_cluster("New root certificate", "rotate its root")
+        .caution("a node that is down gets its certificate when it returns");
+    if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
     let mut answer = session.call(request).await?;
-    if ca.detach {
+    session.output.accepted(answer.index, Change::Root);
+    if !session.waits(ca.detach) {
         session.output.note(
             "nodes get new certificates one after another; `wardroom swarm ca --format json` shows how \
                    many are left",
@@ -44,11 +49,11 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
 }
 
 /// Refuses options that have no effect without `--rotate`, with Docker's message.
-fn check(ca: &SwarmCa) -> Result<(), Report> {
-    if ca.rotate || (ca.cert_expiry.is_none() && !ca.confirmation.plan) {
+fn check(ca: &SwarmCa, only_plans: bool) -> Result<(), Report> {
+    if ca.rotate || (ca.cert_expiry.is_none() && !only_plans) {
         return Ok(());
     }
-    let flag = if ca.confirmation.plan { "--plan" } else { "--cert-expiry" };
+    let flag = if only_plans { "--plan" } else { "--cert-expiry" };
     Err(Report::usage(format!("`{flag}` flag requires the `--rotate` flag to update the CA"))
         .hint("to change the validity of certificates without a new root, use `wardroom swarm update --cert-expiry`"))
 }
@@ -151,7 +156,7 @@ async fn follow(ca: &SwarmCa, response: &v1::RotateRootResponse, session: &mut S
     let mut view = ClusterView::default();
     let mut shown = None;
     loop {
-        let message = next_message(&mut feed, &mut session.output).await?;
+        let message = next_message(&mut feed, &session.output).await?;
         if !view.apply(&message) || view.index < response.index {
             continue;
         }
@@ -254,9 +259,9 @@ mod tests {
         let ca = |rotate, cert_expiry| SwarmCa { rotate, cert_expiry, ..SwarmCa::default() };
         let life = Some(std::time::Duration::from_secs(3600));
         assert_eq!(
-            check(&ca(false, life)).unwrap_err().message,
+            check(&ca(false, life), false).unwrap_err().message,
             "`--cert-expiry` flag requires the `--rotate` flag to update the CA"
         );
-        assert!(check(&ca(true, life)).is_ok() && check(&ca(false, None)).is_ok());
+        assert!(check(&ca(true, life), false).is_ok() && check(&ca(false, None), false).is_ok());
     }
 }

@@ -10,21 +10,21 @@ use wardroom_spec::enum_names;
 use wardroom_view::format::size;
 
 use crate::arguments::SwarmDek;
+use crate::follow;
 use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
-use crate::{follow, plan};
 use crate::{object, time};
 
 pub async fn run(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if dek.rotate {
         return rotate(dek, session).await;
     }
-    if dek.confirmation.plan {
-        return Err(Report::usage("`--plan` flag requires the `--rotate` flag")
-            .hint("without --rotate the keys are only listed, and nothing changes"));
-    }
+    super::check_plan_has_rotate(false, session)?;
     show(session).await
 }
 
@@ -44,12 +44,15 @@ async fn show(session: &mut Session) -> Result<(), Report> {
 
 async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateDekRequest::default();
-    if !plan::approve(&mut request, dek.confirmation, "rotate the DEKs of", (Kind::Cluster, ""), session).await? {
+    let plan = Plan::for_cluster("New disk keys on every manager", "rotate its disk keys")
+        .caution("older copies of the disks stay readable with the old keys");
+    if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
     let response = session.call(request).await?;
     let mut document = json!({ "order": response.order, "index": response.index });
-    if dek.detach {
+    session.output.accepted(response.index, Change::DiskKeys { order: response.order });
+    if !session.waits(dek.detach) {
         let given =
             format!("DEK rotation {} has started; the managers complete it without this command.", response.order);
         return session.output.line_or_json(&given, &document);

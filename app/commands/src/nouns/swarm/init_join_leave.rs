@@ -9,8 +9,10 @@ use wardroom_spec::duration;
 
 use super::{join_token, unlock_key};
 use crate::arguments::{SwarmInit, SwarmJoin};
+use crate::input::Input;
 use crate::input::{extract_key, password_prompt};
 use crate::nouns::swarm;
+use crate::output::Ask;
 use crate::session::Session;
 
 /// Longer than every join token.
@@ -34,7 +36,7 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         let token = answer.worker_token.as_ref().map(swarm::text_of).transpose()?;
         let document = json!({ "node_id": answer.node_id, "address": answer.address, "worker_token": token });
         if init.autolock {
-            session.output.info(unlock_key::UNLOCK_KEY_NOTE);
+            session.output.note(unlock_key::UNLOCK_KEY_NOTE);
         }
         return session.output.json(&document);
     }
@@ -97,8 +99,12 @@ fn join_token(argument: Option<&str>, file: Option<&Path>) -> Result<v1::Confide
         return Ok(token_in(token.as_bytes()));
     }
     let bytes = match file {
-        Some(file) => password_prompt::from_file(file, TOKEN_BYTES_MAX)?,
-        None => password_prompt::ask("Join token: ", "use --token-file FILE, or pipe the token into --token-file -")?,
+        Some(file) => password_prompt::from_file(file, TOKEN_BYTES_MAX, &Input::Standard)?,
+        None => password_prompt::ask(
+            "Join token: ",
+            "use --token-file FILE, or pipe the token into --token-file -",
+            &Input::Standard,
+        )?,
     };
     Ok(token_in(bytes.expose()))
 }
@@ -111,6 +117,9 @@ fn token_in(text: &[u8]) -> v1::Confidential {
 }
 
 pub async fn leave(force: bool, session: &mut Session) -> Result<(), Report> {
+    if !session.approve(Ask::Never, super::plans::leave(force, session)).await? {
+        return Ok(());
+    }
     session.call_daemon(v1::LeaveRequest { force }).await?;
     session.output.line_or_json("Node left the swarm.", &json!({ "left": true }))
 }

@@ -7,15 +7,22 @@ use wardroom_spec::enum_names;
 
 use super::text_of;
 use crate::arguments::SwarmJoinToken;
+use crate::output::Ask;
 use crate::requests::swarm::{role, rotate_join_token_request};
 use crate::session::Session;
 use crate::time;
 
 pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<(), Report> {
     let role = role(&arguments.role)?;
+    super::check_plan_has_rotate(arguments.rotate, session)?;
     let answer = if arguments.rotate {
         let message = rotate_join_token_request(arguments)?;
-        session.call(message).await?
+        if !session.approve(Ask::Never, super::plans::join_token(&message, session)).await? {
+            return Ok(());
+        }
+        let answer = session.call(message).await?;
+        session.output.done(format!("the {} token was replaced", role.word()));
+        answer
     } else {
         let message = v1::GetJoinTokenRequest { role: role.into() };
         session.call(message).await?

@@ -6,6 +6,7 @@ pub mod dek;
 pub mod info;
 pub mod init_join_leave;
 pub mod join_token;
+pub mod plans;
 pub mod unlock;
 pub mod unlock_key;
 mod unlock_key_input;
@@ -17,6 +18,8 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
 use wardroom_spec::enum_names;
 
+use crate::output::Ask;
+use crate::output::Change;
 use crate::session::{LONG_DEADLINE, Session};
 
 /// An unlock key, a share or a token as text. All of them are printable ASCII.
@@ -26,6 +29,15 @@ pub fn text_of(key: &v1::Confidential) -> Result<&str, Report> {
         Report::failure("the manager returned an invalid key or token")
             .hint("check that wardroom and the manager have the same version")
     })
+}
+
+/// Refuses `--plan` for a command that only shows something without `--rotate`.
+fn check_plan_has_rotate(rotates: bool, session: &Session) -> Result<(), Report> {
+    if session.only_plans() && !rotates {
+        return Err(Report::usage("`--plan` flag requires the `--rotate` flag")
+            .hint("without --rotate the command changes nothing"));
+    }
+    Ok(())
 }
 
 /// `off`, or `on, unlock key epoch 2`.
@@ -60,8 +72,12 @@ pub fn owed(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
 pub async fn step_down(to: Option<&str>, session: &mut Session) -> Result<(), Report> {
     let reference = to.unwrap_or_default();
     let message = v1::StepDownRequest { to: reference.to_owned() };
+    if !session.approve(Ask::Never, plans::step_down(to, session)).await? {
+        return Ok(());
+    }
     let answer = session.client.call_within(LONG_DEADLINE, message).await;
     let answer = session.explained(answer, Kind::Node, reference).await?;
+    session.output.accepted(answer.index, Change::Leader { id: answer.leader.clone(), gap_ms: answer.gap_ms });
     let nodes = session.view(&[Kind::Node]).await?;
     let leader = nodes.hostname(&answer.leader);
     let document = json!({

@@ -10,8 +10,9 @@ use wardroom_report::{Exit, Report};
 
 use super::unlock_key_input::KeySource;
 use crate::arguments::SwarmUnlock;
+use crate::output::Ask;
+use crate::output::Outcome;
 use crate::output::natural_order;
-use crate::plan;
 use crate::session::{LONG_DEADLINE, Session};
 use crate::{object, time};
 
@@ -179,35 +180,16 @@ pub fn facts_json(facts: &v1::LockFacts) -> Value {
 }
 
 /// `wardroom swarm lock`: locks the managers behind this socket until an operator gives the unlock key.
-pub async fn lock(yes: bool, session: &mut Session) -> Result<(), Report> {
-    if plan::may_ask(yes) {
-        confirm(session).await?;
+pub async fn lock(session: &mut Session) -> Result<(), Report> {
+    if !session.approve(Ask::OnTerminal, super::plans::lock(session)).await? {
+        return Ok(());
     }
     let facts = session.call_lock(v1::CloseRequest {}).await?;
+    session.output.frontend.report(Outcome::Locked(facts.clone()));
     if session.output.is_json() {
         return session.output.json(&facts_json(&facts));
     }
     session.output.text(&closed(&facts))
-}
-
-/// Asks for confirmation, because an operator without the unlock key could not unlock the managers again.
-async fn confirm(session: &mut Session) -> Result<(), Report> {
-    let cluster = session.cluster().await?;
-    let target = session.target.to_string();
-    session.output.info(&format!("Cluster: {target}"));
-    session.output.info(&format!(
-        "The managers on this machine will erase their keys and stop until they are unlocked{}. Tasks of workers in \
-         the same process will end.",
-        epoch(&cluster)
-    ));
-    plan::confirm(&cluster.name, "lock the managers of")
-}
-
-fn epoch(cluster: &v1::Cluster) -> String {
-    match &cluster.keys {
-        Some(keys) if cluster.autolock => format!(" with the unlock key of epoch {}", keys.unlock_key_epoch),
-        _ => String::new(),
-    }
 }
 
 fn closed(facts: &v1::LockFacts) -> String {

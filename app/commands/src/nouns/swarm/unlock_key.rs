@@ -9,16 +9,20 @@ use zeroize::Zeroizing;
 
 use crate::arguments::SwarmUnlockKey;
 use crate::connection::endpoint::ClusterEndpoint;
+use crate::follow;
 use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::session::Session;
-use crate::{follow, plan};
 
 /// The note in JSON output that does not contain the new unlock key.
 pub const UNLOCK_KEY_NOTE: &str =
-    "note: autolock takes effect once the unlock key is active; `wardroom swarm unlock-key` shows and activates it";
+    "autolock takes effect once the unlock key is active; `wardroom swarm unlock-key` shows and activates it";
 
 pub async fn run(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
+    super::check_plan_has_rotate(arguments.rotate, session)?;
     check(arguments)?;
     if arguments.rotate {
         return rotate(arguments, session).await;
@@ -49,10 +53,6 @@ async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mu
 }
 
 fn check(arguments: &SwarmUnlockKey) -> Result<(), Report> {
-    if arguments.confirmation.plan && !arguments.rotate {
-        return Err(Report::usage("`--plan` flag requires the `--rotate` flag")
-            .hint("without --rotate the command only shows the key"));
-    }
     match (arguments.shares, arguments.threshold) {
         (Some(shares), Some(threshold)) if threshold > shares => {
             Err(Report::usage(format!("--threshold {threshold} is larger than --shares {shares}"))
@@ -73,11 +73,17 @@ async fn read(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::GetUn
 
 async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateUnlockKeyRequest::default();
-    let about = (Kind::Cluster, "");
-    if !plan::approve(&mut request, arguments.confirmation, "rotate the unlock key of", about, session).await? {
+    let plan = Plan::for_cluster("New unlock key", "rotate its unlock key")
+        .caution("the new key is shown next; the old key only opens the disks of managers that are down");
+    if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
-    session.call(request).await?;
+    let index = session.call(request).await?.index;
+    session.output.accepted(index, Change::UnlockKey);
+    // The console shows the key on a page of its own, and activates it there.
+    if !session.waits(false) {
+        return Ok(());
+    }
     let answer = read(arguments, session).await;
     let answer = answer.map_err(|error| unseen(error.into()))?;
     let shown = PrintedKey::of(&answer, arguments).map_err(unseen)?;

@@ -4,7 +4,6 @@
 use wardroom_report::Exit;
 
 use super::*;
-use crate::arguments::Confirmation;
 
 const KEY: &str = "SWMKEY-1-AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
@@ -25,8 +24,6 @@ fn in_shares() -> v1::GetUnlockKeyResponse {
 #[test]
 fn invalid_combinations_of_options_are_refused() {
     let refused = |arguments: SwarmUnlockKey| check(&arguments).unwrap_err().message;
-    let plan = SwarmUnlockKey { confirmation: Confirmation { plan: true, yes: false }, ..SwarmUnlockKey::default() };
-    assert_eq!(refused(plan), "`--plan` flag requires the `--rotate` flag");
     let too_many = SwarmUnlockKey { threshold: Some(3), ..shared() };
     assert_eq!(refused(too_many), "--threshold 3 is larger than --shares 2");
     assert!(check(&shared()).is_ok() && check(&SwarmUnlockKey::default()).is_ok());

@@ -3,36 +3,48 @@
 //! can be decrypted.
 
 use serde_json::json;
-use wardroom_api::v1::{self, Kind};
+use wardroom_api::v1::{self};
 use wardroom_report::Report;
 
 use super::unlock_key;
-use crate::arguments::{Confirmation, SwarmUpdate};
+use crate::arguments::SwarmUpdate;
+use crate::follow;
 use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
+use crate::output::Ask;
+use crate::output::Change;
+use crate::output::Plan;
 use crate::requests::swarm::update_request;
 use crate::session::Session;
-use crate::{follow, plan};
 
 pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Report> {
     let mut request = update_request(update)?;
     let autolock_change = autolock_change(update, session).await?;
-    let word = if autolock_change == Some(AutolockChange::Off) { "off" } else { "on" };
-    // Other settings need no confirmation.
-    let confirmation =
-        Confirmation { yes: update.confirmation.yes || autolock_change.is_none(), ..update.confirmation };
-    let verb = format!("turn autolock {word} for");
-    let about = (Kind::Cluster, "");
-    if !plan::approve(&mut request, confirmation, &verb, about, session).await? {
+    let plan = match autolock_change {
+        Some(AutolockChange::On) => Plan::for_cluster("Turn autolock on", "turn autolock on"),
+        Some(AutolockChange::Off) => Plan::for_cluster("Turn autolock off", "turn autolock off")
+            .caution("a manager's disk can then be read without a key"),
+        None => Plan::for_cluster("Change the cluster's settings", "change them"),
+    };
+    if !session.approve_request(Ask::on_terminal_if(autolock_change.is_some()), &mut request, plan).await? {
         return Ok(());
     }
     let answer = session.call(request).await?;
+    match autolock_change {
+        Some(AutolockChange::On) => session.output.accepted(answer.index, Change::UnlockKey),
+        Some(AutolockChange::Off) => session.output.done("autolock is off"),
+        None => session.output.done("the settings are changed"),
+    }
     session.output.line_or_json("Swarm updated.", &json!({ "index": answer.index }))?;
+    // The console shows a new key on a page of its own, and activates it there.
+    if !session.waits(false) {
+        return Ok(());
+    }
     let target = match autolock_change {
         None => return Ok(()),
         // JSON output does not contain the key, so the key is not activated yet.
         Some(AutolockChange::On) if session.output.is_json() => {
-            session.output.info(unlock_key::UNLOCK_KEY_NOTE);
+            session.output.note(unlock_key::UNLOCK_KEY_NOTE);
             return Ok(());
         }
         Some(AutolockChange::On) => unlock_key::show_new(session).await?,

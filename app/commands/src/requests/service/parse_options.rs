@@ -16,6 +16,7 @@ use wardroom_spec::setting_text::{put, remove, signal, texts};
 use wardroom_spec::{csv_option, did_you_mean, grant};
 
 use crate::arguments::{Edit, GivenSetting, ReloadHook};
+use crate::input::Input;
 
 const MOUNT_EXAMPLE: &str = "--mount type=bind,source=/srv/data,target=/data,readonly";
 const NETWORK_EXAMPLE: &str = "--network NAME, or --network name=NAME,alias=OTHER";
@@ -149,6 +150,7 @@ const ENV_FILES_BYTES_MAX: usize = 1024 * 1024;
 /// Reads the files of `--env-file`, with the same format as in stacks. Variables without a value take it from `here`.
 pub fn env_files(
     paths: &[PathBuf],
+    input: &Input,
     here: &dyn Fn(&str) -> Option<String>,
     problems: &mut Problems,
 ) -> Result<Vec<String>, Report> {
@@ -156,7 +158,7 @@ pub fn env_files(
     let mut bytes_left = ENV_FILES_BYTES_MAX;
     for path in paths {
         let name = path.display().to_string();
-        let bytes = crate::limited_read::read(path, bytes_left).map_err(|error| {
+        let bytes = input.read(path, bytes_left).map_err(|error| {
             Report::failure(format!("cannot read {name}: {error}"))
                 .hint("--env-file expects a file with lines NAME=value")
         })?;
@@ -309,7 +311,7 @@ fn noun(setting: &Setting) -> String {
 
 /// The note for an element that does not exist. As in Docker, this is not an error.
 fn absent<'a>(what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> String {
-    let note = format!("note: the service has no {what} {name}");
+    let note = format!("the service has no {what} {name}");
     match did_you_mean::suggest(name, names) {
         Some(near) => format!("{note}; did you mean {near}?"),
         None => note,

@@ -71,7 +71,7 @@ fn the_last_value_of_a_variable_applies() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "# a remark\n\nA=1\nHERE\nB=x=y\n").unwrap();
     let here = |name: &str| (name == "HERE").then(|| "home".to_owned());
-    let in_files = env_files(&[file.path().to_owned()], &here, &mut Problems::default()).unwrap();
+    let in_files = env_files(&[file.path().to_owned()], &Input::Standard, &here, &mut Problems::default()).unwrap();
     let options = ["A=2", "NONE", "C="].iter().filter_map(|option| variable(option, &here).unwrap()).collect();
     assert_eq!(last_of_each([in_files, options].concat()), ["A=2", "HERE=home", "B=x=y", "C="]);
     assert!(variable("=x", &here).is_err());

@@ -121,9 +121,9 @@ fn elements_are_removed_and_added() {
 #[test]
 fn removing_a_missing_element_gives_a_note_and_applies_the_rest() {
     for (line, note) in [
-        ("--env-rm NOT_SET", "note: the service has no environment variable NOT_SET"),
-        ("--publish-rm 80", "note: the service has no port 80"),
-        ("--label-rm teir", "note: the service has no label teir; did you mean tier?"),
+        ("--env-rm NOT_SET", "the service has no environment variable NOT_SET"),
+        ("--publish-rm 80", "the service has no port 80"),
+        ("--label-rm teir", "the service has no label teir; did you mean tier?"),
     ] {
         let changed = changed(&update(options(line)), &web(Executor::Container), &[]).unwrap();
         assert_eq!((changed.notes, changed.spec), (vec![note.to_owned()], web(Executor::Container)));

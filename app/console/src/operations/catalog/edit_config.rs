@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use similar::{ChangeTag, TextDiff};
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{RotateSecretRequest, Secret, Value};
+use wardroom_api::v1::Secret;
 use wardroom_spec::config_name::{CONFIG, shown};
-use wardroom_view::plan_text::Rotated;
 
 use crate::operations::page::words;
-use crate::operations::{Call, ConsoleChange, EditError, Operation, OperationError, Page, TrackedChange};
+use crate::operations::{ConsoleChange, EditError, Operation, OperationError, Page};
 use crate::widgets::{Text, bad, dim, good};
 
 /// The text of a config, and the version from which it was made.
@@ -44,15 +43,9 @@ pub fn operation(edited: &EditedConfig, view: &ClusterView) -> Result<Operation,
     if edited.text.is_empty() {
         return Err(EditError::Empty.into());
     }
-    let call = Call::RotateSecret(RotateSecretRequest {
-        reference: config.id.clone(),
-        value: Some(Value::from_bytes(edited.text.clone())),
-        ..RotateSecretRequest::default()
-    });
-    let tracked = TrackedChange::Rotation(config.id.clone());
-    let rotated = Some(Rotated { secrets: vec![config.id.clone()], erases_old: false, value_of: None });
-    let details = difference(&edited.before, &edited.text);
-    Ok(Operation { rotated, details, ..Operation::new(format!("Change config {name}"), "change it", call, tracked) })
+    let operation = Operation::of_lines(vec![words(["config", "rotate", name, "-"])])?;
+    // The text comes from the editor, not from a field.
+    Ok(Operation { reads_input: false, details: difference(&edited.before, &edited.text), ..operation })
 }
 
 /// The changed lines, each group with the line before and after it.

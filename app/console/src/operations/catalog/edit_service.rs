@@ -1,11 +1,12 @@
 //! Changes a service by editing its settings as a stack file.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Grant, OnChange, RunSpec, Service, ServiceSpec, UpdateServiceRequest};
+use wardroom_api::v1::{Grant, OnChange, RunSpec, Service, ServiceSpec};
 use wardroom_spec::compose::{self, DeployContext, Origin, Problems};
 use wardroom_view::format::service_name;
 
-use crate::operations::{Call, ConsoleChange, EditError, Operation, OperationError, Page, TrackedChange};
+use crate::operations::Request;
+use crate::operations::{ConsoleChange, EditError, Operation, OperationError, Page};
 
 const HEAD: &str = "\
 # A service as the cluster has it, in the form of a stack file. Change it, save it, and close the editor: \
@@ -50,13 +51,7 @@ pub fn operation(edited: &Edited, view: &ClusterView) -> Result<Operation, Opera
     if spec == before {
         return Err(EditError::Unchanged.into());
     }
-    let call = Call::UpdateService(UpdateServiceRequest {
-        reference: service.id.clone(),
-        spec: Some(spec),
-        expected: Some(edited.version),
-        ..UpdateServiceRequest::default()
-    });
-    Ok(Operation::new(format!("Change {name}"), "change it", call, TrackedChange::Service(name)))
+    Ok(Operation::of_services(Request::Spec { id: service.id.clone(), spec: Box::new(spec), expected: edited.version }))
 }
 
 /// Parses the text, or returns all its errors.

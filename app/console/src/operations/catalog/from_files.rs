@@ -1,4 +1,4 @@
-//! Creates a stack, an environment or a config from a file on this machine. Each page runs its command.
+//! Creates a stack, an environment or a config from a file on this machine.
 
 use crate::operations::Page;
 use crate::operations::form::{Form, choice, line, path, switch};
@@ -25,7 +25,7 @@ pub fn stack_page(name: &str) -> Page {
         let name = Some(name.text(form)).filter(|name| !name.is_empty()).unwrap_or(name_of_stack(file.text(form)));
         words(["stack", "deploy", prune, login, "-c", file.text(form), name])
     });
-    page.titled("Deploy a stack")
+    page.titled("Deploy a stack").with_slow_plan()
 }
 
 pub fn environment_page() -> Page {
@@ -39,7 +39,7 @@ pub fn environment_page() -> Page {
         line.extend(option("--dollar", dollar.chosen(form)));
         line
     });
-    page.titled("Import an environment")
+    page.titled("Import an environment").with_slow_plan()
 }
 
 pub fn config_page() -> Page {

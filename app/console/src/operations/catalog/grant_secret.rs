@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1::{Grant, GrantChange, OnChange, UpdateGrantsRequest};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::Word;
+use wardroom_api::v1::{Grant, GrantChange, OnChange};
 use wardroom_view::format::{self, service_name};
 
+use crate::operations::Request;
 use crate::operations::form::{Choice, FieldRef, Form, Line, choice, line, proposal};
 use crate::operations::page::words;
-use crate::operations::{Call, ConsoleChange, Operation, Page, PageError, Selected, TrackedChange};
+use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 
 /// The effects of a rotation on the tasks with the file.
 const ON_ROTATION: [(OnChange, &str); 4] = [
@@ -148,17 +149,8 @@ pub fn staged_page() -> Page {
 }
 
 /// Sends all grant changes that are staged in the matrix in one request.
-pub fn staged(edits: &BTreeMap<Pair, Edit>, view: &ClusterView) -> Operation {
-    let changes = changes(edits);
-    let names = changes.iter().filter_map(|change| view.services.get(&change.service)).map(service_name);
-    let names: Vec<&str> = names.collect();
-    let title = format!("{} for {}", format::count(edits.len(), "change"), names.join(", "));
-    let tracked = match names.as_slice() {
-        [one] => TrackedChange::Service((*one).to_owned()),
-        names => TrackedChange::Done(format!("the secrets of {} services are changed", names.len())),
-    };
-    let call = Call::UpdateGrants(UpdateGrantsRequest { changes, ..UpdateGrantsRequest::default() });
-    Operation::new(title, "change them", call, tracked)
+pub fn staged(edits: &BTreeMap<Pair, Edit>) -> Operation {
+    Operation::of_services(Request::Grants(changes(edits)))
 }
 
 #[cfg(test)]

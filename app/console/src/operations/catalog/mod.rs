@@ -1,24 +1,18 @@
-//! Lists the operations. Each subject has a file, with a function for the page and one for the operation of a command.
+//! Lists the operations that a key opens. Each subject has a file with the functions that build its pages.
 //!
-//! To add an operation, give it an [`OperationId`]. The compiler then asks on which clusters it exists and for its
-//! page. Add a binding to `keymap`. If a typed command without its arguments should open the page too, add it to
-//! [`typed`]. The page's command line then runs in a child process. If its progress should be followed on the screen,
-//! add the command to [`interpret`] instead; a new request needs a variant of [`Call`](super::Call).
+//! To add one, give it an [`OperationId`]. The compiler then asks on which clusters it exists and for its page. Add a
+//! binding to `keymap`. If a typed command without its arguments should open the page too, add it to [`typed`].
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Node;
-use wardroom_commands::arguments::{self, Backup, Demo, DemoCommand, Noun};
-use wardroom_commands::requests::secret;
-use wardroom_spec::config_name::CONFIG;
 use wardroom_view::format::service_name;
 use wardroom_view::{keys, rotations};
 
 use self::monitoring::{alerts, backups};
-use super::lookup::{self, node_reference, one};
+use super::lookup::{self, node_reference};
 use super::page::words;
-use super::reader::Reader;
 use super::selected::Targets;
-use super::{Operation, OperationError, Page, PageError, Selected};
+use super::{Origin, Page, PageError, Selected, Subject};
 
 pub mod cluster;
 pub mod edit_config;
@@ -31,7 +25,6 @@ pub mod nodes;
 pub mod open_copies;
 pub mod operators;
 pub mod policy;
-pub mod remove;
 pub mod revoke;
 pub mod rollback;
 pub mod secrets;
@@ -200,6 +193,15 @@ impl OperationId {
 
     /// The page for the selected objects.
     pub fn page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
+        let mut page = self.build(selected)?;
+        page.origin = Some(Origin::Key(self));
+        if self == Self::GrantSecret || !self.needs_no_row() {
+            page.subjects = Subject::selected(selected);
+        }
+        Ok(page)
+    }
+
+    fn build(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let view = selected.view;
         let secret_names = || selected.secrets().map(|secrets| secrets.map(|secret| secret.name.as_str()));
         let service_names = || selected.services().map(|services| services.map(service_name));
@@ -229,7 +231,7 @@ impl OperationId {
             Self::PromoteOrDemoteNode => nodes::role_page(&selected.nodes()?),
             Self::SetAvailability => nodes::availability_page(&unambiguous_nodes(selected)?),
             Self::EditLabels => nodes::labels_page(selected.without_marks()?.node()?),
-            Self::RemoveNode => remove::node_page(&unambiguous_nodes(selected)?),
+            Self::RemoveNode => nodes::remove_page(&unambiguous_nodes(selected)?),
             Self::StepDown => nodes::step_down_page(view, selected.manager),
             Self::CauseFault => nodes::fault_page(view, selected.without_marks()?.node),
             Self::RotateUnlockKey => Page::of_line(words(["swarm", "unlock-key", "--rotate"])),
@@ -237,7 +239,7 @@ impl OperationId {
                 Page::of_line(words(["swarm", "update", &format!("--autolock={}", !keys::autolock(view))]))
             }
             Self::RotateDiskKeys => Page::of_line(words(["swarm", "dek", "--rotate"])),
-            Self::Lock => cluster::lock_page(),
+            Self::Lock => Page::of_line(words(["swarm", "lock"])),
             Self::RotateRoot => Page::of_line(words(["swarm", "ca", "--rotate"])),
             Self::RotateJoinToken => cluster::token_page(selected.token_role),
             Self::RemoveOperator => Page::of_line(words(["operator", "rm", &operator()?.name])),
@@ -252,8 +254,8 @@ impl OperationId {
             Self::EditAlertSettings => alerts::settings_page(view),
             Self::MuteOrUnmute => alerts::mute_or_unmute_page(selected.finding.ok_or(PageError::NoFindingSelected)?),
             Self::AddOperator => operators::add_page(view, ""),
-            Self::EditOperator => operators::update_page(view, operator()?),
-            Self::RenewOperator => operators::renew_page(operator()?)?,
+            Self::EditOperator => operators::update_page(view, operator()?, selected.now_ms),
+            Self::RenewOperator => operators::renew_page(operator()?, selected.now_ms)?,
             Self::GiveNodeToTeam => operators::own_node_page(view, team()?)?,
             Self::CreateTeam => operators::team_page(None),
             Self::EditTeam => operators::team_page(Some(team()?)),
@@ -294,61 +296,4 @@ fn unambiguous_nodes<'a>(selected: &Selected<'a>) -> Result<Targets<'a, Node>, P
         lookup::node(selected.view, node_reference(node))?;
     }
     Ok(nodes)
-}
-
-/// The operation of a parsed command line.
-pub(super) fn interpret(command: Option<&Noun>, reader: &Reader<'_>) -> Result<Operation, OperationError> {
-    let view = reader.view;
-
-    match command {
-        Some(Noun::Secret(secret)) => match secret {
-            arguments::Secret::Create(it) => secrets::create(it, view),
-            arguments::Secret::Rotate(it) => {
-                let secret = reader.secret(&it.name)?;
-                secrets::rotate(it, secret, reader.next_version(secret))
-            }
-            arguments::Secret::Revoke(it) => {
-                let (name, version) = secret::split_version(&it.name)?;
-                Ok(revoke::revoke(it, reader.secret(name)?, version, view))
-            }
-            arguments::Secret::Rollback(it) => rollback::operation(it, reader.secret(&it.name)?),
-            // The request is made here too, so that the page shows a mistake before the command runs.
-            arguments::Secret::Update(it) => {
-                Err(secret::update_request(it).map_or_else(Into::into, |_| OperationError::NotInConsole))
-            }
-            arguments::Secret::Prune(it) => Ok(revoke::prune(it)),
-            arguments::Secret::WriteOff(it) => open_copies::write_off(it),
-            arguments::Secret::Rm(it) => Ok(remove::secret(reader.secret(one(&it.of.references)?)?, view)),
-            _ => Err(OperationError::NotInConsole),
-        },
-        Some(Noun::Config(arguments::Config::Rollback(it))) => {
-            rollback::operation(it, reader.secret(&format!("{CONFIG}{}", it.name))?)
-        }
-        Some(Noun::Rotation(rotation)) => steer_rotation::steer(rotation, view),
-        Some(Noun::Service(service)) => match service {
-            arguments::Service::Create(it) => services::create(it, view),
-            arguments::Service::Update(it) => services::change(it, view),
-            arguments::Service::Scale(it) => services::scale(one(&it.sizes)?, view),
-            arguments::Service::Rollback(it) => services::roll_back(&it.reference, view),
-            arguments::Service::Rm(it) => remove::service(one(&it.references)?, view),
-            _ => Err(OperationError::NotInConsole),
-        },
-        Some(Noun::Node(node)) => match node {
-            arguments::Node::Rm(it) => remove::node(it, view),
-            node => nodes::update(node, view),
-        },
-        Some(Noun::Swarm(swarm)) => match swarm {
-            arguments::Swarm::StepDown { to } => nodes::step_down(to.as_deref(), view),
-            arguments::Swarm::Ca(it) if it.rotate => Ok(cluster::root(it)),
-            arguments::Swarm::JoinToken(it) if it.rotate => cluster::token(it, view),
-            arguments::Swarm::UnlockKey(it) if it.rotate && it.shares.is_none() => Ok(cluster::unlock_key()),
-            arguments::Swarm::Update(it) => cluster::settings(it),
-            arguments::Swarm::Dek(it) if it.rotate => Ok(cluster::disk_keys()),
-            _ => Err(OperationError::NotInConsole),
-        },
-        Some(Noun::Operator(arguments::Operator::Rm { of, .. })) => remove::operator(one(&of.references)?, view),
-        Some(Noun::Demo(Demo { command: Some(DemoCommand::Fault(it)), .. })) => nodes::fault(it, view),
-        Some(Noun::Backup(Backup::Create(it))) => Ok(cluster::backup(it)),
-        _ => Err(OperationError::NotInConsole),
-    }
 }

@@ -1,22 +1,21 @@
-//! Changes the role, availability or labels of a node, hands leadership over, and causes faults in a demo.
+//! Has the pages that change or remove nodes, hand leadership over, and cause faults in a demo.
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1::{Availability, Fault, FaultRequest, Node as Machine, PlanAction, Role, StepDownRequest};
+use wardroom_api::v1::{Availability, Node as Machine, Role};
 use wardroom_api::{ClusterView, Word};
 use wardroom_commands::advice::quoted;
-use wardroom_commands::arguments::{DemoFault, Node};
-use wardroom_commands::requests::node;
-use wardroom_view::managers::{Quorum, managers};
-use wardroom_view::{members, time};
+use wardroom_commands::nouns::demo::FAULTS;
+use wardroom_view::managers::managers;
+use wardroom_view::members;
 
 use crate::input::LineInput;
+use crate::operations::Page;
+use crate::operations::form::switch;
 use crate::operations::form::{Form, choice, word_list};
-use crate::operations::lookup::{self, node_reference, one};
+use crate::operations::lookup::node_reference;
 use crate::operations::page::words;
-use crate::operations::plan::{blocked, plan, plan_without_quorum, step, warning};
 use crate::operations::selected::Targets;
-use crate::operations::{Call, Operation, OperationError, Page, TrackedChange};
 
 /// The page that makes a manager a worker, and a worker a manager.
 pub fn role_page(nodes: &Targets<'_, Machine>) -> Page {
@@ -83,36 +82,6 @@ fn editable(labels: &BTreeMap<String, String>) -> (String, BTreeMap<String, Stri
     (text, shown)
 }
 
-pub fn update(line: &Node, view: &ClusterView) -> Result<Operation, OperationError> {
-    let (reference, request) = match line {
-        Node::Promote(it) => (one(&it.references)?, node::role_request(one(&it.references)?, Role::Manager)),
-        Node::Demote(it) => (one(&it.references)?, node::role_request(one(&it.references)?, Role::Worker)),
-        Node::Update(it) => (it.reference.as_str(), node::update_request(it)?),
-        _ => return Err(OperationError::NotInConsole),
-    };
-    let node = lookup::node(view, reference)?;
-    let name = &node.hostname;
-    let role = request.role();
-    let wanted = request.availability();
-    if role != Role::Unspecified && role == node.desired_role() {
-        return Err(OperationError::SameRole { node: name.clone(), role });
-    }
-    if wanted != Availability::Unspecified && wanted == node.availability() {
-        return Err(OperationError::SameAvailability { node: name.clone(), availability: wanted });
-    }
-    let tracked = TrackedChange::Node(node.id.clone());
-    let operation = |title: String, verb| Operation::new(title, verb, Call::UpdateNode(request), tracked);
-    Ok(match (role, wanted) {
-        (Role::Manager, _) => operation(format!("Make {name} a manager"), "promote it")
-            .warning("a manager stores every secret, encrypted, and their key"),
-        (Role::Worker, _) => operation(format!("Make {name} a worker"), "demote it")
-            .warning("its copies of the state and the keys are wiped"),
-        (_, Availability::Drain) => operation(format!("Drain {name}"), "drain it"),
-        (_, Availability::Unspecified) => operation(format!("Change the labels of {name}"), "change them"),
-        (..) => operation(format!("Make {name} {}", wanted.word()), "do it"),
-    })
-}
-
 /// The page that hands leadership over to another manager.
 pub fn step_down_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
     let found = managers(view);
@@ -124,51 +93,6 @@ pub fn step_down_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
     let next = form.add(choice("Next leader", options).choose(&selected.map(reference)));
     Page::new(form, move |form| words(["swarm", "step-down", next.chosen(form).as_deref().unwrap_or_default()]))
 }
-
-pub fn step_down(to: Option<&str>, view: &ClusterView) -> Result<Operation, OperationError> {
-    let leader = view.leader().ok_or(OperationError::NoLeader)?;
-    let name = view.hostname(&leader.node_id).to_owned();
-    let next = to.map(|to| lookup::node(view, to)).transpose()?;
-    let found = managers(view);
-    let fit = |id: &str| found.iter().any(|manager| manager.node.id == id && manager.answers() && !manager.learns);
-    let others = found.iter().filter(|manager| !manager.leads() && fit(&manager.node.id)).count();
-    let who = next.map_or("another manager", |next| &next.hostname);
-    let refusal = match next {
-        _ if others == 0 => Some("no other manager responds".to_owned()),
-        Some(next) if next.id == leader.node_id => Some(format!("{name} leads already")),
-        Some(next) if !fit(&next.id) => Some(format!("{} does not respond: choose another", next.hostname)),
-        _ => None,
-    };
-    let last = leader.elections.last().map_or(0, |last| last.gap_ms);
-    let took = if last == 0 { String::new() } else { format!("; the last change took {}", time::precise(last)) };
-    let steps = [
-        step(PlanAction::Move, who.to_owned(), format!("leads instead of {name}")),
-        step(PlanAction::Keep, "changes".to_owned(), format!("wait until it does{took}")),
-    ];
-    let call = Call::StepDown(StepDownRequest { to: next.map_or_else(String::new, |next| next.id.clone()) });
-    let operation = Operation::new("Let another manager lead", "hand over", call, TrackedChange::StepDown);
-    Ok(operation.planned(plan(view, steps, refusal.map(blocked))))
-}
-
-struct FaultOption {
-    fault: Fault,
-    /// Its name in a command line.
-    word: &'static str,
-    /// What happens to the node.
-    effect: &'static str,
-}
-
-/// Each fault is followed by what undoes it.
-const FAULTS: [FaultOption; 8] = [
-    FaultOption { fault: Fault::Stop, word: "stop", effect: "stops" },
-    FaultOption { fault: Fault::Start, word: "start", effect: "runs again" },
-    FaultOption { fault: Fault::Freeze, word: "freeze", effect: "freezes: it does not answer" },
-    FaultOption { fault: Fault::Thaw, word: "thaw", effect: "answers again" },
-    FaultOption { fault: Fault::Cut, word: "cut", effect: "loses its network" },
-    FaultOption { fault: Fault::Join, word: "join", effect: "gets its network back" },
-    FaultOption { fault: Fault::FillDisk, word: "fill-disk", effect: "has a full disk" },
-    FaultOption { fault: Fault::FreeDisk, word: "free-disk", effect: "gets room on its disk" },
-];
 
 /// Without a selected node, offers to bring one back that is down, or else to stop the leader.
 pub fn fault_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
@@ -187,24 +111,11 @@ pub fn fault_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
     })
 }
 
-pub fn fault(line: &DemoFault, view: &ClusterView) -> Result<Operation, OperationError> {
-    let node = lookup::node(view, &line.node)?;
-    let name = &node.hostname;
-    let option = FAULTS.iter().find(|option| option.word == line.fault).ok_or(OperationError::UnknownFault)?;
-    let ends = matches!(option.fault, Fault::Start | Fault::Thaw | Fault::Join | Fault::FreeDisk);
-    let quorum = Quorum::of(view);
-    let breaks = !ends && node.role() == Role::Manager;
-    let loses_quorum = breaks && quorum.tolerates() == 0;
-    let leads = breaks && view.leader().is_some_and(|leader| leader.node_id == node.id);
-    let checks = [
-        (loses_quorum, "then nothing can be changed until enough managers are back"),
-        (leads && !loses_quorum, "it leads: changes wait until another manager is elected"),
-    ];
-    let checks = checks.into_iter().filter(|(applies, _)| *applies);
-    let action = if ends { PlanAction::Keep } else { PlanAction::Cut };
-    let checks = checks.map(|(_, text)| warning(text.to_owned()));
-    let plan = plan_without_quorum([step(action, name.clone(), option.effect.to_owned())], checks);
-    let call = Call::Fault(FaultRequest { node: name.clone(), fault: option.fault.into() });
-    let operation = Operation::new(format!("A fault in {name}"), "do it", call, TrackedChange::Detail(""));
-    Ok(operation.planned(plan))
+pub fn remove_page(nodes: &Targets<'_, Machine>) -> Page {
+    let mut form = Form::default();
+    let force = form.add(switch("Force", false, "even if it is up; better drain it first"));
+    Page::for_each(form, nodes.map(node_reference).to_vec(), move |form, name| {
+        let force = if force.is_on(form) { "--force" } else { "" };
+        words(["node", "rm", force, name])
+    })
 }

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_commands::arguments::SecretWriteOff;
-use wardroom_commands::requests::secret::write_off_request;
 use wardroom_view::copies::{self, Copies};
 
 use crate::operations::form::{Form, choice, line};
 use crate::operations::page::words;
 use crate::operations::selected::Targets;
-use crate::operations::{Call, Operation, OperationError, Page, PageError, TrackedChange};
+use crate::operations::{Page, PageError};
 
 /// A name may be that of a removed secret.
 pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Page, PageError> {
@@ -44,15 +42,4 @@ pub fn hostnames<'a>(view: &'a ClusterView, secret_name: &str) -> BTreeSet<&'a s
         hostnames.extend(machines.into_iter().filter(|it| copies::is_removed(view, it)).map(|it| it.hostname.as_str()));
     }
     hostnames
-}
-
-pub fn write_off(arguments: &SecretWriteOff) -> Result<Operation, OperationError> {
-    let request = write_off_request(arguments).map_err(OperationError::WriteOffRequest)?;
-    let (name, which) = match &arguments.name {
-        Some(typed) => (request.reference.clone(), format!("of {typed}")),
-        None => (request.hostname.clone(), format!("on {}", request.hostname)),
-    };
-    let tracked = TrackedChange::Done(format!("the copies {which} are written off"));
-    let title = format!("Write off copies {which}");
-    Ok(Operation::new(title, "write them off", Call::WriteOffCopies(request), tracked).confirm_name(&name))
 }

@@ -1,20 +1,14 @@
-//! Adds and changes people, runners and teams. Each page runs its command.
+//! Adds and changes people, runners and teams.
 
-use std::collections::BTreeSet;
-
-use wardroom_api::teams::{NODE_LABEL, owns};
-use wardroom_api::v1::{Node, Operator, OperatorRole, PlanAction, PlanCheck, PlanStep, Role, Team};
+use wardroom_api::teams::NODE_LABEL;
+use wardroom_api::v1::{Node, Operator, OperatorRole, Role, Team};
 use wardroom_api::{ClusterView, Word};
-use wardroom_commands::arguments::{self, Noun};
-use wardroom_commands::time::now_ms;
-use wardroom_spec::duration;
 use wardroom_view::due::SOON_MS;
-use wardroom_view::{access, copies, format, members, time};
+use wardroom_view::{access, members};
 
 use crate::operations::form::{Choice, Form, NewField, choice, line, new_path, word_list};
-use crate::operations::lookup::{self, node_reference};
+use crate::operations::lookup::node_reference;
 use crate::operations::page::{option, words};
-use crate::operations::plan::{blocked, step, warning};
 use crate::operations::{Page, PageError};
 
 const RUNNER: &str = "runner";
@@ -68,7 +62,7 @@ fn role_of_person(operator: &Operator) -> NewField<Choice<OperatorRole>> {
     choice("Role", roles).choose(&operator.role())
 }
 
-pub fn renew_page(operator: &Operator) -> Result<Page, PageError> {
+pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
     let name = operator.name.clone();
     if !operator.unix_user.is_empty() {
         return Err(PageError::NothingToRenew(name));
@@ -78,7 +72,8 @@ pub fn renew_page(operator: &Operator) -> Result<Page, PageError> {
     let mut form = Form::default();
     let expiry = form.add(line("Ends after", "").hint("such as 30d; empty: as long as before"));
     let role = is_person.then(|| form.add(role_of_person(operator)));
-    let file = is_person.then(|| form.add(new_path("Key file", &new_bundle(&name)).required().hint("a new file")));
+    let file =
+        is_person.then(|| form.add(new_path("Key file", &new_bundle(&name, now_ms)).required().hint("a new file")));
     // `y` works at once, unless the same length of time would soon end again.
     let life_ms = members::operator_life(operator).1 - operator.created_at_ms;
     form.focus = if (1..SOON_MS).contains(&life_ms) { 0 } else { form.fields.len() };
@@ -95,14 +90,15 @@ pub fn renew_page(operator: &Operator) -> Result<Page, PageError> {
 }
 
 /// The role of a person with a certificate is in that certificate, so another role renews it.
-pub fn update_page(view: &ClusterView, operator: &Operator) -> Page {
+pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page {
     let mut form = Form::default();
     let role = (operator.role() != OperatorRole::Runner).then(|| form.add(role_of_person(operator)));
     let has_certificate = role.is_some() && operator.unix_user.is_empty();
     let team = choice("Team", teams(view)).choose(&operator.team);
     let (team, file) = match &role {
         Some(role) if has_certificate => {
-            let file = new_path("Key file", &new_bundle(&operator.name)).required().hint("a new role needs a new key");
+            let file =
+                new_path("Key file", &new_bundle(&operator.name, now_ms)).required().hint("a new role needs a new key");
             (
                 form.add(team.only_with(role, &operator.role())),
                 Some(form.add(file.only_without(role, &operator.role()))),
@@ -128,8 +124,8 @@ pub fn update_page(view: &ClusterView, operator: &Operator) -> Page {
 }
 
 /// The file of the first certificate may still be there, so this name has the time.
-fn new_bundle(name: &str) -> String {
-    format!("{name}-{}.bundle", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"))
+fn new_bundle(name: &str, now_ms: i64) -> String {
+    format!("{name}-{}.bundle", jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default().strftime("%Y%m%d-%H%M%S"))
 }
 
 pub fn own_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageError> {
@@ -188,75 +184,4 @@ pub fn team_page(known: Option<&Team>) -> Page {
         Some(team) => page.titled(format!("Patterns of team {}", team.name)).editing(),
         None => page.titled("New team"),
     }
-}
-
-/// The end of a certificate or token before and after its renewal, and a warning if that gains little.
-pub fn renewal(command: &Noun, view: &ClusterView) -> Option<(PlanStep, Option<PlanCheck>)> {
-    let Noun::Operator(arguments::Operator::Renew(renew)) = command else { return None };
-    let operator = lookup::operator(view, &renew.reference).ok()?;
-    let before_ms = Some(members::operator_life(operator).1).filter(|ends_ms| *ends_ms > 0)?;
-    let life_ms = renew.expiry.map_or(before_ms.abs_diff(operator.created_at_ms), duration::millis);
-    let after_ms = now_ms().saturating_add_unsigned(life_ms);
-    let change = format!("{} UTC, instead of {}", time::date(after_ms), time::date(before_ms));
-    let ends_soon = renew.expiry.is_none() && after_ms < now_ms() + SOON_MS;
-    let check = format!("it ends again {}; put a longer time into Ends after", time::relative(now_ms(), after_ms));
-    Some((step(PlanAction::Create, "access ends".to_owned(), change), ends_soon.then(|| warning(check))))
-}
-
-/// Refuses a new pattern that includes one of another team, or is included in it. The managers also find patterns that
-/// overlap only in part.
-pub fn overlaps(command: &Noun, view: &ClusterView) -> Vec<PlanCheck> {
-    let (name, added) = match command {
-        Noun::Team(arguments::Team::Create { name, patterns }) => (name, patterns),
-        Noun::Team(arguments::Team::Update(it)) => (&it.name, &it.add),
-        _ => return Vec::new(),
-    };
-    let includes = |pattern: &String, other: &str| owns(std::slice::from_ref(pattern), other);
-    let others = access::teams(view).iter().filter(|team| team.name != *name);
-    let taken = others.flat_map(|team| team.patterns.iter().map(move |pattern| (&team.name, pattern)));
-    let overlap = |(team, theirs): (&String, &String)| {
-        let own = added.iter().find(|own| includes(own, theirs) || includes(theirs, own))?;
-        Some(blocked(format!("{own} overlaps {theirs} of team {team}, and no name may belong to two teams")))
-    };
-    taken.filter_map(overlap).collect()
-}
-
-/// What the members of a team gain and lose by a command.
-pub fn effects(command: &Noun, view: &ClusterView) -> Vec<PlanStep> {
-    let of_team = |name: &str| access::teams(view).iter().find(|team| team.name == name).map(|it| it.patterns.clone());
-    let everything = || vec!["*".to_owned()];
-    let (before, after) = match command {
-        Noun::Team(arguments::Team::Create { patterns, .. }) => (Vec::new(), patterns.clone()),
-        Noun::Team(arguments::Team::Update(it)) => {
-            let before = of_team(&it.name).unwrap_or_default();
-            let kept = before.iter().filter(|pattern| !it.remove.contains(pattern));
-            let after = kept.chain(&it.add).cloned().collect();
-            (before, after)
-        }
-        Noun::Operator(arguments::Operator::Update(it)) if it.team.is_some() || it.no_team => {
-            let operator = view.operators.values().find(|operator| operator.name == it.reference);
-            let before = operator.and_then(|operator| of_team(&operator.team)).unwrap_or_else(everything);
-            (before, it.team.as_deref().and_then(of_team).unwrap_or_else(everything))
-        }
-        _ => return Vec::new(),
-    };
-    let [secrets_before, services_before] = reached(view, &before);
-    let [secrets_after, services_after] = reached(view, &after);
-    let steps = [
-        (PlanAction::Create, "gains secrets", &secrets_after - &secrets_before),
-        (PlanAction::Create, "gains services", &services_after - &services_before),
-        (PlanAction::Cut, "loses secrets", &secrets_before - &secrets_after),
-        (PlanAction::Cut, "loses services", &services_before - &services_after),
-    ];
-    let steps = steps.into_iter().filter(|(.., names)| !names.is_empty());
-    let listed = |names: BTreeSet<&str>| copies::list(&names.into_iter().map(str::to_owned).collect::<Vec<_>>());
-    steps.map(|(action, subject, names)| step(action, subject.to_owned(), listed(names))).collect()
-}
-
-/// The names of the secrets and of the services that a team with these patterns reaches.
-fn reached<'a>(view: &'a ClusterView, patterns: &[String]) -> [BTreeSet<&'a str>; 2] {
-    let services = || view.services.values().filter(|service| owns(patterns, format::service_name(service)));
-    let granted = services().flat_map(access::granted).filter_map(|id| view.secrets.get(id));
-    let secrets = view.secrets.values().filter(|secret| owns(patterns, &secret.name)).chain(granted);
-    [secrets.map(|secret| secret.name.as_str()).collect(), services().map(format::service_name).collect()]
 }

@@ -1,16 +1,14 @@
 //! Revokes secrets and versions, and destroys old versions.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{RevokeSecretRequest, Secret};
-use wardroom_commands::arguments::{SecretPrune, SecretRevoke};
-use wardroom_commands::requests::secret;
+use wardroom_api::v1::Secret;
 use wardroom_view::format::count;
 use wardroom_view::{keys, secrets};
 
+use crate::operations::Page;
 use crate::operations::form::{FieldRef, Form, Switch, choice, number, switch};
 use crate::operations::page::{title_of, words};
 use crate::operations::selected::Targets;
-use crate::operations::{Call, Operation, Page, TrackedChange};
 
 /// What the page of one secret revokes.
 #[derive(PartialEq, Eq)]
@@ -80,38 +78,9 @@ pub fn version_page(view: &ClusterView, secret: &Secret, version: u32) -> Page {
     page.titled(title_of(&words(["secret", "revoke"])))
 }
 
-pub fn revoke(line: &SecretRevoke, secret: &Secret, version: u32, view: &ClusterView) -> Operation {
-    let what = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
-    let call = Call::RevokeSecret(RevokeSecretRequest {
-        reference: secret.id.clone(),
-        version,
-        shred: line.shred,
-        ..RevokeSecretRequest::default()
-    });
-    let tracked = TrackedChange::Erasure { secret_id: secret.id.clone(), what: what.clone(), version };
-    let operation = Operation::new(format!("Revoke {what}"), "revoke it", call, tracked);
-    operation.confirm_name(&secret.name).warning(if keys::is_docker_swarm(view) {
-        "services lose it; Docker stores the value until the secret is removed"
-    } else {
-        "this cannot be undone: the encrypted value is destroyed at once"
-    })
-}
-
 /// The page to destroy old versions that no task needs.
 pub fn prune_page(names: &Targets<'_, str>) -> Page {
     let mut form = Form::default();
     let keep = form.add(number("Keep", 1).hint("the number of newest old versions to keep for a roll-back"));
     Page::for_each(form, names.to_vec(), move |form, name| words(["secret", "prune", "--keep", keep.text(form), name]))
-}
-
-pub fn prune(line: &SecretPrune) -> Operation {
-    let names = line.references.join(", ");
-    let call = Call::PruneVersions(secret::prune_request(line));
-    let tracked = TrackedChange::Detail("destroyed");
-    let operation = Operation::new(format!("Destroy old versions of {names}"), "destroy them", call, tracked);
-    let operation = operation.warning("a destroyed version cannot be restored");
-    match line.references.as_slice() {
-        [name] => operation.confirm_name(name),
-        _ => operation,
-    }
 }

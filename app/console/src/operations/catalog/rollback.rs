@@ -1,17 +1,14 @@
 //! Makes a kept value of a secret or config current again, through an ordinary rotation.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{RotateSecretRequest, Secret, Value, Version};
-use wardroom_commands::arguments::SecretRollback;
-use wardroom_commands::requests::secret::rollback_version;
+use wardroom_api::v1::{Secret, Version};
 use wardroom_spec::config_name::shown;
-use wardroom_view::plan_text::Rotated;
 use wardroom_view::{keys, secrets, time};
 
 use super::edit_config::is_config;
 use crate::operations::form::{Form, choice};
 use crate::operations::page::words;
-use crate::operations::{Call, Operation, OperationError, Page, PageError, TrackedChange};
+use crate::operations::{Page, PageError};
 
 /// The versions that may become current again, newest first.
 pub fn candidates<'a>(view: &ClusterView, secret: &'a Secret) -> Result<Vec<&'a Version>, PageError> {
@@ -41,20 +38,4 @@ pub fn page(view: &ClusterView, secret: &Secret, selected: Option<u32>) -> Resul
     let mut form = Form::default();
     let version = form.add(versions.choose(&previous).choose(&selected.unwrap_or(0)));
     Ok(Page::new(form, move |form| line(*version.chosen(form))))
-}
-
-pub fn operation(line: &SecretRollback, secret: &Secret) -> Result<Operation, OperationError> {
-    let number = rollback_version(secret, line.to)?;
-    let call = Call::RotateSecret(RotateSecretRequest {
-        reference: secret.id.clone(),
-        value: Some(Value::earlier(number)),
-        ..RotateSecretRequest::default()
-    });
-    let title = format!("Roll {} back to the value of v{number}", shown(&secret.name));
-    let rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: false, value_of: Some(number) });
-    let operation = Operation::new(title, "roll back", call, TrackedChange::Rotation(secret.id.clone()));
-    let previous = secret.versions.iter().rev().find(|version| version.number < secret.current);
-    let skips_one = previous.is_some_and(|previous| previous.number > number && !previous.has_value());
-    let warning = if skips_one { "the value before the current one is destroyed; this is an older one" } else { "" };
-    Ok(Operation { rotated, ..operation.warning(warning) })
 }

@@ -1,32 +1,25 @@
 //! Creates and rotates secrets.
 
 use wardroom_api::ClusterView;
+use wardroom_api::v1::Secret;
 use wardroom_api::v1::schedule::Source;
-use wardroom_api::v1::{PlanAction, Secret};
-use wardroom_commands::arguments::{SecretCreate, SecretRotate};
-use wardroom_commands::requests::secret::{self, create_request, followed};
-use wardroom_spec::compose::is_name;
-use wardroom_spec::config_name::CONFIG;
+use wardroom_commands::requests::secret::followed;
 use wardroom_view::environments;
 use wardroom_view::keys;
-use wardroom_view::plan_text::Rotated;
 use wardroom_view::secrets::next_version;
 use wardroom_view::sources;
 
+use crate::operations::Page;
 use crate::operations::form::path;
 use crate::operations::form::{
     Choice, FieldRef, Form, Hidden, Line, Switch, choice, hidden, line, number, switch, word_list,
 };
 use crate::operations::page::words;
-use crate::operations::plan::{blocked, plan, step};
 use crate::operations::selected::Targets;
-use crate::operations::{Call, Operation, OperationError, Page, TrackedChange, ValueFrom};
 
 /// The length of a value that the leader generates.
 const LENGTH: u32 = 32;
 
-/// The label of the switch for `--trim`, which a warning names too.
-pub const TRIM_LABEL: &str = "Final newline";
 const SOURCE_LABEL: &str = "New value";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,17 +38,18 @@ struct ValueFields {
     typed: FieldRef<Hidden>,
     path: FieldRef<Line>,
     trim: FieldRef<Switch>,
-    from: FieldRef<Line>,
+    store: FieldRef<Choice<String>>,
+    store_path: FieldRef<Line>,
 }
 
 impl ValueFields {
-    fn add(form: &mut Form, default: ValueSource, length: u32, source_name: Option<&str>) -> Self {
+    fn add(form: &mut Form, default: ValueSource, length: u32, stores: &[&str]) -> Self {
         let sources = [
             (ValueSource::Random, "random"),
             (ValueSource::Typed, "type or paste"),
             (ValueSource::File, "from a file"),
         ];
-        let at_source = source_name.map(|_| (ValueSource::AtSource, "a source"));
+        let at_source = stores.first().map(|_| (ValueSource::AtSource, "a source"));
         let source = choice(SOURCE_LABEL, sources.into_iter().chain(at_source)).choose(&default);
         let source = form.add(source);
         let length = form.add(
@@ -64,12 +58,13 @@ impl ValueFields {
                 .only_with(&source, &ValueSource::Random),
         );
         let typed = form.add(hidden("Value").only_with(&source, &ValueSource::Typed));
-        let path = form.add(path("File", "").only_with(&source, &ValueSource::File));
-        let trim = form.add(switch(TRIM_LABEL, false, "remove it").only_with(&source, &ValueSource::File));
-        let from =
-            line("Path", &format!("{}:", source_name.unwrap_or_default())).hint("SOURCE:PATH, or SOURCE:PATH#FIELD");
-        let from = form.add(from.only_with(&source, &ValueSource::AtSource));
-        Self { source, length, typed, path, trim, from }
+        let path = form.add(path("File", "").required().only_with(&source, &ValueSource::File));
+        let trim = form.add(switch("Final newline", false, "remove it").only_with(&source, &ValueSource::File));
+        let store = choice("Source", stores.iter().map(|&name| (name.to_owned(), name)));
+        let store = form.add(store.only_with(&source, &ValueSource::AtSource));
+        let store_path = line("Path", "").required().hint("PATH, or PATH#FIELD");
+        let store_path = form.add(store_path.only_with(&source, &ValueSource::AtSource));
+        Self { source, length, typed, path, trim, store, store_path }
     }
 
     /// The same choice as words of the command line.
@@ -77,7 +72,9 @@ impl ValueFields {
         match self.source.chosen(form) {
             ValueSource::Random => words(["--generate", self.length.text(form)]),
             ValueSource::Typed => words(["-"]),
-            ValueSource::AtSource => words(["--from", self.from.text(form)]),
+            ValueSource::AtSource => {
+                words(["--from", &format!("{}:{}", self.store.chosen(form), self.store_path.text(form))])
+            }
             ValueSource::File => {
                 let trim = if self.trim.is_on(form) { "--trim" } else { "" };
                 words([trim, self.path.text(form)])
@@ -123,8 +120,10 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
     let environment = name.split_once('.').map(|(prefix, _)| prefix).filter(is_environment);
     let labels = environment.map_or_else(String::new, |it| format!("{}={it}", environments::LABEL));
     let default = if environment.is_some() { ValueSource::Typed } else { ValueSource::Random };
-    let name = form.add(line("Name", name));
-    let value = ValueFields::add(&mut form, default, LENGTH, view.sources.values().map(sources::name).min());
+    let name = form.add(line("Name", name).required());
+    let mut stores: Vec<&str> = view.sources.values().map(sources::name).collect();
+    stores.sort_unstable();
+    let value = ValueFields::add(&mut form, default, LENGTH, &stores);
     if environment.is_some() {
         // The value comes next. Typed into the name, it would be shown and stored in clear.
         form.focus = 2;
@@ -145,41 +144,6 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
         line
     });
     page.titled("New secret").with_value(Some(typed))
-}
-
-pub fn create(line: &SecretCreate, view: &ClusterView) -> Result<Operation, OperationError> {
-    let request = create_request(line)?;
-    let name = &line.name;
-    if name.is_empty() {
-        return Err(OperationError::NoName);
-    }
-    if keys::is_docker_swarm(view) && (request.schedule.is_some() || request.max_age_ms > 0) {
-        return Err(OperationError::ScheduleOnDockerSwarm);
-    }
-    let random = line.source.generate.map_or_else(String::new, |length| format!(" with {length} random characters"));
-    let steps = [
-        step(PlanAction::Create, name.clone(), format!("v1{random}, encrypted on every manager's disk")),
-        step(PlanAction::Keep, "services".to_owned(), "cannot read it until it is granted".to_owned()),
-    ];
-    let taken = view.secret_named(name).map(|_| {
-        let text = format!("the name {name} is taken: rotate that secret, or choose another name");
-        blocked(text)
-    });
-    let invalid = (!is_name(name.strip_prefix(CONFIG).unwrap_or(name), 64, "-_.")).then(|| {
-        let text = "a name has at most 64 of a-z, A-Z, 0-9, -, _ and ., with a letter or digit at both ends";
-        blocked(text.to_owned())
-    });
-    let tracked = TrackedChange::Done(format!("secret {name} is encrypted and stored"));
-    let operation = Operation::new(format!("New secret {name}"), "create it", Call::CreateSecret(request), tracked);
-    let value = match secret::source_path(line) {
-        // The command says why it refuses that.
-        Some(_) if line.source.file.is_some() || line.source.generate.is_some() => {
-            return Err(OperationError::NotInConsole);
-        }
-        Some(from) => ValueFrom::AtSource(from),
-        None => ValueFrom::of(&line.source)?,
-    };
-    Ok(operation.planned(plan(view, steps, invalid.or(taken))).value(value))
 }
 
 /// The number of characters, if the managers generate the value, so that any other random one can take its place.
@@ -211,7 +175,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
     } else {
         let default = if secrets.iter().all(is_replaceable) { ValueSource::Random } else { ValueSource::Typed };
         let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(LENGTH)).max();
-        Some(ValueFields::add(&mut form, default, length.unwrap_or(LENGTH), None))
+        Some(ValueFields::add(&mut form, default, length.unwrap_or(LENGTH), &[]))
     };
     let erase_old = secrets.iter().any(|secret| secret.current > 0).then(|| {
         let is_on =
@@ -230,7 +194,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
         }
         line
     });
-    page.with_value(typed).for_current_values(secrets.iter())
+    page.with_value(typed)
 }
 
 /// Names the versions, if they are the same for all secrets.
@@ -240,22 +204,6 @@ fn erase_old_text(view: &ClusterView, secrets: &Targets<'_, Secret>) -> String {
         Some((old, new)) => format!("erase v{old} everywhere once every task has v{new}; then no roll-back"),
         None => "erase each old value once every task has the new one".to_owned(),
     }
-}
-
-pub fn rotate(line: &SecretRotate, secret: &Secret, next_version: u32) -> Result<Operation, OperationError> {
-    let title = format!("Rotate {} to v{next_version}", secret.name);
-    let call = Call::RotateSecret(secret::rotate_request(line));
-    let rotated = Rotated { secrets: vec![secret.id.clone()], erases_old: line.erase_old, value_of: None };
-    let operation = Operation {
-        rotated: Some(rotated),
-        ..Operation::new(title, "rotate now", call, TrackedChange::Rotation(secret.id.clone()))
-    };
-    let is_silent = line.source.file.is_none() && line.source.generate.is_none();
-    let value = match followed(secret).filter(|_| is_silent) {
-        Some(follow) => ValueFrom::AtSource(follow.from.clone()),
-        None => ValueFrom::of(&line.source)?,
-    };
-    Ok(operation.value(value))
 }
 
 #[cfg(test)]
@@ -277,7 +225,6 @@ mod tests {
         };
         let view = ClusterView { secrets: [("s".to_owned(), secret.clone())].into(), ..ClusterView::default() };
         let page = rotate_page(&view, &Targets::one(&secret), OldValue::ByKindOfSecret);
-        let operation = crate::operations::read(&page.lines()[0], &view).unwrap();
-        assert_eq!(operation.value, Some(ValueFrom::AtSource("vault:db".into())));
+        assert_eq!(page.lines(), [["secret", "rotate", "db"]], "the line gives no value");
     }
 }

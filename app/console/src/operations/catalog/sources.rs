@@ -1,4 +1,4 @@
-//! Adds a source or gives it a new login, and imports its values. Each page runs its command.
+//! Adds a source or gives it a new login, and imports its values.
 
 use wardroom_api::ClusterView;
 use wardroom_view::sources::Source;
@@ -83,5 +83,5 @@ pub fn import_page(source: &str) -> Page {
         line.extend(option("--prefix", prefix.text(form)));
         line
     });
-    page.titled(title)
+    page.titled(title).with_slow_plan()
 }

@@ -7,14 +7,27 @@ use wardroom_api::v1::Role;
 use super::monitoring::{alerts, backups};
 use super::secrets::OldValue;
 use super::{
-    cluster, from_files, grant_secret, leak, nodes, open_copies, operators, policy, remove, revoke, rollback, secrets,
+    cluster, from_files, grant_secret, leak, nodes, open_copies, operators, policy, revoke, rollback, secrets,
     services, sources,
 };
 use crate::operations::selected::Targets;
+use crate::operations::{Origin, Subject};
 use crate::operations::{Page, PageError, Selected, lookup};
 
+/// The page of a typed command: its form, or else the line itself for correction.
+pub fn page(words: &[String], selected: &Selected<'_>) -> Result<Page, PageError> {
+    let line: Vec<&str> = words.iter().map(String::as_str).collect();
+    let mut page = match form(&line, selected)? {
+        Some(page) => page,
+        None => Page::of_typed(&shlex::try_join(line).unwrap_or_default()).titled(words.join(" ")),
+    };
+    page.origin = Some(Origin::Typed(words.to_vec()));
+    page.subjects = Subject::named(words, selected.view);
+    Ok(page)
+}
+
 /// The page with a field for each omitted argument. `None` if the line has no form, and is parsed as it is.
-pub fn page(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, PageError> {
+pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, PageError> {
     let view = selected.view;
     let secret =
         |name: &str| selected.secret.filter(|it| it.name == name).map_or_else(|| lookup::secret(view, name), Ok);
@@ -54,7 +67,9 @@ pub fn page(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["source", "import", name] if !name.contains(':') => sources::import_page(name),
         ["operator", "add"] => operators::add_page(view, ""),
         ["operator", "add", name] if !name.starts_with('-') => operators::add_page(view, name),
-        ["operator", "renew", name] if !name.starts_with('-') => operators::renew_page(lookup::operator(view, name)?)?,
+        ["operator", "renew", name] if !name.starts_with('-') => {
+            operators::renew_page(lookup::operator(view, name)?, selected.now_ms)?
+        }
         ["team", "create"] => operators::team_page(None),
         ["backup", "verify"] => backups::verify_page(view, selected.backup, selected.is_read_only),
         ["backup", "export"] => backups::export_page(view, selected.backup),
@@ -77,10 +92,10 @@ pub fn page(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["service", "update", "--secret-add"] => grant_secret::page(selected)?,
         ["node", "update", "--label-add"] => nodes::labels_page(selected.node()?),
         ["node", "update", name] => nodes::availability_page(&node(name)?),
-        ["node", "rm", name] => remove::node_page(&node(name)?),
+        ["node", "rm", name] => nodes::remove_page(&node(name)?),
         ["swarm", "step-down"] => nodes::step_down_page(view, selected.manager),
         ["swarm", "join-token", "--rotate", role] => return Ok(Role::of_word(role).map(cluster::token_page)),
-        ["swarm", "lock"] => cluster::lock_page(),
+
         ["backup", "create"] => cluster::backup_page(view, None),
         ["backup", "create", file] if !file.starts_with('-') => cluster::backup_page(view, Some(file)),
         ["demo", "fault"] => nodes::fault_page(view, selected.node),

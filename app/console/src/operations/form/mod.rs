@@ -87,6 +87,16 @@ impl Form {
         self.focused().is_some_and(|at| matches!(self.fields[at].input, Input::Number(_)))
     }
 
+    /// Whether the field with the focus does something with this character.
+    pub fn takes(&self, character: char) -> bool {
+        match self.focused().map(|at| &self.fields[at].input) {
+            Some(Input::Line(_) | Input::Hidden(_) | Input::Choice { .. }) => true,
+            Some(Input::Number(_)) => character.is_ascii_digit(),
+            Some(Input::Switch(_)) => character == ' ',
+            None => false,
+        }
+    }
+
     /// The files that the change would create, each with the place of its field.
     pub fn new_paths(&self) -> impl Iterator<Item = (usize, &str)> {
         self.visible().into_iter().enumerate().filter_map(|(place, at)| match &self.fields[at] {
@@ -95,7 +105,7 @@ impl Form {
         })
     }
 
-    /// Whether this choice shows or hides a hidden field. Letters never search it, because they may be the value.
+    /// Whether this choice shows or hides a hidden field. Letters that are typed on it may be meant as the value.
     fn decides_on_value(&self, choice: usize) -> bool {
         let depends = |field: &Field| match &field.visibility {
             Visibility::With(options) => options.field == choice && options.options.len() == 1,
@@ -261,17 +271,18 @@ impl Form {
 
     /// Applies a key to the focused field. An error says why the key was refused.
     pub fn key(&mut self, key: Key) -> Result<(), FormError> {
-        if key.typed().is_some_and(|typed| typed != ' ') && self.awaits_value_below() {
+        if key.typed().is_some_and(|typed| typed != ' ') && self.awaits_value_below() && !self.takes_text() {
             self.step(true);
         }
         let Some(at) = self.focused() else { return Ok(()) };
-        let before = self.visible();
-        let is_searched = !self.decides_on_value(at);
-        let mut result = Ok(());
-        let field = &mut self.fields[at];
-        if matches!(field.input, Input::Number(_)) && key.typed().is_some_and(|typed| !typed.is_ascii_digit()) {
+        if key.typed().is_some_and(|character| !self.takes(character)) {
             return Ok(());
         }
+        let before = self.visible();
+
+        let mut result = Ok(());
+        let field = &mut self.fields[at];
+
         field.begin_input(key.typed().is_some());
         match &mut field.input {
             Input::Line(line) | Input::Number(line) => line.input(key),
@@ -283,7 +294,7 @@ impl Form {
                         Some((*chosen + step) % options.len())
                     }
                     Code::Backspace => field.search.pop(options),
-                    _ => key.typed().filter(|_| is_searched).and_then(|letter| field.search.push(letter, options)),
+                    _ => key.typed().and_then(|letter| field.search.push(letter, options)),
                 };
                 *chosen = option.unwrap_or(*chosen);
             }

@@ -13,6 +13,7 @@ use crate::input::Key;
 use crate::keymap;
 use crate::keymap::Action;
 use crate::model::navigation::Tab;
+use crate::model::operation::Changed;
 use crate::model::overlay::{Overlay, TextPage};
 use crate::model::size::WIDE;
 use crate::model::{Level, Link, Model, TABS};
@@ -267,10 +268,11 @@ fn position(model: &Model) -> String {
         return page.position();
     }
     if let Some(page) = &model.operation {
-        let state = match () {
-            () if page.sent.is_some() => "sent",
-            () if page.is_outcome_unknown => "outcome unknown",
-            () => "nothing has changed yet",
+        let state = match page.changed {
+            _ if page.sent.is_some() => "sent",
+            Changed::Unknown => "outcome unknown",
+            Changed::Partly => "partly done",
+            Changed::Nothing => "nothing has changed yet",
         };
         return state.to_owned();
     }

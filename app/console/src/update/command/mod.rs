@@ -16,8 +16,9 @@ use crate::input::{Key, LineInput};
 use crate::keymap::Action;
 use crate::model::overlay::{Command, Overlay};
 use crate::model::{AuditView, Filter, LIST_TABS, Level, ListId, Model, Rebuild, RevealKind, ScreenId, TABS};
+use crate::operations::Operation;
 use crate::operations::catalog::typed;
-use crate::operations::{self, LookupError, OperationError, OperationId, Page, Pair, lookup};
+use crate::operations::{LookupError, OperationError, OperationId, Pair, lookup};
 use crate::rows::{selection, tables};
 use suggestions::{names, nearest, suggest};
 
@@ -86,7 +87,7 @@ fn needs_name(model: &Model, line: &str) -> bool {
     let lacks_arguments = || arguments::parser().try_get_matches_from(["wardroom"].iter().chain(&parts)).is_err();
     // Without a name, these would act on all objects or on this machine.
     let names_one = matches!(command.noun, "secret" | "node") && matches!(command.verb, "prune" | "ps");
-    (names_one || lacks_arguments()) && matches!(typed::page(&parts, &selection::all(model)), Ok(None))
+    (names_one || lacks_arguments()) && matches!(typed::form(&parts, &selection::all(model)), Ok(None))
 }
 
 /// Runs a line. If the line is not valid, shows why and does nothing.
@@ -231,40 +232,41 @@ fn shell(model: &mut Model, words: &[String]) {
     {
         line = vec!["service".into(), "scale".into(), format!("{name}={count}")];
     }
+    // Every page shows its plan.
+    let end_of_options = line.iter().position(|word| word == "--").unwrap_or(line.len());
+    if let Some(at) = line[..end_of_options].iter().position(|word| word == "--plan") {
+        line.remove(at);
+    }
     let parts: Vec<&str> = line.iter().map(String::as_str).collect();
     if open_reading_command(model, &parts) {
         return;
     }
     let wanted = line.join(" ");
-    match typed::page(&parts, &selection::all(model)) {
-        Ok(Some(page)) => open_page(model, page),
+    if !matches!(typed::form(&parts, &selection::all(model)), Ok(None)) {
+        return open_page(model, &line);
+    }
+    match Operation::of_lines(vec![line.clone()]) {
+        Ok(operation) if operation.only_reads() => {
+            model.show_message(Level::Info, format!("running wardroom {wanted}"));
+            operation::run_unconfirmed(model, operation);
+        }
+        Ok(_) => open_page(model, &line),
+        Err(_) if words.len() == 1 && open_by_name(model, first, |name, part| name.contains(part)) => {}
+        Err(_) if meant.is_none() && !is_noun => {
+            let next = nearest(model, first).map(|near| format!("did you mean {near}?"));
+            let next = next.unwrap_or_else(|| ": lists the commands".to_owned());
+            model.show_message(Level::Warn, format!("nothing has the name '{wanted}', and it is no command; {next}"));
+        }
         Err(error) => model.show_message(Level::Warn, error.to_string()),
-        Ok(None) => match operations::read(&line, &model.cluster) {
-            Ok(operation) if !operation.changes_cluster() && operation.value.is_none() => {
-                model.show_message(Level::Info, format!("running wardroom {wanted}"));
-                operation::run_unconfirmed(model, &[line]);
-            }
-            Ok(_) => {
-                let quoted = shlex::try_join(parts).unwrap_or_default();
-                open_page(model, Page::of_typed(&quoted).titled(wanted));
-            }
-            Err(_) if words.len() == 1 && open_by_name(model, first, |name, part| name.contains(part)) => {}
-            Err(_) if meant.is_none() && !is_noun => {
-                let next = nearest(model, first).map(|near| format!("did you mean {near}?"));
-                let next = next.unwrap_or_else(|| ": lists the commands".to_owned());
-                model.show_message(
-                    Level::Warn,
-                    format!("nothing has the name '{wanted}', and it is no command; {next}"),
-                );
-            }
-            Err(error) => model.show_message(Level::Warn, error.to_string()),
-        },
     }
 }
 
-fn open_page(model: &mut Model, page: Page) {
-    let only_reads = |line: &Vec<String>| operations::read(line, &model.cluster).is_ok_and(|it| !it.changes_cluster());
-    if model.read_only() && !page.lines().iter().all(only_reads) {
+fn open_page(model: &mut Model, line: &[String]) {
+    let page = match typed::page(line, &selection::all(model)) {
+        Ok(page) => page,
+        Err(error) => return model.show_message(Level::Warn, error.to_string()),
+    };
+    if model.read_only() && !Operation::of_lines(page.lines()).is_ok_and(|operation| !operation.changes) {
         model.warn_read_only();
     } else {
         operation::open(model, page);

@@ -4,11 +4,11 @@ pub mod catch_up;
 pub mod records;
 pub mod secret_pages;
 
-use wardroom_api::v1::{Change, Fault, FaultRequest, Kind, WatchMessage, change, object, watch_message};
+use wardroom_api::v1::{Change, Kind, WatchMessage, change, object, watch_message};
 use wardroom_api::{CallError, CallKind, FeedEvent, UNKNOWN_CALL};
 
 use super::config_text;
-use super::operation::{self, edit, grants};
+use super::operation::{edit, grants};
 use super::{lock, logs, reveal};
 use crate::effect::Ticket;
 use crate::model::{Dirty, Level, Link, ListId, Model};
@@ -23,8 +23,7 @@ pub fn apply(model: &mut Model, event: FeedEvent) {
             lock::connected(model);
             // Only a demo knows the first call, and it has no node without a name. Only a daemon knows the second.
             if model.address.starts_with("unix://") {
-                let start = FaultRequest { fault: Fault::Start.into(), ..FaultRequest::default() };
-                model.demo_probe = Some(model.call(Call::Fault(start)));
+                model.demo_probe = Some(model.call(Call::Demo));
                 model.daemon_probe = Some(model.call(Call::Daemon));
             }
             // The stream does not name the connected manager, so ask for it once for each connection.
@@ -139,9 +138,7 @@ pub fn on_response(model: &mut Model, ticket: Ticket, response: Result<Response,
         return secret_pages::on_response(model, response);
     }
     model.wants_frame(Dirty::Now);
-    if operation::awaits(model, ticket) {
-        return operation::on_response(model, ticket, response);
-    }
+
     if records::awaits(model, ticket) {
         return records::on_response(model, response);
     }

@@ -9,9 +9,7 @@ pub fn go_on(page: &mut OperationPage) {
         page.note = Some((Level::Warn, mistake));
         return;
     }
-    // The plan of a command is made again after the fields are left.
-    let is_blocked = !page.runs_command() && page.plan.as_ref().is_some_and(|plan| !plan.runnable);
-    let may_leave = page.operation.is_ok() && !is_blocked;
+    let may_leave = page.operation.is_ok() && !page.is_refused();
     let before = page.page.form.focus;
     page.page.form.go_on(may_leave);
     return_to_hidden_input(page, before);

@@ -3,18 +3,13 @@
 use crate::effect::{Effect, PathFacts, Ticket};
 use crate::model::operation::PathLookup;
 use crate::model::{Dirty, Model, OperationPage};
-use crate::operations::ValueFrom;
 use crate::operations::form::PathUse;
 
-/// Asks what is at the path that is being typed, or else at that of the value, unless it is known.
+/// Asks what is at the path that is being typed, unless it is known.
 pub fn look(model: &mut Model) {
     let Some(page) = &model.operation else { return };
-    let of_value = || match &page.operation.as_ref().ok()?.value {
-        Some(ValueFrom::File { path, .. }) => Some(path.as_str()),
-        _ => None,
-    };
     let is_new = |typed: &&str| !typed.is_empty() && page.path.as_ref().is_none_or(|known| known.typed != *typed);
-    let Some(typed) = page.page.form.focused_path().or_else(of_value).filter(is_new).map(str::to_owned) else { return };
+    let Some(typed) = page.page.form.focused_path().filter(is_new).map(str::to_owned) else { return };
     let ticket = model.ticket();
     model.effects.push(Effect::LookAtPath(ticket, typed.clone()));
     if let Some(page) = &mut model.operation {
@@ -30,10 +25,7 @@ pub fn seen(model: &mut Model, ticket: Ticket, facts: PathFacts) {
     lookup.found = Some(facts);
     if is_taken && page.page.form.focused_path_use() == Some(PathUse::New) && page.page.form.propose(&other_name) {
         model.wants_frame(Dirty::Now);
-        return super::refresh(model);
-    }
-    if let Some(plan) = page.plan.take() {
-        page.set_plan(plan, &model.cluster, page.planned_ms);
+        return super::plan::refresh(model);
     }
     model.wants_frame(Dirty::Now);
 }

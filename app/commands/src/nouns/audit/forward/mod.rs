@@ -61,7 +61,7 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
     let mut feed = catch_up(&mut forwarder.unsent, session).await?;
     loop {
         tokio::select! {
-            message = next_message(&mut feed, &mut session.output), if forwarder.unsent.records.len() < UNSENT_MAX => {
+            message = next_message(&mut feed, &session.output), if forwarder.unsent.records.len() < UNSENT_MAX => {
                 let mut view = ClusterView::default();
                 view.apply(&message?);
                 if !forwarder.unsent.add_next(view.audit.into_values()) {

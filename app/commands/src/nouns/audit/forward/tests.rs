@@ -1,15 +1,12 @@
 //! Tests which audit records are forwarded, and what is stored about them.
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
-use std::fs::File;
 use std::io::{Read, Write};
 
 use wardroom_sources::Webhook;
 
 use super::*;
-use crate::arguments::Format;
 use crate::connection::endpoint::{ClusterEndpoint, EndpointKind};
-use crate::output::Output;
 
 /// Records of a chain. Each cluster has different hashes.
 fn chain(cluster: &str, sequences: std::ops::RangeInclusive<u64>) -> Vec<AuditRecord> {
@@ -81,18 +78,18 @@ async fn a_refused_record_is_reported_as_kept_only_once_it_is() {
         progress: Progress::default(),
     };
     assert!(forwarder.unsent.add_next(chain("a", 1..=1).into_iter()));
-    let notes = folder.path().join("notes");
-    let output = Output::to(Format::Table, |_, _| Ok(Vec::new()), io::sink(), File::create(&notes).unwrap());
+    let (output, recorder) = crate::fixture::output();
+    let warnings = || recorder.take().notes.iter().map(crate::output::Note::line).collect::<String>();
     let target = ClusterEndpoint { place: EndpointKind::Socket(folder.path().join("none")), context: None };
-    let mut session = Session::new(target, output).unwrap();
+    let mut session = Session::connect(target, output).unwrap();
     // A folder in place of the file makes the write fail.
     std::fs::create_dir(&refused).unwrap();
     forwarder.send_next(&mut session).await.unwrap();
-    let warning = std::fs::read_to_string(&notes).unwrap();
+    let warning = warnings();
     assert!(warning.contains("refuses record 1") && !warning.contains("is kept"), "{warning}");
     std::fs::remove_dir(&refused).unwrap();
     forwarder.send_next(&mut session).await.unwrap();
-    let warning = std::fs::read_to_string(&notes).unwrap();
+    let warning = warnings();
     assert!(warning.contains("is kept in") && refused.is_file() && !forwarder.has_work(), "{warning}");
     assert!(!forwarder.may_be_restarting(), "the receiver has accepted nothing");
     answers.join().unwrap();

@@ -81,7 +81,7 @@ pub fn verify_page(view: &ClusterView, backup: Option<&BackupRecord>, is_read_on
     let passphrase = opening.passphrase;
     let record = if backup.is_some() && !is_read_only { "--record" } else { "" };
     let page = Page::new(form, move |form| [words(["backup", "verify", record]), opening.words(form)].concat());
-    page.titled("Verify a backup").with_unchecked_value(passphrase)
+    page.titled("Verify a backup").with_verb("verify it").with_unchecked_value(passphrase)
 }
 
 pub fn export_page(view: &ClusterView, backup: Option<&BackupRecord>) -> Page {
@@ -90,7 +90,7 @@ pub fn export_page(view: &ClusterView, backup: Option<&BackupRecord>) -> Page {
     let passphrase = opening.passphrase;
     let folder = form.add(line("Into", "").required().hint("a new folder, best below /dev/shm"));
     let page = Page::new(form, move |form| {
-        [words(["backup", "export", "--yes"]), opening.words(form), words([folder.text(form)])].concat()
+        [words(["backup", "export"]), opening.words(form), words([folder.text(form)])].concat()
     });
     page.titled("Export the values of a backup").with_unchecked_value(passphrase)
 }

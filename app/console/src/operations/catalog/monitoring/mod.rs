@@ -1,4 +1,4 @@
-//! Has the pages for alerts, mutes and the schedule of backups. Each page runs its command.
+//! Has the pages for alerts, mutes and the schedule of backups.
 
 pub mod alerts;
 pub mod backups;

@@ -1,23 +1,20 @@
 //! Draws the page of a change: its form, plan and command line.
 
+mod plan;
+
 use ratatui::layout::Rect;
-use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_view::plan_text::PlanLine;
 
 use super::Canvas;
 use crate::effect::PathFacts;
 use crate::keymap::{self, Action};
 use crate::model::size::WIDE;
 use crate::model::{Model, OperationPage};
-use crate::operations::ConsoleChange;
+use crate::operations::ShownPlan;
 use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong, toned, warning, wrap};
 
-const TITLE: &str = "What will happen";
 const TYPE_A_NAME: &str = "; or type a name   ";
-/// The widest column for the subject of a step.
-const SUBJECT: usize = 26;
 /// The most options that are shown behind the chosen one.
 const OTHER_OPTIONS: usize = 6;
 /// The most command lines that are shown for a change to several objects.
@@ -25,8 +22,8 @@ const SHELL_LINES: usize = 3;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
     let area = Rect { width: area.width.min(WIDE), ..area };
-    let title = match &page.operation {
-        Ok(operation) if !page.runs_command() => operation.title.clone(),
+    let title = match &page.plan {
+        Some(shown) if page.operation.is_ok() => shown.plan.title.clone(),
         _ => page.page.title().to_owned(),
     };
     let colour = model.options.colour.unwrap_or(Tone::Warning);
@@ -36,14 +33,18 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let width = usize::from(inner.width.saturating_sub(2));
     let shell = shell(page, width);
     let visible = page.page.form.visible();
+    let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| page.needs_name() && !name.is_empty());
+    let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
+    let prompt_height =
+        if prompt.is_empty() { 0 } else { extent(prompt.len()) + 1 + u16::from(!fits_beside(&prompt, width)) };
     let fields = extent(visible.len());
-    let shell_height = extent(shell.len()) + 2;
+    let shell_height = extent(shell.len()) + 2 + prompt_height;
     let y = self::fields(canvas, inner, model, page, &visible);
     // The form has a fixed height. The plan gets the remaining rows, and scrolls.
     let room = inner.height.saturating_sub(fields).saturating_sub(shell_height);
     let spacing = u16::from(room > 5);
     let middle = below(inner, y + spacing - inner.y);
-    let (verdict, lines) = what_happens(page, width);
+    let (verdict, lines) = plan::what_happens(page, width);
     let wanted = extent(lines.len()).saturating_add(1);
     let height = wanted.min(middle.height.saturating_sub(shell_height + spacing)).max(2).min(middle.height);
     let shown = usize::from(height.saturating_sub(1));
@@ -54,9 +55,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     // The verdict stands beside the title, where it is never scrolled away.
     let note = verdict + more;
     let middle = Rect { height, ..middle };
-    let text = canvas.section(middle, TITLE, note, false);
+    let text = canvas.section(middle, plan::TITLE, note, false);
     canvas.lines(text, lines.into_iter().skip(top));
-    let end = below(inner, middle.bottom() + spacing - inner.y);
+    let mut end = below(inner, middle.bottom() + spacing - inner.y);
+    if !prompt.is_empty() {
+        confirmation(canvas, end, page, &prompt);
+        end = below(end, prompt_height);
+    }
     if end.height < 2 || !page.has_command_line() {
         return;
     }
@@ -104,26 +109,6 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPa
         input(canvas, (x, y), width, field, hint(model, page, field, focused), focused);
         y += 1;
     }
-    if let Some(name) = page.operation.as_ref().ok().and_then(|operation| operation.confirm_name.as_deref())
-        && y < area.bottom()
-    {
-        let focused = page.name_to_confirm().is_some();
-        canvas.text((area.x + 1, y), width, if focused { strong("Confirm") } else { plain("Confirm") });
-        if focused {
-            canvas.select(Rect { y, height: 1, ..area });
-        }
-        let end = canvas.input((x, y), width / 2, &page.confirmation, focused);
-        let prompt = warning(format!("type {name} to confirm"));
-        let room = area.right().saturating_sub(end + 3);
-        // A name is never cut here, because the user has to type it.
-        if prompt.width() <= usize::from(room) {
-            canvas.text((end + 2, y), room, prompt);
-        } else {
-            y += 1;
-            canvas.text((area.x + 1, y), area.width - 2, prompt);
-        }
-        y += 1;
-    }
     if let Some((level, text)) = &page.note {
         y = canvas.paragraph(below(area, y - area.y), text, level.tone()).y;
     } else if let Some(offer) = offer_to_run(model, page).filter(|_| y < area.bottom()) {
@@ -134,10 +119,35 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPa
     y
 }
 
+/// Whether the field for the name has room on the last line of its prompt.
+fn fits_beside(prompt: &[String], width: usize) -> bool {
+    matches!(prompt, [only] if plain(only).width() * 2 <= width)
+}
+
+/// Draws the field for the name that confirms the change. The name is never cut, because the user has to type it.
+fn confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, prompt: &[String]) {
+    canvas.lines(Rect { x: area.x + 1, width: area.width.saturating_sub(1), ..area }, prompt.iter().map(strong));
+    let is_beside = fits_beside(prompt, usize::from(area.width.saturating_sub(2)));
+    let (x, y) = if is_beside {
+        (area.x + 3 + extent(plain(&prompt[0]).width()), area.y)
+    } else {
+        (area.x + 1, area.y + extent(prompt.len()))
+    };
+    if y >= area.bottom() {
+        return;
+    }
+    let focused = page.name_to_confirm().is_some();
+    let width = area.right().saturating_sub(x + 1);
+    if focused {
+        canvas.select(Rect { x, y, width, height: 1 });
+    }
+    canvas.input((x, y), width, &page.confirmation, focused);
+}
+
 /// The row that has the focus after the last field, so that the user sees where it has gone.
 fn offer_to_run(model: &Model, page: &OperationPage) -> Option<Text> {
     let form = &page.page.form;
-    if form.fields.is_empty() || form.focus < form.visible().len() {
+    if form.fields.is_empty() || form.focus < form.visible().len() || page.needs_name() {
         return None;
     }
     let (pressed, _, label) = keymap::bar(model).into_iter().find(|(_, action, _)| *action == Action::Run)?;
@@ -211,77 +221,4 @@ fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field,
             canvas.text((x, y), width, shown + dim(help));
         }
     }
-}
-
-fn mark(level: CheckLevel) -> Text {
-    match level {
-        CheckLevel::Blocked => bad(sign::BAD),
-        CheckLevel::Warn => warning(sign::WARNING),
-        CheckLevel::Ok | CheckLevel::Unspecified => good(sign::GOOD),
-    }
-}
-
-/// Returns the fact that decides, if it fits beside the title, and the lines below it: first what else matters, then
-/// what happens to each service.
-fn what_happens(page: &OperationPage, width: usize) -> (Text, Vec<Text>) {
-    if let Err(error) = &page.operation {
-        let reason = error.to_string();
-        // An edited text with a mistake is wrong. Any other form is only not complete yet.
-        let edited = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
-        let mark = if edited { bad(sign::BAD) } else { warning(sign::WAITING) };
-        let lines = reason.lines().flat_map(|line| marked(&mark, line, width));
-        let again = edited.then(|| key("e") + dim(" opens the text again"));
-        return (Text::default(), lines.chain(again).collect());
-    }
-    if let Some((_, mistake)) = page.taken_path().filter(|_| page.sent.is_none()) {
-        return (Text::default(), marked(&bad(sign::BAD), &mistake, width));
-    }
-    if let Some(problem) = page.page.passphrase_problem().filter(|_| page.sent.is_none()) {
-        return (Text::default(), marked(&warning(sign::WAITING), &problem, width));
-    }
-    let Some(text) = &page.text else {
-        let waiting =
-            if page.plan_waits { "the plan follows when you leave the text fields" } else { "asking the leader ..." };
-        return (Text::default(), vec![dim(waiting)]);
-    };
-    let verdict = mark(text.level) + plain(format!(" {}", text.verdict));
-    let fits = verdict.width() + TITLE.len() + 8 <= width;
-    let mut lines = if fits { Vec::new() } else { marked(&mark(text.level), &text.verdict, width) };
-    let (checks, steps): (Vec<&PlanLine>, Vec<&PlanLine>) = text.lines.iter().partition(|it| it.subject.is_empty());
-    let others = checks.into_iter().filter(|check| check.text != text.verdict);
-    lines.extend(others.flat_map(|check| marked(&mark(check.level), &check.text, width)));
-    let widest = |of: fn(&PlanLine) -> &str| {
-        let widest = steps.iter().map(|step| plain(of(step)).width()).max().unwrap_or(0);
-        if widest == 0 { 0 } else { widest.min(SUBJECT) + 3 }
-    };
-    let subjects = widest(|step| &step.subject);
-    let amounts = widest(|step| &step.amount);
-    for step in &steps {
-        let tone = match step.action {
-            PlanAction::Destroy | PlanAction::Erase | PlanAction::Cut => Tone::Warning,
-            PlanAction::Keep => Tone::Dim,
-            _ => Tone::Strong,
-        };
-        let mut subject = toned(&step.subject, tone);
-        if subject.width() > SUBJECT {
-            lines.push(std::mem::take(&mut subject));
-        }
-        let head = subject.padded(subjects) + plain(&step.amount).padded(amounts);
-        let room = width.saturating_sub(subjects + amounts);
-        let description = match step.level {
-            CheckLevel::Ok => wrap(&step.text, room).into_iter().map(plain).collect(),
-            level => marked(&mark(level), &step.text, room),
-        };
-        let spacing = plain(" ".repeat(subjects + amounts));
-        lines.extend(
-            std::iter::once(head).chain(std::iter::repeat(spacing)).zip(description).map(|(head, part)| head + part),
-        );
-    }
-    lines.extend(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned());
-    (if fits { verdict } else { Text::default() }, lines)
-}
-
-fn marked(mark: &Text, text: &str, width: usize) -> Vec<Text> {
-    let marks = std::iter::once(mark.clone() + " ".into()).chain(std::iter::repeat(plain("  ")));
-    marks.zip(wrap(text, width.saturating_sub(2))).map(|(mark, line)| mark + plain(line)).collect()
 }

@@ -1,0 +1,93 @@
+//! `wardroom demo fault`: causes and ends faults in the nodes of a running demo.
+
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use wardroom_api::v1::{Fault, FaultRequest, Kind, PlanAction, Role};
+use wardroom_api::{SOCKET, UNKNOWN_CALL};
+use wardroom_report::Report;
+use wardroom_view::managers::Quorum;
+
+use super::swarm::plans::managers_view;
+use crate::arguments::{Arguments, DemoFault};
+use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
+use crate::output::{Ask, Plan};
+use crate::session::Session;
+
+/// How long the demo may take to elect another leader and to measure that.
+const FAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub struct FaultOption {
+    fault: Fault,
+    /// Its name in a command line.
+    pub word: &'static str,
+    /// What happens to the node.
+    pub effect: &'static str,
+}
+
+/// Each fault is followed by what undoes it.
+pub const FAULTS: [FaultOption; 8] = [
+    FaultOption { fault: Fault::Stop, word: "stop", effect: "stops" },
+    FaultOption { fault: Fault::Start, word: "start", effect: "runs again" },
+    FaultOption { fault: Fault::Freeze, word: "freeze", effect: "freezes: it does not answer" },
+    FaultOption { fault: Fault::Thaw, word: "thaw", effect: "answers again" },
+    FaultOption { fault: Fault::Cut, word: "cut", effect: "loses its network" },
+    FaultOption { fault: Fault::Join, word: "join", effect: "gets its network back" },
+    FaultOption { fault: Fault::FillDisk, word: "fill-disk", effect: "has a full disk" },
+    FaultOption { fault: Fault::FreeDisk, word: "free-disk", effect: "gets room on its disk" },
+];
+
+pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report> {
+    let option = FAULTS.iter().find(|option| option.word == command.fault);
+    let option = option.ok_or_else(|| Report::usage(format!("there is no fault {}", command.fault)))?;
+    if !session.approve(Ask::Never, plan(option, &command.node, session)).await? {
+        return Ok(());
+    }
+    let message = FaultRequest { node: command.node.clone(), fault: option.fault.into() };
+    let caused = session.client.call_within(FAULT_TIMEOUT, message).await.map_err(|error| {
+        if !error.to_string().starts_with(UNKNOWN_CALL) {
+            return error.into();
+        }
+        Report::failure(format!("{} is no demo, and only a demo can have faults on demand", session.target))
+            .hint("start one with `wardroom demo`, and select it with --host if there are several")
+    })?;
+    session.output.done(&caused.text);
+    session.output.line(&caused.text)
+}
+
+async fn plan(option: &FaultOption, name: &str, session: &Session) -> Result<Plan, Report> {
+    let ends_fault = matches!(option.fault, Fault::Start | Fault::Thaw | Fault::Join | Fault::FreeDisk);
+    let action = if ends_fault { PlanAction::Swap } else { PlanAction::Cut };
+    let mut plan = Plan::new(format!("A fault in {name}"), "do it", name).with_step(action, name, option.effect);
+    // The end of a fault must be possible while no manager answers.
+    if ends_fault {
+        return Ok(plan);
+    }
+    let (view, _) = managers_view(&[Kind::Node], session).await?;
+    let Some(manager) = view.nodes.values().find(|node| node.hostname == name && node.role() == Role::Manager) else {
+        return Ok(plan);
+    };
+    if Quorum::of(&view).tolerates() == 0 {
+        plan.warn("then nothing can be changed until enough managers are back");
+    } else if view.leader().is_some_and(|leader| leader.node_id == manager.id) {
+        plan.warn("it leads: changes wait until another manager is elected");
+    }
+    Ok(plan)
+}
+
+/// Returns the selected cluster. Without a selection, that is the only demo in a temporary directory.
+pub fn target(arguments: &Arguments) -> Result<ClusterEndpoint, Report> {
+    let chosen = ClusterEndpoint::choose(&arguments.selection, &endpoint::environment)?;
+    let is_selected = arguments.selection.host.is_some() || std::env::var_os("WARDROOM_HOST").is_some();
+    if is_selected || chosen.context.is_some() {
+        return Ok(chosen);
+    }
+    let folders = std::fs::read_dir(std::env::temp_dir()).into_iter().flatten().filter_map(Result::ok);
+    let demos = folders.filter(|entry| entry.file_name().to_string_lossy().starts_with("wardroom-"));
+    let sockets = demos.map(|entry| entry.path().join(SOCKET)).filter(|socket| UnixStream::connect(socket).is_ok());
+    match sockets.collect::<Vec<PathBuf>>().as_slice() {
+        [only] => Ok(ClusterEndpoint { place: EndpointKind::Socket(only.clone()), context: None }),
+        _ => Ok(chosen),
+    }
+}

@@ -1,0 +1,238 @@
+//! Plans the changes of operators and teams, with the access that they give and take.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::teams::owns;
+use wardroom_api::v1::{self, Kind, OperatorRole, PlanAction};
+use wardroom_api::{ClusterView, Word};
+use wardroom_report::Exit;
+use wardroom_report::Report;
+use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::duration;
+use wardroom_view::access::history::former_operators;
+use wardroom_view::access::history::history;
+use wardroom_view::access::{self, Reach};
+use wardroom_view::due::SOON_MS;
+use wardroom_view::exposure::known_values::PastAccess;
+use wardroom_view::format::{count, service_name};
+use wardroom_view::{copies, members, time};
+
+use crate::arguments::{OperatorAdd, OperatorRenew};
+use crate::output::Plan;
+use crate::session::Session;
+
+/// The objects that decide who can read what.
+const KINDS: &[Kind] = &[Kind::Cluster, Kind::Teams, Kind::Monitoring, Kind::Operator, Kind::Service, Kind::Secret];
+
+/// The names of what somebody can access.
+#[derive(Default)]
+struct Access {
+    secrets: BTreeSet<String>,
+    services: BTreeSet<String>,
+}
+
+impl Access {
+    fn of(view: &ClusterView, operator: &v1::Operator) -> Self {
+        let reach = Reach::of(view, operator);
+        let secrets = view.secrets.values().filter(|secret| reach.way(secret).is_some());
+        let services = match (operator.role(), access::team_of(view, operator)) {
+            (OperatorRole::Runner | OperatorRole::Viewer, _) => Vec::new(),
+            (_, Some(team)) => access::services(view, team),
+            (_, None) => view.services.values().collect(),
+        };
+        Self {
+            secrets: secrets.map(|secret| secret.name.clone()).collect(),
+            services: services.into_iter().map(|service| service_name(service).to_owned()).collect(),
+        }
+    }
+
+    /// That of a member who has the role `operator`. Nothing if the team does not exist.
+    fn of_team(view: &ClusterView, team: &str) -> Self {
+        let member = v1::Operator { role: OperatorRole::Operator.into(), team: team.to_owned(), ..Default::default() };
+        if access::team_of(view, &member).is_some() { Self::of(view, &member) } else { Self::default() }
+    }
+
+    fn add_difference(&self, after: &Self, plan: &mut Plan) {
+        let differences = [
+            ("gains secrets", &after.secrets - &self.secrets),
+            ("gains services", &after.services - &self.services),
+            ("loses secrets", &self.secrets - &after.secrets),
+            ("loses services", &self.services - &after.services),
+        ];
+        for (subject, names) in differences {
+            if !names.is_empty() {
+                plan.step(PlanAction::Swap, subject, copies::list(&Vec::from_iter(names)));
+            }
+        }
+    }
+}
+
+pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
+    let name = &add.name;
+    let role = add.role.word();
+    let credentials = match &add.unix_user {
+        Some(user) => format!("{role} as the Unix user {user}, at the socket of every manager"),
+        None if add.role == OperatorRole::Runner => "a token for CI jobs, shown once and stored nowhere".to_owned(),
+        None => format!("{role}, with a key and certificate in {}", super::free_file(add)?.display()),
+    };
+    let mut plan =
+        Plan::new(format!("New {role} {name}"), "add it", name).with_step(PlanAction::Create, name, credentials);
+    let operator = v1::Operator {
+        role: add.role.into(),
+        team: add.team.clone().unwrap_or_default(),
+        secrets: super::runner_patterns(add),
+        ..Default::default()
+    };
+    Access::default().add_difference(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);
+    Ok(plan)
+}
+
+/// `viewer in team shop`.
+pub fn new_position(request: &v1::UpdateOperatorRequest) -> String {
+    let role = if request.role() == OperatorRole::Unspecified { "" } else { request.role().word() };
+    let team = match request.team.as_deref() {
+        None => String::new(),
+        Some("") => "in no team".to_owned(),
+        Some(team) => format!("in team {team}"),
+    };
+    format!("{role} {team}").trim().to_owned()
+}
+
+pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> Result<Plan, Report> {
+    let before: v1::Operator = session.look_up(&request.reference).await?;
+    let name = &before.name;
+    let mut after = before.clone();
+    if let Some(team) = &request.team {
+        after.team.clone_from(team);
+    }
+    if request.role() != OperatorRole::Unspecified {
+        after.role = request.role;
+    }
+    let mut plan = Plan::new(format!("Change the access of {name}"), "change it", name);
+    plan.step(PlanAction::Swap, name, format!("is {} at once", new_position(request)));
+    let view = session.view(KINDS).await?;
+    if !after.team.is_empty() && access::team_of(&view, &after).is_none() {
+        plan.refuse(format!("team {} not found", after.team));
+    } else {
+        Access::of(&view, &before).add_difference(&Access::of(&view, &after), &mut plan);
+    }
+    Ok(plan)
+}
+
+pub fn renew(known: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Plan {
+    let name = &known.name;
+    let is_runner = known.role() == OperatorRole::Runner;
+    let what = if is_runner { "token" } else { "certificate" };
+    let mut plan = Plan::new(format!("New {what} for {name}"), "renew it", &renew.reference);
+    let jobs = if is_runner { ", and running jobs lose their secrets" } else { "" };
+    plan.step(PlanAction::Cut, format!("the present {what}"), format!("stops working at once{jobs}"));
+    let (_, before_ms) = members::operator_life(known);
+    let mut expiry = "for you to hand over".to_owned();
+    if before_ms > 0 {
+        let life_ms = renew.expiry.map_or(before_ms.abs_diff(known.created_at_ms), duration::millis);
+        let after_ms = now_ms.saturating_add_unsigned(life_ms);
+        expiry = format!("expires {} UTC, instead of {}", time::date(after_ms), time::date(before_ms));
+        if renew.expiry.is_none() && after_ms < now_ms + SOON_MS {
+            plan.warn(format!("it expires again {}; give a longer time", time::relative(now_ms, after_ms)));
+        }
+    }
+    plan.with_step(PlanAction::Create, format!("a new {what}"), expiry)
+}
+
+pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> {
+    let operator: v1::Operator = session.look_up(reference).await?;
+    let name = &operator.name;
+    let view = session.view_for_plan(KINDS).await?;
+    let mut plan = Plan::new(format!("Remove {name}"), "remove it", reference);
+    plan.step(
+        PlanAction::Cut,
+        name,
+        format!("{}; its connections are closed at once", members::operator_role(&operator)),
+    );
+    let admins = view.operators.values().filter(|other| other.role() == OperatorRole::Admin).count();
+    if operator.role() == OperatorRole::Admin && admins == 1 {
+        plan.warn("the last admin: then only a manager's local socket gives admin access");
+    }
+    let reach = Reach::of(&view, &operator);
+    let past = PastAccess::of(name, history(&view), former_operators(&view), crate::time::now_ms());
+    let values = view.secrets.values().filter(|secret| secret.current != 0 && !secret.name.starts_with(CONFIG));
+    let known = values.filter(|secret| reach.way(secret).is_some() || past.of_current(secret).is_some());
+    let mut known: Vec<String> = known.map(|secret| secret.name.clone()).collect();
+    known.sort();
+    if !known.is_empty() {
+        let values = count(known.len(), "current value");
+        plan.warn(format!("{name} could read {values}, to be rotated afterwards: {}", copies::list(&known)));
+    }
+    Ok(plan)
+}
+
+pub async fn create_team(name: &str, patterns: &[String], session: &Session) -> Result<Plan, Report> {
+    let view = session.view(KINDS).await?;
+    let mut plan = Plan::new(format!("New team {name}"), "create it", name);
+    plan.step(PlanAction::Create, name, format!("its members can access {}", patterns.join(" ")));
+    if find_team(&view, name).is_ok() {
+        plan.refuse(format!("the name {name} is taken: choose another one"));
+    } else {
+        add_new_patterns(view, v1::Team { name: name.to_owned(), patterns: patterns.to_vec() }, &mut plan);
+    }
+    Ok(plan)
+}
+
+pub async fn update_team(request: &v1::UpdateTeamRequest, session: &Session) -> Result<Plan, Report> {
+    let view = session.view(KINDS).await?;
+    let mut team = find_team(&view, &request.name)?.clone();
+    team.patterns.retain(|pattern| !request.remove.contains(pattern));
+    team.patterns.extend_from_slice(&request.add);
+    let mut plan = Plan::new(format!("Patterns of team {}", team.name), "change them", &team.name);
+    plan.step(PlanAction::Swap, &team.name, format!("its members can access {}", team.patterns.join(" ")));
+    add_new_patterns(view, team, &mut plan);
+    Ok(plan)
+}
+
+/// Adds what the members gain and lose. Refuses a pattern that includes one of another team, or is included in it; the
+/// managers also find patterns that overlap only in part.
+fn add_new_patterns(mut view: ClusterView, team: v1::Team, plan: &mut Plan) {
+    let name = team.name.clone();
+    let before = Access::of_team(&view, &name);
+    let teams = &mut view.teams.get_or_insert_default().teams;
+    teams.retain(|other| other.name != name);
+    let includes = |pattern: &String, other: &str| owns(std::slice::from_ref(pattern), other);
+    for other in teams.iter() {
+        for theirs in &other.patterns {
+            if let Some(own) = team.patterns.iter().find(|own| includes(own, theirs) || includes(theirs, own)) {
+                let other = &other.name;
+                plan.refuse(format!("{own} overlaps {theirs} of team {other}, and no name may belong to two teams"));
+            }
+        }
+    }
+    teams.push(team);
+    before.add_difference(&Access::of_team(&view, &name), plan);
+}
+
+pub async fn remove_team(name: &str, session: &Session) -> Result<Plan, Report> {
+    let view = session.view_for_plan(KINDS).await?;
+    let team = find_team(&view, name)?;
+    let mut plan = Plan::new(format!("Remove the team {name}"), "remove it", name);
+    plan.step(PlanAction::Destroy, name, format!("the team, with its patterns {}", team.patterns.join(" ")));
+    let Access { secrets, services } = Access::of_team(&view, name);
+    for (noun, names) in [("secret", secrets), ("service", services)] {
+        if !names.is_empty() {
+            plan.step(PlanAction::Keep, count(names.len(), noun), copies::list(&Vec::from_iter(names)));
+        }
+    }
+    let members = access::members(&view, team);
+    if !members.is_empty() {
+        plan.refuse(format!(
+            "team {name} still has members: {}; remove them, or give them another team",
+            members.join(", ")
+        ));
+    }
+    Ok(plan)
+}
+
+fn find_team<'a>(view: &'a ClusterView, name: &str) -> Result<&'a v1::Team, Report> {
+    let found = access::teams(view).iter().find(|team| team.name == name);
+    found.ok_or_else(|| {
+        Report::new(Exit::NotFound, format!("team {name} not found")).hint("`wardroom team ls` lists them")
+    })
+}

@@ -1,0 +1,96 @@
+//! `wardroom secret rm`: removes secrets that no service uses. Describes what the removal of a secret destroys.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{self, Kind, PlanAction};
+use wardroom_report::Report;
+use wardroom_spec::config_name::CONFIG;
+use wardroom_spec::config_name::shown;
+use wardroom_view::copies::{self, Copies};
+use wardroom_view::format::{count, service_name};
+use wardroom_view::{backups, time};
+
+use super::open_copies::{self, RemovedSecret};
+use super::whole_secret;
+use crate::batch;
+use crate::output::{Ask, Plan};
+use crate::session::Session;
+
+/// The objects that [`add_to_plan`] needs.
+pub const PLAN_KINDS: &[Kind] =
+    &[Kind::Cluster, Kind::Monitoring, Kind::Service, Kind::Task, Kind::Node, Kind::Holding];
+
+pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
+    let mut removed = Vec::new();
+    let outcome = batch::change(references, session, async |session, reference| {
+        let secret = whole_secret(reference, session).await?;
+        if !session.approve(Ask::on_terminal_if(is_generated(&secret)), plan(&secret, session)).await? {
+            return Ok(None);
+        }
+        let before = services_without_rollback(&session.services().await?, &secret.id);
+        let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
+        let answer = session.call_about(message, Kind::Secret, reference).await?;
+        session.output.done(format!("{} is removed", secret.name));
+        if !before.is_empty() {
+            session
+                .output
+                .note(&format!("can no longer be rolled back, because the previous spec used {reference}: {before}"));
+        }
+        removed.push(RemovedSecret { secret, index: answer.index });
+        Ok(Some(answer.id))
+    })
+    .await;
+    open_copies::warn_of_removed(removed, session).await;
+    outcome
+}
+
+/// Whether the value may exist nowhere else.
+pub fn is_generated(secret: &v1::Secret) -> bool {
+    secret.current_version().is_some_and(|version| version.generated)
+}
+
+/// The plan of removing one secret or config.
+pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report> {
+    let name = shown(&secret.name);
+    let mut plan = Plan::new(format!("Remove {name}"), "remove it", name);
+    let view = session.view_for_plan(PLAN_KINDS).await?;
+    add_to_plan(secret, &[], &view, &mut plan);
+    if view.services_granted(&secret.id).next().is_none() {
+        let left = Copies::of_secret(&view, secret).all_places(&view);
+        if !left.is_empty() {
+            plan.warn(format!("its erasure is not confirmed: {}", copies::list(&left)));
+        }
+    }
+    Ok(plan)
+}
+
+/// Adds the destruction of a secret or config, or refuses it if a service uses it that is not `removed_too`.
+pub fn add_to_plan(secret: &v1::Secret, removed_too: &[v1::Service], view: &ClusterView, plan: &mut Plan) {
+    let name = shown(&secret.name);
+    let versions = count(secret.versions.len(), "version");
+    let detail = if secret.name.starts_with(CONFIG) {
+        format!("a config, {versions}")
+    } else {
+        let origin = if is_generated(secret) { "; the value was generated, and may exist nowhere else" } else { "" };
+        let containing = backups::containing(view, secret, &[secret.current], &[]);
+        let backup = match containing.iter().rfind(|backup| !backup.is_removed) {
+            Some(backup) => format!("the backup of {} has it", time::day_and_minute(backup.at_ms)),
+            None => "no backup of it is on record".to_owned(),
+        };
+        format!("a secret, {versions}{origin}; {backup}")
+    };
+    plan.step(PlanAction::Destroy, name, detail);
+    let stays = |service: &&v1::Service| removed_too.iter().all(|removed| removed.id != service.id);
+    let users: Vec<&str> = view.services_granted(&secret.id).filter(stays).map(service_name).collect();
+    if !users.is_empty() {
+        plan.refuse(format!("{name} is in use by {}: revoke it, or remove it from them first", users.join(", ")));
+    }
+}
+
+/// The services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.
+fn services_without_rollback(services: &[v1::Service], secret_id: &str) -> String {
+    let names = services.iter().filter_map(|service| {
+        let before = service.previous_spec.as_ref()?;
+        before.grants_secret(secret_id).then_some(before.name.as_str())
+    });
+    names.collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,39 @@
+//! Implements the changes of services that the console makes from its editor and its matrix of grants. They have no
+//! command line.
+
+use wardroom_api::v1::{self, Kind};
+use wardroom_report::Report;
+use wardroom_view::format::count;
+
+use crate::output::{Ask, Change, Plan};
+use crate::session::Session;
+
+/// Replaces the spec, unless the service has changed since the version `expected`.
+pub async fn replace_spec(id: String, spec: v1::ServiceSpec, expected: u64, session: &Session) -> Result<(), Report> {
+    let plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).about(Kind::Service);
+    let mut request =
+        v1::UpdateServiceRequest { reference: id, spec: Some(spec), expected: Some(expected), ..Default::default() };
+    if session.approve_request(Ask::Never, &mut request, plan).await? {
+        let answer = session.call(request).await?;
+        session.output.accepted(answer.index, Change::Service { id: answer.id });
+    }
+    Ok(())
+}
+
+/// Changes the grants of several services, all or none. They are named by id.
+pub async fn update_grants(changes: Vec<v1::GrantChange>, session: &Session) -> Result<(), Report> {
+    let services: Vec<String> = changes.iter().map(|change| change.service.clone()).collect();
+    let edits: usize = changes.iter().map(|change| change.add.len() + change.remove.len()).sum();
+    let title = format!("{} for {}", count(edits, "change"), count(services.len(), "service"));
+    let mut request = v1::UpdateGrantsRequest { changes, ..Default::default() };
+    if session
+        .approve_request(Ask::Never, &mut request, Plan::new(title, "change them", "").about(Kind::Service))
+        .await?
+    {
+        let index = session.call(request).await?.index;
+        for id in services {
+            session.output.accepted(index, Change::Service { id });
+        }
+    }
+    Ok(())
+}

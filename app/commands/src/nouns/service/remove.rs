@@ -1,0 +1,72 @@
+//! `wardroom service rm`: removes services. Describes what the removal of services stops and keeps.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{self, Kind, MountKind, PlanAction};
+use wardroom_report::Report;
+use wardroom_spec::config_name::shown;
+use wardroom_view::copies;
+use wardroom_view::format::{count, is_active, service_name};
+
+use crate::batch;
+use crate::output::{Ask, Plan};
+use crate::session::Session;
+
+pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
+    batch::change(references, session, async |session, reference| {
+        if !session.approve(Ask::Never, plan(reference, session)).await? {
+            return Ok(None);
+        }
+        let message = v1::RemoveServiceRequest { reference: reference.to_owned() };
+        let answer = session.call_about(message, Kind::Service, reference).await?;
+        session.output.done(format!("service {reference} is removed"));
+        Ok(Some(answer.id))
+    })
+    .await
+}
+
+async fn plan(reference: &str, session: &Session) -> Result<Plan, Report> {
+    let services = [session.service(reference).await?];
+    let name = service_name(&services[0]);
+    let view = session.view_for_plan(&[Kind::Service, Kind::Task, Kind::Node]).await?;
+    let mut plan = Plan::new(format!("Remove the service {name}"), "remove it", name);
+    add_to_plan(&services, &[], &view, &mut plan);
+    Ok(plan)
+}
+
+/// Adds the tasks that stop, and the volumes and secrets that stay, except the secrets that are `removed_too`.
+pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &ClusterView, plan: &mut Plan) {
+    let mut secrets = BTreeSet::new();
+    let mut volumes = BTreeSet::new();
+    for service in services {
+        let tasks: Vec<&v1::Task> = view.tasks_of_service(&service.id).filter(|task| is_active(task)).collect();
+        let placed = tasks.iter().filter(|task| !task.node_id.is_empty());
+        let hosts: BTreeSet<String> = placed.map(|task| view.hostname(&task.node_id).to_owned()).collect();
+        let place =
+            if hosts.is_empty() { String::new() } else { format!(" on {}", copies::list(&Vec::from_iter(hosts))) };
+        plan.step(PlanAction::Cut, service_name(service), format!("{}{place}", count(tasks.len(), "task")));
+        let Some(spec) = &service.spec else { continue };
+        secrets.extend(spec.grants.iter().map(|grant| (&grant.secret_name, &grant.secret_id)));
+        let mounts = spec.run.iter().flat_map(|run| &run.mounts);
+        for volume in mounts.filter(|mount| mount.kind() == MountKind::Volume && !mount.source.is_empty()) {
+            volumes.insert((&volume.source, place.clone()));
+        }
+    }
+    for (name, id) in secrets {
+        if removed_too.iter().any(|removed| removed.id == *id) {
+            continue;
+        }
+        let others = view.services_granted(id).filter(|user| services.iter().all(|removed| removed.id != user.id));
+        let others: Vec<String> = others.map(|user| service_name(user).to_owned()).collect();
+        let users = if others.is_empty() {
+            "no other service uses it".to_owned()
+        } else {
+            format!("also used by {}", copies::list(&others))
+        };
+        plan.step(PlanAction::Keep, shown(name), users);
+    }
+    for (name, place) in volumes {
+        plan.step(PlanAction::Keep, name, format!("a volume{place}"));
+    }
+}

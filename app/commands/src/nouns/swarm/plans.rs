@@ -1,0 +1,165 @@
+//! Plans the changes of managers and tokens that the leader does not plan.
+
+use wardroom_api::v1::{self, Kind, PlanAction, Role};
+use wardroom_api::{ClusterView, UNKNOWN_CALL, Word};
+use wardroom_report::Report;
+use wardroom_view::format::{count, is_active};
+use wardroom_view::managers::{Quorum, managers};
+use wardroom_view::{keys, members, time};
+
+use crate::nouns::status::{may_be_old, with_managers};
+use crate::output::Plan;
+use crate::session::Session;
+
+/// The objects of these kinds with the state of every manager, also without a quorum, and the id of the connected one.
+pub async fn managers_view(kinds: &[Kind], session: &Session) -> Result<(ClusterView, String), Report> {
+    let status = session.status().await?;
+    let mut snapshot = v1::Snapshot::default();
+    for &kind in kinds {
+        let request = v1::ListRequest { kind: kind.into(), stale: may_be_old(&status), ..Default::default() };
+        snapshot.objects.extend(session.objects(request).await?.objects);
+    }
+    Ok((with_managers(ClusterView::of(snapshot), &status), status.answered_by))
+}
+
+pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Report> {
+    let (view, _) = managers_view(&[Kind::Node], session).await?;
+    let mut plan = Plan::new("Let another manager lead", "hand over", "");
+    let Some(leader) = view.leader() else {
+        plan.refuse("no manager leads now");
+        return Ok(plan);
+    };
+    let name = view.hostname(&leader.node_id);
+    let next = match to {
+        Some(reference) => Some(session.node(reference).await?),
+        None => None,
+    };
+    let mut candidates = managers(&view);
+    candidates.retain(|manager| manager.answers() && !manager.learns && !manager.leads());
+    match &next {
+        _ if candidates.is_empty() => plan.refuse("no other manager responds"),
+        Some(next) if next.id == leader.node_id => plan.refuse(format!("{name} leads already")),
+        Some(next) if candidates.iter().all(|manager| manager.node.id != next.id) => {
+            plan.refuse(format!("{} does not respond: choose another", next.hostname));
+        }
+        _ => {}
+    }
+    let took = match leader.elections.last() {
+        Some(last) if last.gap_ms > 0 => format!("; the last change took {}", time::precise(last.gap_ms)),
+        _ => String::new(),
+    };
+    let who = next.map_or_else(|| "another manager".to_owned(), |next| next.hostname);
+    plan.step(PlanAction::Move, who, format!("leads instead of {name}"));
+    plan.step(PlanAction::Keep, "changes", format!("wait until it does{took}"));
+    Ok(plan)
+}
+
+pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session) -> Result<Plan, Report> {
+    let role = request.role();
+    let word = role.word();
+    let uses = members::join_token(&session.view(&[Kind::Cluster]).await?, role).map_or(0, |facts| facts.uses);
+    let mut plan = Plan::new(format!("New join token for {word}s"), "create it", word);
+    plan.step(PlanAction::Cut, "old token", format!("used {}; refused at once", count(uses, "time")));
+    plan.step(PlanAction::Create, format!("new {word} token"), "admits machines from now on");
+    // Docker's tokens cannot expire.
+    if role == Role::Manager && request.ttl_ms == 0 && !session.target.is_swarm() {
+        plan.warn("managers get every key: let their token expire");
+    }
+    Ok(plan)
+}
+
+/// An embedded cluster locks all its managers and ends the tasks of its workers, because they share one process.
+pub async fn lock(session: &Session) -> Result<Plan, Report> {
+    let (view, connected) = managers_view(&[Kind::Cluster, Kind::Node, Kind::Task], session).await?;
+    let is_embedded =
+        session.call(v1::InfoRequest {}).await.is_err_and(|error| error.to_string().starts_with(UNKNOWN_CALL));
+    Ok(lock_plan(&view, &connected, is_embedded))
+}
+
+fn lock_plan(view: &ClusterView, connected: &str, is_embedded: bool) -> Plan {
+    let cluster = members::cluster_name(view);
+    let what = if is_embedded { format!("the whole cluster {cluster}") } else { view.hostname(connected).to_owned() };
+    let epoch = keys::unlock_epoch(view);
+    let mut plan = Plan::new(format!("Lock {what}"), "lock it", &cluster)
+        .caution(format!("have the unlock key of epoch {epoch} at hand: without it {what} stays locked"));
+    let mut locked = managers(view);
+    locked.retain(|manager| is_embedded || manager.node.id == connected);
+    for manager in &locked {
+        plan.step(PlanAction::Cut, &manager.node.hostname, "wipes its keys from memory and stops serving");
+    }
+    let tasks =
+        view.tasks.values().filter(|task| is_active(task) && (is_embedded || task.node_id == connected)).count();
+    if tasks > 0 {
+        plan.step(PlanAction::Cut, "tasks", format!("{tasks} end, because they belong to the same process"));
+    }
+    plan.step(PlanAction::Keep, "disks", "unchanged; the unlock key opens them");
+    if !keys::autolock(view) {
+        plan.refuse("autolock is off, so the keys on its disk are not protected; turn it on first");
+    }
+    let quorum = Quorum::of(view);
+    let left = quorum.answering.saturating_sub(locked.len());
+    if left * 2 <= quorum.members {
+        plan.warn(format!("{left} of {} managers are left: the cluster loses its quorum", quorum.members));
+    }
+    plan
+}
+
+/// Reads only the daemon of this machine, because a worker knows nothing else.
+pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
+    let info = session.call_daemon(v1::InfoRequest {}).await?;
+    let mut plan = Plan::new("Leave the cluster", "leave it", "");
+    if info.node_id.is_empty() {
+        plan.refuse("this node is not part of a swarm");
+        return Ok(plan);
+    }
+    plan.step(PlanAction::Cut, "tasks", "all on this machine end");
+    plan.step(PlanAction::Erase, "secret files", "all on this machine");
+    plan.step(PlanAction::Destroy, "identity", "the key and certificate of this node");
+    if info.role() == Role::Manager {
+        plan.step(PlanAction::Destroy, "state", "this manager's copy of all secrets, and its keys");
+        if force {
+            plan.warn("if this is the last manager, only a backup can restore the secrets");
+        } else {
+            plan.refuse("this node is a manager: demote it first, or add --force");
+        }
+    }
+    Ok(plan)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subjects(is_embedded: bool) -> (String, Vec<String>) {
+        let manager = |number: u32| {
+            let name = format!("manager-{number}");
+            (
+                name.clone(),
+                v1::Node { id: name.clone(), hostname: name, role: Role::Manager.into(), ..v1::Node::default() },
+            )
+        };
+        let running = v1::TaskState::Running.into();
+        let task = v1::Task { id: "t".into(), desired: running, state: running, ..v1::Task::default() };
+        let view = ClusterView {
+            cluster: Some(v1::Cluster { name: "demo".into(), autolock: true, ..v1::Cluster::default() }),
+            nodes: (1..=3).map(manager).collect(),
+            tasks: [("t".to_owned(), task)].into(),
+            ..ClusterView::default()
+        };
+        let plan = lock_plan(&view, "manager-1", is_embedded);
+        assert_eq!(plan.name, "demo");
+        (plan.title, plan.effects.steps.into_iter().map(|step| step.subject).collect())
+    }
+
+    #[test]
+    fn locking_an_embedded_cluster_names_everything() {
+        assert_eq!(subjects(true).1, ["manager-1", "manager-2", "manager-3", "tasks", "disks"]);
+    }
+
+    #[test]
+    fn a_manager_with_its_own_machine_is_locked_alone() {
+        let (title, subjects) = subjects(false);
+        assert_eq!(title, "Lock manager-1");
+        assert_eq!(subjects, ["manager-1", "disks"]);
+    }
+}

@@ -1,0 +1,114 @@
+//! Makes the plan of a change if the front end needs it, and has the front end approve it.
+
+use std::rc::Rc;
+
+use wardroom_api::v1::{self, Kind};
+use wardroom_api::{ClusterView, Method, UNKNOWN_CALL, Written};
+use wardroom_report::Report;
+
+use super::Session;
+use crate::output::{Ask, Plan, ReviewedCluster};
+
+/// The objects that the text of a rotation's plan needs.
+const ROTATION_KINDS: &[Kind] =
+    &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Holding, Kind::Rotation];
+
+impl Session {
+    /// Whether the command ends with its plan, as with `--plan`.
+    pub fn only_plans(&self) -> bool {
+        self.output.frontend.only_plans()
+    }
+
+    pub fn needs_plan(&self, ask: Ask) -> Result<bool, Report> {
+        self.output.frontend.needs_plan(ask)
+    }
+
+    /// Fails before any work if a change that always needs a confirmation cannot get one.
+    pub fn check_confirmable(&self) -> Result<(), Report> {
+        self.needs_plan(Ask::Always).map(drop)
+    }
+
+    /// Returns whether to make the change. `plan` is awaited only if somebody will see it.
+    pub async fn approve(&self, ask: Ask, plan: impl Future<Output = Result<Plan, Report>>) -> Result<bool, Report> {
+        if !self.needs_plan(ask)? {
+            return Ok(true);
+        }
+        self.review(Box::pin(plan).await?).await
+    }
+
+    /// Like [`Self::approve`], for a plan that is complete.
+    pub async fn approve_plan(&self, ask: Ask, plan: Plan) -> Result<bool, Report> {
+        self.approve(ask, async { Ok(plan) }).await
+    }
+
+    /// Like [`Self::approve`], for a request whose effects the leader plans. Binds the request to them, so that the
+    /// leader refuses it if they are outdated.
+    pub async fn approve_request<M>(&self, ask: Ask, request: &mut M, mut plan: Plan) -> Result<bool, Report>
+    where
+        M: Method<Answer: Written>,
+    {
+        if !self.needs_plan(ask)? {
+            return Ok(true);
+        }
+        plan.effects = self.leader_plan(request, plan.kind, &plan.name).await?;
+        plan.is_checked = true;
+        if let Some((_, basis)) = request.plan_fields() {
+            basis.clone_from(&plan.effects.basis);
+        }
+        self.review(plan).await
+    }
+
+    /// Asks the leader what the request would do to the object with this name.
+    pub async fn leader_plan<M>(&self, request: &M, kind: Kind, reference: &str) -> Result<v1::Plan, Report>
+    where
+        M: Method<Answer: Written>,
+    {
+        let mut request = request.clone();
+        if let Some((plan_only, _)) = request.plan_fields() {
+            *plan_only = true;
+        }
+        let answer = self.call_about(request, kind, reference).await?;
+        Ok(answer.outcome().plan.unwrap_or_default())
+    }
+
+    async fn review(&self, mut plan: Plan) -> Result<bool, Report> {
+        let frontend = &self.output.frontend;
+        if plan.kind == Kind::Cluster && plan.name.is_empty() {
+            plan.name = self.cluster().await?.name;
+        }
+        // A front end that follows changes has a view of its own.
+        let needs_view = plan.rotated.is_some() && !frontend.follows_changes();
+        let view = if needs_view { self.view(ROTATION_KINDS).await? } else { ClusterView::default() };
+        frontend.review(plan, &ReviewedCluster { name: self.target.to_string(), view: &view }, &self.output)
+    }
+
+    /// Like [`Self::view`]. While nothing is changed, the plans of many objects share one answer.
+    pub async fn view_for_plan(&self, kinds: &[Kind]) -> Result<Rc<ClusterView>, Report> {
+        let view = match self.plan_view.take() {
+            Some((known, view)) if known == kinds && self.only_plans() => view,
+            _ => Rc::new(self.view(kinds).await?),
+        };
+        self.plan_view.set(Some((kinds.to_vec(), Rc::clone(&view))));
+        Ok(view)
+    }
+
+    /// Refuses new secrets that the managers would refuse for their names, without creating any.
+    pub async fn check_new_secrets(&self, names: impl IntoIterator<Item = &str>) -> Result<(), Report> {
+        let secret = |name: &str| v1::PlannedSecret { name: name.to_owned(), size: 1, ..Default::default() };
+        let secrets = names.into_iter().map(secret).collect();
+        self.check_objects(v1::CheckDeploymentRequest { secrets, services: Vec::new() }).await.map(drop)
+    }
+
+    /// Has the managers check objects without storing them. Returns whether they did: a Docker Swarm and an older
+    /// manager cannot.
+    pub async fn check_objects(&self, objects: v1::CheckDeploymentRequest) -> Result<bool, Report> {
+        if self.target.is_swarm() || (objects.secrets.is_empty() && objects.services.is_empty()) {
+            return Ok(false);
+        }
+        match self.call(objects).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.to_string().starts_with(UNKNOWN_CALL) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Tests that text is no confirmation, however slowly it is typed, and that a page follows its object.
+
+use wardroom_api::v1::{Secret, Version, watch_message};
+
+use super::play::{Play, play};
+use super::slips::{shell, with_given};
+
+const OPEN_SECRET: &str = ":db_password<enter>";
+const ROTATE: &str = "r";
+
+fn rotation_of_generated_value() -> Play {
+    let mut play = play(OPEN_SECRET);
+    play.keys(ROTATE);
+    play
+}
+
+#[test]
+fn y_rotates_a_generated_secret_at_once_and_only_once() {
+    let mut play = rotation_of_generated_value();
+    assert_eq!(play.keys("y").changes(), 1);
+    assert_eq!(play.keys("yyy8").changes(), 1);
+}
+
+#[test]
+fn a_y_that_comes_before_the_plan_can_be_read_says_that_nothing_was_changed() {
+    let mut play = rotation_of_generated_value();
+    play.burst("y").shows("nothing was changed");
+    play.keys("8").shows("nothing was changed");
+    assert_eq!(play.changes(), 0);
+}
+
+#[test]
+fn a_y_within_a_text_confirms_nothing_on_any_page() {
+    let pages = [":secret rotate db_password", ":service scale api", ":node update wrk-1", ":swarm dek --rotate"];
+    for page in pages {
+        for text in ["my key", "eye", "copy", "hunter-y", "%y"] {
+            let mut play = play(&format!("{page}<enter>"));
+            for character in text.chars() {
+                play.now_ms += 60_000;
+                play.keys(&character.to_string());
+            }
+            assert_eq!(play.changes(), 0, "{page}: {text}");
+        }
+    }
+}
+
+#[test]
+fn after_stray_text_enter_and_y_confirm() {
+    let mut play = play(":swarm dek --rotate<enter>");
+    play.keys("oy").shows("press enter, and then confirm");
+    assert_eq!(play.keys("<enter>y").changes(), 1);
+}
+
+#[test]
+fn a_value_that_begins_with_y_runs_nothing_and_is_not_taken_in_part() {
+    let mut manual = with_given("db_password");
+    manual.keys(OPEN_SECRET).keys(ROTATE);
+    let mut switched = rotation_of_generated_value();
+    switched.keys("<right>");
+    for mut play in [manual, switched, play(":secret create pw<enter><tab>")] {
+        play.keys("yellow");
+        play.shows("nothing was changed");
+        play.hides("hidden)");
+        assert_eq!(play.changes(), 0);
+    }
+}
+
+#[test]
+fn the_first_letter_chooses_where_a_value_comes_from() {
+    play(":secret create pw<enter><tab>f").shows("(*) from a file");
+}
+
+#[test]
+fn a_value_from_a_source_has_a_choice_of_sources_and_a_path_of_its_own() {
+    let mut play = play("");
+    for name in ["services", "vault"] {
+        let login = Secret { id: name.into(), name: format!("source/{name}"), ..Secret::default() };
+        play.model.cluster.sources.insert(login.id.clone(), login);
+    }
+    play.keys(":secret create pw<enter><tab>a<tab>v<tab>kv/app");
+    assert_eq!(shell(&play), "wardroom secret create pw --from vault:kv/app");
+}
+
+/// Somebody else gives the secret a manual value.
+fn rotate_elsewhere(play: &mut Play) {
+    let secret = play.model.cluster.secrets.get_mut("s-db_password").unwrap();
+    let number = secret.versions.iter().map(|version| version.number).max().unwrap() + 1;
+    secret.versions.push(Version { number, generated: false, ..secret.current_version().unwrap().clone() });
+    secret.current = number;
+}
+
+#[test]
+fn a_page_is_built_again_when_its_secret_gets_another_value() {
+    for page in [":db_password<enter>r", ":secret rotate db_password<enter>"] {
+        let mut play = play(page);
+        play.shows("[x] erase v4");
+        rotate_elsewhere(&mut play);
+        let index = play.model.cluster.index + 1;
+        play.feed(watch_message::Body::Changes(wardroom_api::v1::Changes::default()), index).plan();
+        play.shows("db_password has changed, so this is a new page");
+        play.shows("[ ] erase v5");
+        assert_eq!(shell(&play), "wardroom secret rotate db_password -");
+        assert_eq!(play.keys("yy").changes(), 0);
+    }
+}
+
+#[test]
+fn a_rotation_does_not_run_with_the_defaults_of_an_earlier_version() {
+    let mut play = rotation_of_generated_value();
+    rotate_elsewhere(&mut play);
+    assert_eq!(play.keys("yy").changes(), 0);
+    play.shows("[ ] erase v5");
+}
+
+#[test]
+fn the_page_of_a_removed_secret_does_not_move_on_to_the_next_row() {
+    let mut play = play(":secrets<enter>r");
+    play.model.cluster.secrets.remove("s-db_password");
+    play.recount();
+    play.screen();
+    assert_eq!(play.keys("yy").changes(), 0);
+    play.shows("db_password was changed or removed");
+}
