@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use wardroom_api::channel::{self, CALL_DEADLINE, CONNECT_DEADLINE, request};
-use wardroom_api::{BoxStream, CallError, Method, Net, v1};
-use wardroom_ca::{ExpectPeer, HandshakeError, JoinTls, NodeTls};
+use wardroom_api::{BoxStream, CallError, Cause, Method, Net, v1};
+use wardroom_ca::{ExpectPeer, HandshakeError, JoinTls, NodeTls, PeerRefusal};
 
 /// Joins an error and its causes in one line, without repetitions.
 pub fn chain(error: &dyn Error) -> String {
@@ -26,15 +26,27 @@ pub enum CallFailure {
     /// A manager has refused the request.
     #[error("{}", .0.message())]
     Refused(Status),
-    /// No manager could be reached or could decide. Contains the reason for each manager.
-    #[error("{0}")]
-    Unanswered(String),
-    /// The server could not prove that it is a manager of the cluster. Nothing was sent to it.
-    #[error("{0}")]
-    Unproven(String),
+    /// No manager has accepted or refused it. Contains the most serious obstacle, and the reason for each manager.
+    #[error("{1}")]
+    Unanswered(Obstacle, String),
     /// This node's own certificate has expired, so no manager would accept it.
     #[error("Swarm certificates have expired. To replace them, leave the swarm and join again.")]
     Expired,
+}
+
+/// What has kept a manager from deciding, from the least to the most serious.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    Unreachable,
+    NoLeader,
+    /// The server could not prove that it is a manager of the cluster. Nothing was sent to it.
+    Unproven,
+    /// The same, because it does not have the root that the token names.
+    OtherRoot,
+}
+
+fn unreachable(reason: impl Into<String>) -> CallFailure {
+    CallFailure::Unanswered(Obstacle::Unreachable, reason.into())
 }
 
 /// Asks the managers in turn until one accepts or refuses. That answer is final.
@@ -43,12 +55,11 @@ where
     F: Future<Output = Result<T, CallFailure>>,
 {
     let mut reasons = Vec::new();
-    let mut is_unproven = false;
+    let mut worst = Obstacle::Unreachable;
     for address in addresses {
         match call_one(address.clone()).await {
-            Err(CallFailure::Unanswered(reason)) => reasons.push(format!("{address}: {reason}")),
-            Err(CallFailure::Unproven(reason)) => {
-                is_unproven = true;
+            Err(CallFailure::Unanswered(obstacle, reason)) => {
+                worst = worst.max(obstacle);
                 reasons.push(format!("{address}: {reason}"));
             }
             answer => return answer,
@@ -57,8 +68,7 @@ where
     if reasons.is_empty() {
         reasons.push("no manager's address is known".to_owned());
     }
-    let reasons = reasons.join("; ");
-    Err(if is_unproven { CallFailure::Unproven(reasons) } else { CallFailure::Unanswered(reasons) })
+    Err(CallFailure::Unanswered(worst, reasons.join("; ")))
 }
 
 /// Makes one call with the node's certificate.
@@ -104,16 +114,19 @@ pub async fn join(
 async fn dial(net: &dyn Net, address: &str) -> Result<BoxStream, CallFailure> {
     match tokio::time::timeout(CONNECT_DEADLINE, net.connect(address)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(CallFailure::Unanswered(error.to_string())),
-        Err(_elapsed) => Err(CallFailure::Unanswered("no answer in time".to_owned())),
+        Ok(Err(error)) => Err(unreachable(error.to_string())),
+        Err(_elapsed) => Err(unreachable("no answer in time")),
     }
 }
 
 fn handshake(error: HandshakeError) -> CallFailure {
     match error {
         HandshakeError::OwnExpired => CallFailure::Expired,
-        HandshakeError::Refused(refusal) => CallFailure::Unproven(refusal.to_string()),
-        other => CallFailure::Unanswered(chain(&other)),
+        HandshakeError::Refused(refusal @ PeerRefusal::OtherPin(_)) => {
+            CallFailure::Unanswered(Obstacle::OtherRoot, refusal.to_string())
+        }
+        HandshakeError::Refused(refusal) => CallFailure::Unanswered(Obstacle::Unproven, refusal.to_string()),
+        other => unreachable(chain(&other)),
     }
 }
 
@@ -125,18 +138,21 @@ async fn channel_over(stream: BoxStream) -> Result<Channel, CallFailure> {
         async move { stream.ok_or_else(|| std::io::Error::other("the connection was closed")) }
     };
     let connected = channel::connected(connector).await;
-    connected.map_err(|error| CallFailure::Unanswered(chain(&error)))
+    connected.map_err(|error| unreachable(chain(&error)))
 }
 
 /// Returns the answer. Distinguishes a final refusal from an error after which the next manager is asked.
 async fn classify<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, CallFailure> {
     let answer = match tokio::time::timeout(CALL_DEADLINE, call).await {
         Ok(answer) => answer,
-        Err(_elapsed) => return Err(CallFailure::Unanswered("no answer in time".to_owned())),
+        Err(_elapsed) => return Err(unreachable("no answer in time")),
     };
     answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled => {
-            CallFailure::Unanswered(CallError::from(status).to_string())
+            let error = CallError::from(status);
+            let is_leaderless = error.cause() == Some(Cause::NoLeader);
+            let obstacle = if is_leaderless { Obstacle::NoLeader } else { Obstacle::Unreachable };
+            CallFailure::Unanswered(obstacle, error.to_string())
         }
         _ => CallFailure::Refused(status),
     })
@@ -155,12 +171,19 @@ mod tests {
             called.lock().unwrap().push(address.clone());
             let (_, answer) = answers.iter().find(|(name, _)| *name == address).unwrap();
             std::future::ready(match answer {
-                None => Err(CallFailure::Unanswered("silent".into())),
+                None => Err(unreachable("silent")),
                 Some(true) => Ok(1),
                 Some(false) => Err(CallFailure::Refused(Status::permission_denied("no"))),
             })
         });
         (answer.await, called.into_inner().unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_manager_without_a_leader_outweighs_unreachable_ones() {
+        let addresses = [wardroom_api::NO_LEADER, "shutting down"].map(str::to_owned);
+        let answer = in_turn(&addresses, |text| classify::<()>(std::future::ready(Err(Status::unavailable(text)))));
+        assert!(matches!(answer.await, Err(CallFailure::Unanswered(Obstacle::NoLeader, _))));
     }
 
     #[tokio::test]

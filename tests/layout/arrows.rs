@@ -64,9 +64,10 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-docker", &["api", "engine", "keys"][..]),
         ("wardroom-engine", &["api", "keys"][..]),
         ("wardroom-sources", &["keys"][..]),
-        ("wardroom-api", &[][..]),
+        ("wardroom-api", &["records"][..]),
         ("wardroom-api-generator", &[][..]),
-        ("wardroom-state", &[][..]),
+        ("wardroom-state", &["records"][..]),
+        ("wardroom-records", &[][..]),
         ("wardroom-keys", &[][..]),
         ("wardroom-workbench", &[][..]),
     ]);

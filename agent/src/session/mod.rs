@@ -32,7 +32,7 @@ use wardroom_api::v1::dispatcher_client::DispatcherClient;
 use wardroom_api::v1::{
     self, AssignmentsMessage, AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest,
 };
-use wardroom_api::{CallError, Net};
+use wardroom_api::{CallError, Cause, Net};
 use wardroom_ca::{NodeTls, Role};
 use wardroom_keys::{Random, TransitError};
 
@@ -144,9 +144,6 @@ pub struct Instructions {
     pub removed: Option<String>,
 }
 
-/// Part of the message that a manager sends to a removed node.
-const REMOVED: &str = "was removed from swarm";
-
 impl Instructions {
     /// Applies a message to a node whose certificate has `role`. Returns whether anything changed.
     pub(crate) fn take(&mut self, message: &SessionMessage, role: Role) -> bool {
@@ -171,7 +168,7 @@ impl Instructions {
 
 /// The manager's message, if it means that this node was removed.
 pub fn removal(status: &tonic::Status) -> Option<String> {
-    let is_removal = status.code() == tonic::Code::PermissionDenied && status.message().contains(REMOVED);
+    let is_removal = CallError::from(status.clone()).cause() == Some(Cause::NodeRemoved);
     is_removal.then(|| status.message().to_owned())
 }
 

@@ -91,6 +91,8 @@ pub fn manager_leaves(managers: Option<Managers>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_api::{CallError, Cause};
+
     use super::*;
 
     fn local(membership: MembershipState, role: Option<NodeRole>) -> NodeStatus {
@@ -132,5 +134,12 @@ mod tests {
         }
         let apart = manager_leaves(None);
         assert!(apart.contains("may lose the consensus of your cluster. The only way"), "{apart}");
+    }
+
+    #[test]
+    fn clients_recognise_a_node_that_is_no_manager() {
+        for message in [NOT_INITIALISED, NOT_READY, WORKER] {
+            assert_eq!(CallError::Precondition(message.to_owned()).cause(), Some(Cause::NotAManager), "{message}");
+        }
     }
 }

@@ -1,30 +1,16 @@
 //! Converts an API error into an exit code, a message and the next step. Control characters are removed from the
 //! message.
 
-use wardroom_api::{CallError, CallKind};
+use wardroom_api::{CallError, CallKind, Cause};
 
 use crate::sanitize::clean_lines;
 use crate::{Exit, Report};
-
-/// Part of the message of a connection on which the managers refused the operator's certificate.
-pub const NOT_ACCEPTED: &str = "the manager does not accept this certificate";
-
-/// Whether the connection failed because the managers do not accept the operator's certificate.
-fn is_refusal(error: &CallError) -> bool {
-    matches!(error, CallError::Socket(failure) if failure.cause.contains(NOT_ACCEPTED))
-}
-
-fn names_unknown_secret(error: &CallError) -> bool {
-    let text = error.to_string();
-    text.starts_with("secret not found: ") || text.starts_with("secrets not found: ")
-}
 
 /// An invalid request exits with 2, a request that the cluster refuses with 3 or more.
 impl From<CallError> for Report {
     fn from(error: CallError) -> Self {
         let exit = match error.kind() {
-            // As in Docker's API, a service with an unknown secret is an invalid request.
-            CallKind::Invalid if names_unknown_secret(&error) => Exit::NotFound,
+            CallKind::Invalid if error.cause() == Some(Cause::GrantedSecretNotFound) => Exit::NotFound,
             CallKind::Invalid => Exit::Usage,
             CallKind::NotFound => Exit::NotFound,
             CallKind::PermissionDenied => Exit::Permission,
@@ -33,7 +19,7 @@ impl From<CallError> for Report {
             CallKind::AlreadyExists | CallKind::Precondition | CallKind::Conflict => Exit::Conflict,
             CallKind::SourceUnavailable => Exit::SourceUnavailable,
             CallKind::Timeout => Exit::Timeout,
-            CallKind::Socket if is_refusal(&error) => Exit::Permission,
+            CallKind::Socket if matches!(&error, CallError::Socket(failure) if failure.is_denied) => Exit::Permission,
             CallKind::Socket | CallKind::Unavailable | CallKind::Internal => Exit::Failure,
         };
         let report = Report::new(exit, clean_lines(&error.to_string()));

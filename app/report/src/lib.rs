@@ -9,7 +9,6 @@ pub mod sanitize;
 use std::fmt;
 use std::io;
 
-pub use call_error::NOT_ACCEPTED;
 pub use sanitize::sanitize;
 
 /// Exit codes. They are documented in the manual's page `scripting`, and do not change.

@@ -108,6 +108,8 @@ pub struct PassagePlaces {
     pub bytes: u64,
     /// The places that were not searched completely, each with the reason.
     pub missed: Vec<String>,
+    /// Whether one of them does not exist.
+    pub has_unknown_name: bool,
     /// The places that were left out on purpose or are not on this machine, each with the reason.
     pub left_out: Vec<String>,
     /// The searched places with their type, because a folder and an image can have the same name.
@@ -126,6 +128,7 @@ pub fn find_passages<'a>(
     let mut look = |place: &str, text: &[u8]| passages.look(place, text);
     let mut search = Search::new(&mut look);
     let mut named = Vec::new();
+    let mut has_unknown_name = false;
     for place in places {
         let (kind, found) = match Path::new(place) {
             _ if place == "-" => ("", search.input("standard input", input)),
@@ -133,26 +136,30 @@ pub fn find_passages<'a>(
             path if path.try_exists().unwrap_or(true) => {
                 (if path.is_dir() { "folder " } else { "file " }, search.path(path))
             }
-            path if is_path(path) => ("", Err(io::Error::other("no such file or folder"))),
+            path if is_path(path) => ("", Err(io::Error::new(io::ErrorKind::NotFound, "no such file or folder"))),
             _ => {
                 let bytes_before = search.bytes;
                 let found = search.image(&["docker".to_owned()], place).map_err(|error| {
                     if search.bytes > bytes_before {
                         return error;
                     }
-                    io::Error::other(format!("no such file or folder, and no such image ({error})"))
+                    io::Error::new(
+                        io::ErrorKind::NotFound,
+                        format!("no such file or folder, and no such image ({error})"),
+                    )
                 });
                 ("image ", found)
             }
         };
         named.push(format!("{kind}{place}"));
+        has_unknown_name |= found.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
         search.skip_on_error(place, found)?;
     }
     let left_out = search.left_out(places);
     let bytes = search.bytes;
     let missed = search.missed;
     passages.send_waiting()?;
-    Ok(PassagePlaces { places: passages.places, bytes, missed, left_out, named })
+    Ok(PassagePlaces { places: passages.places, bytes, missed, has_unknown_name, left_out, named })
 }
 
 /// Whether a name cannot be that of an image.

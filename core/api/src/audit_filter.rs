@@ -1,9 +1,38 @@
-//! Decides which audit records a filter takes. Managers, the adapter of a Docker Swarm and clients all use this.
+//! Reads the facts of an audit record, and decides which records a filter takes. Managers, the adapter of a Docker
+//! Swarm and clients all use this.
 
 use crate::CONFIG;
+use crate::audit::{Encoded, Event, Receipt, Versions};
 use crate::v1::{AuditFilter, AuditRecord};
 
+impl From<Event<'_>> for AuditRecord {
+    fn from(event: Event<'_>) -> Self {
+        let Encoded { action, object, outcome, detail } = event.encode();
+        Self { action: action.to_owned(), object, outcome: outcome.as_str().to_owned(), detail, ..Self::default() }
+    }
+}
+
 impl AuditRecord {
+    /// The facts of the record, if it has more than its action and its object.
+    pub fn event(&self) -> Option<Event<'_>> {
+        Event::parse(&self.action, &self.object, &self.outcome, &self.detail)
+    }
+
+    pub fn receipt(&self) -> Option<Receipt<'_>> {
+        match self.event()? {
+            Event::Receipt(receipt) => Some(receipt),
+            _ => None,
+        }
+    }
+
+    /// The name of the object, without a version or a task.
+    pub fn object_name(&self) -> &str {
+        match self.event().and_then(|event| event.versions()) {
+            Some(versions) => versions.secret,
+            None => &self.object,
+        }
+    }
+
     /// Whether the record is of a call that was denied.
     pub fn is_refusal(&self) -> bool {
         self.outcome == "denied"
@@ -18,18 +47,22 @@ impl AuditRecord {
         names.any(|name| name.eq_ignore_ascii_case(who))
     }
 
-    /// Whether the record is about the object with this name. `db v2 -> worker-1 web.3` is about the secret, the node,
+    /// Whether the record is about the object with this name. A receipt is about the secret, its version, the node,
     /// the task and its service.
     pub fn is_about(&self, name: &str) -> bool {
         let is_name =
             |word: &str| [word, word.trim_start_matches(CONFIG)].iter().any(|it| it.eq_ignore_ascii_case(name));
-        let is_in_delivery = |place: &str| {
-            let (node, task) = place.rsplit_once(' ').unwrap_or((place, ""));
-            is_name(node) || is_name(task) || task.rsplit_once('.').is_some_and(|(service, _)| is_name(service))
-        };
-        let (object, place) = self.object.split_once(" -> ").unwrap_or((&self.object, ""));
-        is_name(object) || is_name(object.split(' ').next().unwrap_or_default()) || is_in_delivery(place)
+        if let Some(Receipt { secret, version, hostname, task, .. }) = self.receipt() {
+            let version = Versions::one(secret, version).to_string();
+            return [secret, &version, hostname, task, service_of(task)].into_iter().any(is_name);
+        }
+        is_name(&self.object) || is_name(self.object_name())
     }
+}
+
+/// The service of a task, such as `web` of `web.3`.
+pub fn service_of(task: &str) -> &str {
+    task.rsplit_once('.').map_or(task, |(service, _)| service)
 }
 
 impl AuditFilter {
@@ -51,6 +84,7 @@ impl AuditFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::audit::ReceiptKind;
 
     fn record(actor: &str, object: &str, outcome: &str) -> AuditRecord {
         let [actor, object, outcome] = [actor, object, outcome].map(str::to_owned);
@@ -59,18 +93,25 @@ mod tests {
 
     #[test]
     fn a_record_is_about_whole_names_only() {
-        for (object, name, expected) in [
-            ("db", "DB", true),
-            ("db v2", "db", true),
-            ("db_old v2", "db", false),
-            ("db v2", "v2", false),
-            ("db v2 -> worker-1 web.3", "worker-1", true),
-            ("db v2 -> worker-10 web.3", "worker-1", false),
-            ("db v2 -> worker-1 web.3", "web", true),
-            ("db v2 -> worker-1 web.3", "web.3", true),
-            ("db v2 -> ci on build-4 run.1", "ci on build-4", true),
+        let revoked = |secret, number| Event::Revoked { versions: Versions { secret, number }, note: "" };
+        let read = |hostname, task| {
+            let kind = ReceiptKind::Read;
+            Event::Receipt(Receipt { kind, has_failed: false, secret: "db", version: 2, hostname, task, note: "" })
+        };
+        for (event, name, expected) in [
+            (revoked("db", None), "DB", true),
+            (revoked("db", Some(2)), "db", true),
+            (revoked("db_old", Some(2)), "db", false),
+            (revoked("db", Some(2)), "v2", false),
+            (read("worker-1", "web.3"), "db", true),
+            (read("worker-1", "web.3"), "worker-1", true),
+            (read("worker-10", "web.3"), "worker-1", false),
+            (read("worker-1", "web.3"), "web", true),
+            (read("worker-1", "web.3"), "web.3", true),
+            (read("ci on build-4", "run.1"), "ci on build-4", true),
         ] {
-            assert_eq!(record("", object, "ok").is_about(name), expected, "{name} in {object}");
+            let record = AuditRecord::from(event);
+            assert_eq!(record.is_about(name), expected, "{name} in {record:?}");
         }
     }
 

@@ -1,7 +1,11 @@
 //! Turns gRPC statuses into errors with a kind and a hint. The texts come from the manager and never
 //! contain any part of a secret's value.
+//!
+//! Managers of all releases send only a code and a text, so this file is the one place that recognises those texts.
+//! Other code matches on a [`CallError`], its [`CallKind`] or its [`Cause`].
 
 use std::error::Error;
+use std::fmt::Display;
 
 use tonic::{Code, Status};
 
@@ -11,9 +15,8 @@ pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible tha
 /// The first sentence of a locked manager's refusal, sent with UNAVAILABLE or `FAILED_PRECONDITION`.
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used.";
 
-/// The beginning of the refusal of a call that the manager does not offer, because its version is older or because it
-/// is not a daemon.
-pub const UNKNOWN_CALL: &str = "this manager does not know the call";
+/// Docker's text for an unlock key that is well-formed but wrong.
+pub const WRONG_KEY: &str = "swarm could not be unlocked: invalid key provided";
 
 /// Part of every text with which a manager says that it does not know whether a change is made.
 const UNCONFIRMED: &str = "before you repeat it";
@@ -28,6 +31,9 @@ pub enum CallError {
     NotFound(String),
     AlreadyExists(String),
     Invalid(String),
+    /// The manager does not offer the call, because its release is older or because it is not a daemon.
+    #[error("this manager does not know the call{}{}", if .0.is_empty() { "" } else { ": " }, .0)]
+    UnknownCall(String),
     /// The state of the cluster does not allow it now.
     Precondition(String),
     /// The object has changed since it was read or planned.
@@ -57,6 +63,14 @@ pub struct ConnectFailure {
     pub address: String,
     pub cause: String,
     pub hint: String,
+    /// Whether a manager has refused the caller's certificate.
+    pub is_denied: bool,
+}
+
+impl ConnectFailure {
+    pub fn new(address: impl Into<String>, cause: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self { address: address.into(), cause: cause.into(), hint: hint.into(), is_denied: false }
+    }
 }
 
 /// [`CallError`] without its text.
@@ -77,10 +91,36 @@ pub enum CallKind {
     Internal,
 }
 
-/// Whether the error comes from a source: `source vault: ...`.
+/// The causes that callers treat differently from other errors of the same kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The value or the permission is missing at a source, not in the cluster.
+    AtSource,
+    SourceNotFound,
+    ServiceNotFound,
+    /// As in Docker's API, a service with an unknown secret is an invalid request.
+    GrantedSecretNotFound,
+    UnknownJoinToken,
+    RunnerTokenExpired,
+    NodeRemoved,
+    WrongUnlockKey,
+    NotAManager,
+    NoLeader,
+}
+
+/// The text of an error that comes from a source.
+pub fn source_error(source: &str, cause: impl Display) -> String {
+    format!("source {source}: {cause}")
+}
+
+/// The cause in the text of a [`source_error`].
+pub fn cause_at_source(text: &str) -> Option<&str> {
+    let (source, cause) = text.strip_prefix("source ")?.split_once(": ")?;
+    if source.contains(' ') { None } else { Some(cause) }
+}
+
 fn is_of_source(text: &str) -> bool {
-    let named = text.strip_prefix("source ").and_then(|rest| rest.split_once(": "));
-    named.is_some_and(|(name, _)| !name.contains(' '))
+    cause_at_source(text).is_some()
 }
 
 /// Whether a manager or a Docker Engine may have got the call, and has not answered it.
@@ -94,7 +134,7 @@ impl CallError {
         match self {
             Self::NotFound(_) => CallKind::NotFound,
             Self::AlreadyExists(_) => CallKind::AlreadyExists,
-            Self::Invalid(_) => CallKind::Invalid,
+            Self::Invalid(_) | Self::UnknownCall(_) => CallKind::Invalid,
             Self::Precondition(_) => CallKind::Precondition,
             Self::Conflict(_) => CallKind::Conflict,
             Self::PermissionDenied(_) => CallKind::PermissionDenied,
@@ -106,6 +146,26 @@ impl CallError {
             Self::SourceUnavailable(_) => CallKind::SourceUnavailable,
             Self::Internal(_) => CallKind::Internal,
         }
+    }
+
+    /// The crate that writes each of these texts tests that it is recognised here.
+    pub fn cause(&self) -> Option<Cause> {
+        Some(match self {
+            Self::NotFound(text) | Self::PermissionDenied(text) if is_of_source(text) => Cause::AtSource,
+            Self::NotFound(text) if text.starts_with("source ") => Cause::SourceNotFound,
+            Self::NotFound(text) if text.starts_with("service ") => Cause::ServiceNotFound,
+            Self::Invalid(text) if text.starts_with("secret not found: ") => Cause::GrantedSecretNotFound,
+            Self::Invalid(text) if text.starts_with("secrets not found: ") => Cause::GrantedSecretNotFound,
+            Self::Invalid(text) | Self::PermissionDenied(text) if text.contains("valid join token") => {
+                Cause::UnknownJoinToken
+            }
+            Self::PermissionDenied(text) if text.contains("was removed from swarm") => Cause::NodeRemoved,
+            Self::PermissionDenied(text) if text.starts_with(WRONG_KEY) => Cause::WrongUnlockKey,
+            Self::Precondition(text) if text.starts_with("the token of runner ") => Cause::RunnerTokenExpired,
+            Self::Precondition(text) if text.starts_with("This node is not a swarm manager") => Cause::NotAManager,
+            Self::NoQuorum(text) if text.contains(NO_LEADER) => Cause::NoLeader,
+            _ => return None,
+        })
     }
 
     /// The error of a call that changes nothing. After its timeout there is nothing to check.
@@ -205,7 +265,7 @@ impl From<Status> for CallError {
             Code::Unavailable if is_of_source(&text) => Self::SourceUnavailable(text),
             Code::Unavailable if text.contains("leader") || text.contains("quorum") => Self::NoQuorum(text),
             Code::Unavailable | Code::Cancelled | Code::ResourceExhausted => Self::Unavailable(text),
-            Code::Unimplemented => Self::Invalid(format!("{UNKNOWN_CALL}: {text}").trim_end_matches(": ").to_owned()),
+            Code::Unimplemented => Self::UnknownCall(text),
             Code::Ok | Code::Unknown | Code::Internal | Code::DataLoss => Self::Internal(text),
         }
     }
@@ -249,6 +309,8 @@ mod tests {
         check(Status::unavailable("source vault: no answer from the leader's network"), CallKind::SourceUnavailable);
         check(Status::deadline_exceeded("late"), CallKind::Timeout);
         check(Status::internal("broken"), CallKind::Internal);
+        check(Status::unimplemented("no such method"), CallKind::Invalid);
+        assert_eq!(CallError::from(Status::unimplemented("")).to_string(), "this manager does not know the call");
     }
 
     #[test]
@@ -290,7 +352,7 @@ mod tests {
 
     #[test]
     fn the_transport_keeps_the_hint_of_a_failed_connection() {
-        let failure = ConnectFailure { address: "unix:///x".into(), cause: "gone".into(), hint: "start it".into() };
+        let failure = ConnectFailure::new("unix:///x", "gone", "start it");
         let status = Status::from_error(Box::new(tonic::ConnectError(Box::new(failure))));
         let error = CallError::from(status);
         assert_eq!(error.to_string(), "cannot connect to unix:///x: gone");

@@ -83,10 +83,8 @@ impl Client {
             let name = name.clone();
             async move {
                 let (near, far) = tokio::io::duplex(PIPE_BYTES);
-                sender.send(far).await.map_err(|_closed| ConnectFailure {
-                    address: name.to_string(),
-                    cause: "the embedded manager has stopped".into(),
-                    hint: "start wardroom again".into(),
+                sender.send(far).await.map_err(|_closed| {
+                    ConnectFailure::new(name.to_string(), "the embedded manager has stopped", "start wardroom again")
                 })?;
                 Ok::<_, ConnectFailure>(near)
             }
@@ -146,7 +144,7 @@ fn socket_failure(path: &Path, error: &io::Error) -> ConnectFailure {
         ),
         _ => (error.to_string(), "check the path of the socket".to_owned()),
     };
-    ConnectFailure { address: format!("unix://{}", path.display()), cause, hint }
+    ConnectFailure::new(format!("unix://{}", path.display()), cause, hint)
 }
 
 fn start_hint() -> String {

@@ -33,8 +33,9 @@ pub mod v1;
 #[rustfmt::skip]
 mod methods;
 
+pub use audit_filter::service_of;
 pub use backoff::Backoff;
-pub use call_error::{CallError, CallKind, LOCKED, NO_LEADER, UNKNOWN_CALL};
+pub use call_error::{CallError, CallKind, Cause, LOCKED, NO_LEADER, WRONG_KEY, cause_at_source, source_error};
 pub use client::{CallFuture, Client};
 pub use encoded::list::EncodedList;
 pub use feeds::log::LogFeed;
@@ -45,6 +46,9 @@ pub use methods::METHODS;
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
 pub use objects::{ClusterObject, Insertion, LEFT};
 pub use view::{ClusterView, Grouped};
+pub use wardroom_records::audit;
+pub use wardroom_records::finding::{FormerAccess, Severity};
+pub use wardroom_records::rotation::RotationMessage;
 pub use words::{MODES, Word, Words, value_of, word_of};
 
 /// Prefix of the name of a secret that stores the login to an outside store.

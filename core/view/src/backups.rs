@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use wardroom_api::ClusterView;
+use wardroom_api::audit::Event;
 use wardroom_api::v1::{AuditRecord, BackupRecord, BackupSchedule, Secret, Version};
 
 use crate::{copies, secrets, time};
@@ -98,23 +99,31 @@ fn deleted_at_ms(view: &ClusterView, secret: &Secret, version: &Version, records
     if secrets::is_sealed(view, &secret.id, version.number) || version.state_since_ms == 0 {
         return i64::MAX;
     }
-    let objects = [secret.name.clone(), format!("{} v{}", secret.name, version.number)];
+    let revokes_it = |record: &AuditRecord| match record.event() {
+        Some(Event::Revoked { versions, .. }) => versions.includes(&secret.name, version.number),
+        _ => false,
+    };
     let mut later = records.iter().filter(|record| record.at_ms > version.created_at_ms);
-    let revoke = later.find(|record| record.action == "secret.revoke" && objects.contains(&record.object));
+    let revoke = later.find(|record| revokes_it(record));
     revoke.map_or(version.state_since_ms, |record| record.at_ms.min(version.state_since_ms))
+}
+
+/// The name of a scheduled backup ends with the Raft index of its state.
+fn index_in(path: &str) -> Option<u64> {
+    path.strip_suffix(".age")?.rsplit_once('-')?.1.parse().ok()
 }
 
 /// The backups on the list, and those of which only the audit records tell.
 fn on_record(view: &ClusterView, records: &[&AuditRecord]) -> Vec<Containing> {
     let mut all = Vec::new();
     for record in records.iter().filter(|record| record.outcome == "ok") {
-        let is_scheduled = record.action == "backup.write";
-        if !is_scheduled && record.action != "backup.read" {
-            continue;
-        }
-        let place = if is_scheduled { record.detail.clone() } else { String::new() };
-        // The name of a scheduled backup ends with its index.
-        let index = place.rsplit_once(".age on ").and_then(|(file, _)| file.rsplit_once('-')?.1.parse().ok());
+        let (is_scheduled, place, index) = match record.event() {
+            Some(Event::BackupWritten { path, hostname, .. }) => {
+                (true, format!("{path} on {hostname}"), index_in(path))
+            }
+            _ if record.action == "backup.read" => (false, String::new(), None),
+            _ => continue,
+        };
         let (at_ms, by, index) = (record.at_ms, record.actor.clone(), index.unwrap_or(record.index));
         all.push(Containing { at_ms, place, by, is_scheduled, is_removed: is_scheduled, index });
     }

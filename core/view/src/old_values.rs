@@ -1,6 +1,7 @@
 //! Finds old values that a rotation should have erased and that still exist, and what would keep the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, RotationPhase, Secret, Task, UpdateState, UpdateStatus};
@@ -73,7 +74,7 @@ pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<Stri
         let numbers = same.map(|it| it.number).chain(earlier);
         numbers.map(|number| (number, obstacles(view, secret, number, now_ms))).find(|(_, until)| !until.is_empty())
     });
-    let kept: Vec<(u32, Vec<String>)> = kept.collect();
+    let kept: Vec<(u32, Vec<Obstacle>)> = kept.collect();
     let until = all(kept.iter().flat_map(|(_, until)| until));
     match (kept.as_slice(), secrets.len()) {
         ([], _) => None,
@@ -86,31 +87,54 @@ pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<Stri
     }
 }
 
-/// Joins obstacles. Many services that have to run are counted.
-fn all<'a>(obstacles: impl IntoIterator<Item = &'a String>) -> String {
-    let obstacles: BTreeSet<&str> = obstacles.into_iter().map(String::as_str).collect();
-    let (fail, mut others): (Vec<&str>, Vec<&str>) = obstacles.into_iter().partition(|it| it.ends_with(" runs"));
-    let many = format!("{} services run", format::number(fail.len()));
-    others.splice(0..0, if fail.len() > NAMED { vec![many.as_str()] } else { fail });
-    others.join(" and ")
+/// What keeps a version of a secret from being erased. Each has the name of a service or node, and `Display` writes
+/// what has to happen, as the end of "until".
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    FailingService(String),
+    PinnedBy(String),
+    PausedUpdate(String),
+    UnreachableNode(String),
 }
 
-/// What keeps a version of the secret from being erased, each as the end of "until": `api runs`, `worker-2 answers`.
-pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64) -> Vec<String> {
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::FailingService(service) => write!(f, "{service} runs"),
+            Self::PinnedBy(service) => write!(f, "{service} no longer pins it"),
+            Self::PausedUpdate(service) => write!(f, "the paused update of {service} is resumed"),
+            Self::UnreachableNode(node) => write!(f, "{node} answers"),
+        }
+    }
+}
+
+/// Joins obstacles. Many services that have to run are counted.
+fn all<'a>(obstacles: impl IntoIterator<Item = &'a Obstacle>) -> String {
+    let obstacles: BTreeSet<&Obstacle> = obstacles.into_iter().collect();
+    let failing = obstacles.iter().filter(|it| matches!(it, Obstacle::FailingService(_))).count();
+    let mut texts: Vec<String> = obstacles.iter().map(ToString::to_string).collect();
+    if failing > NAMED {
+        // They sort first.
+        texts.splice(..failing, [format!("{} services run", format::number(failing))]);
+    }
+    texts.join(" and ")
+}
+
+pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64) -> Vec<Obstacle> {
     let mut found = Vec::new();
     for service in view.services_granted(&secret.id) {
         let name = format::service_name(service);
         let mut grants = service.spec.iter().flat_map(|spec| &spec.grants).filter(|it| it.secret_id == secret.id);
         if grants.any(|grant| grant.pinned == version) {
-            found.push(format!("{name} no longer pins it"));
+            found.push(Obstacle::PinnedBy(name.to_owned()));
             continue;
         }
         let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
         let update = service.update_status.as_ref().map(UpdateStatus::state);
         if service_status::fails_now(view, service, &tasks, now_ms).is_some() {
-            found.push(format!("{name} runs"));
+            found.push(Obstacle::FailingService(name.to_owned()));
         } else if matches!(update, Some(UpdateState::Paused | UpdateState::RollbackPaused)) {
-            found.push(format!("the paused update of {name} is resumed"));
+            found.push(Obstacle::PausedUpdate(name.to_owned()));
         }
     }
     let holds = |node_id: &str| {
@@ -118,7 +142,7 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
         held.any(|it| it.secret_id == secret.id && it.version == version && secrets::is_in_memory(it))
     };
     let silent = view.nodes.values().filter(|node| members::is_down(node) && holds(&node.id));
-    found.extend(silent.map(|node| format!("{} answers", format::node_name(view, node))));
+    found.extend(silent.map(|node| Obstacle::UnreachableNode(format::node_name(view, node))));
     found
 }
 
@@ -204,10 +228,11 @@ mod tests {
 
     #[test]
     fn many_obstacles_are_counted() {
-        let until = |names: &[&str]| all(&names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-        assert_eq!(until(&["web runs", "w answers", "api runs"]), "api runs and web runs and w answers");
-        let many: Vec<String> = (0..60).map(|number| format!("s{number} runs")).collect();
-        assert_eq!(all(many.iter().chain(&["w answers".to_owned()])), "60 services run and w answers");
+        let failing = |name: &str| Obstacle::FailingService(name.to_owned());
+        let node = Obstacle::UnreachableNode("w".to_owned());
+        assert_eq!(all([&failing("web"), &node, &failing("api")]), "api runs and web runs and w answers");
+        let many: Vec<Obstacle> = (0..60).map(|number| failing(&format!("s{number}"))).collect();
+        assert_eq!(all(many.iter().chain([&node])), "60 services run and w answers");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Counts the tasks of a rotation that have proved the new version, and says how a failed rotation ended.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Node, Rotation, RotationPhase, RotationProgress};
+use wardroom_api::{ClusterView, RotationMessage};
 
 use crate::{format, keys, members};
 
@@ -15,11 +15,13 @@ pub fn is_paused(rotation: &Rotation) -> bool {
 
 /// The service whose paused update keeps the rotation from going on, as the leader's message says.
 pub fn blocking_service(rotation: &Rotation) -> Option<&str> {
-    if rotation.phase() != RotationPhase::Rolling || !rotation.message.contains("paused") {
+    if rotation.phase() != RotationPhase::Rolling {
         return None;
     }
-    let mut words = rotation.message.split([' ', ',']).skip_while(|word| *word != "service");
-    words.nth(1)
+    match RotationMessage::parse(&rotation.message)? {
+        RotationMessage::UpdatePaused { service } | RotationMessage::ReadersPaused { service } => Some(service),
+        _ => None,
+    }
 }
 
 /// A node that is down and still has the version that the rotation is taking back.
@@ -47,9 +49,10 @@ pub fn count(rotation: &Rotation) -> Count {
 
 /// Why the rotation failed, such as `failure of task web.1: exit code 3`. Empty if nothing has failed.
 pub fn cause(rotation: &Rotation) -> &str {
-    let message = rotation.message.as_str();
-    let ways = ["rolled back due to ", "failed due to "];
-    ways.iter().find_map(|way| message.strip_prefix(way)).unwrap_or(message)
+    match RotationMessage::parse(&rotation.message) {
+        Some(RotationMessage::RolledBack { cause } | RotationMessage::Failed { cause }) => cause,
+        _ => &rotation.message,
+    }
 }
 
 /// What a rotation that went back has left: `all 3 tasks are back on v1`.

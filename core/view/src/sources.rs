@@ -79,7 +79,7 @@ impl<'a> Source<'a> {
         let of_login = self.of_leader.map(|status| status.login_error.as_str());
         let of_check = self.checks.last().map(|check| check.error.as_str());
         let error = of_login.into_iter().chain(of_check).find(|error| !error.is_empty())?;
-        Some(error.strip_prefix("source ").and_then(|rest| rest.split_once(": ")).map_or(error, |(_, cause)| cause))
+        Some(wardroom_api::cause_at_source(error).unwrap_or(error))
     }
 
     /// The first of the checks that have failed since the last answer.

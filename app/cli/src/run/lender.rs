@@ -4,11 +4,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tonic::Code;
-use wardroom_agent::manager_client::CallFailure;
+use wardroom_agent::manager_client::{CallFailure, Obstacle};
 use wardroom_agent::runner::{Runner, RunnerError};
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{CallError, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL};
+use wardroom_api::{CallError, CallKind, Cause, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL};
 use wardroom_ca::RunnerToken;
 use wardroom_commands::arguments::{RenderedFile, Run, Selection};
 use wardroom_commands::connection::endpoint::Variable;
@@ -247,32 +246,33 @@ fn explain(error: RunnerError) -> Report {
 /// The answer of the managers, or why there was none.
 fn refused(failure: CallFailure) -> Report {
     match failure {
-        CallFailure::Refused(status) if status.message().contains("valid join token") => Report::new(
-            Exit::Permission,
-            "the cluster does not know this runner's token: it is mistyped, or its runner was removed or renewed",
-        )
-        .hint(NEW_TOKEN),
-        // The managers' message names the secret or the call.
-        CallFailure::Refused(status) if status.code() == Code::PermissionDenied => {
-            Report::new(Exit::Permission, clean_lines(status.message())).hint(NEW_TOKEN)
-        }
-        // The message says how to get a new one.
-        CallFailure::Refused(status) if status.message().starts_with("the token of runner ") => {
-            Report::new(Exit::Permission, clean_lines(status.message()))
-        }
-        CallFailure::Refused(status) => CallError::from(status).into(),
-        CallFailure::Unproven(reason) if reason.contains("fingerprint") => Report::new(
+        CallFailure::Refused(status) => refused_by_manager(status.into()),
+        CallFailure::Unanswered(Obstacle::OtherRoot, _) => Report::new(
             Exit::Permission,
             "the managers do not have the root that the token names: it is for another cluster, or the root was \
              rotated",
         )
         .hint(format!("nothing was sent; {NEW_TOKEN}")),
-        CallFailure::Unproven(reason) => Report::new(Exit::Permission, reason),
-        CallFailure::Unanswered(reason) if reason.contains(NO_LEADER) => {
-            CallError::NoQuorum(NO_LEADER.to_owned()).into()
-        }
+        CallFailure::Unanswered(Obstacle::Unproven, reason) => Report::new(Exit::Permission, reason),
+        CallFailure::Unanswered(Obstacle::NoLeader, _) => CallError::NoQuorum(NO_LEADER.to_owned()).into(),
         failure => Report::failure(format!("no manager could be reached: {failure}"))
             .hint("check the addresses in the list, and that this machine may connect to them"),
+    }
+}
+
+fn refused_by_manager(error: CallError) -> Report {
+    let message = clean_lines(&error.to_string());
+    match error.cause() {
+        Some(Cause::UnknownJoinToken) => Report::new(
+            Exit::Permission,
+            "the cluster does not know this runner's token: it is mistyped, or its runner was removed or renewed",
+        )
+        .hint(NEW_TOKEN),
+        // The message says how to get a new one.
+        Some(Cause::RunnerTokenExpired) => Report::new(Exit::Permission, message),
+        // The message names the secret or the call.
+        _ if error.kind() == CallKind::PermissionDenied => Report::new(Exit::Permission, message).hint(NEW_TOKEN),
+        _ => error.into(),
     }
 }
 
@@ -282,8 +282,8 @@ mod tests {
 
     #[test]
     fn managers_without_a_leader_are_not_reported_as_unreachable() {
-        let report = |reason: &str| refused(CallFailure::Unanswered(format!("10.0.0.1:2377: {reason}")));
-        assert_eq!(report(NO_LEADER).exit, Exit::NoQuorum);
-        assert_eq!(report("no answer in time").exit, Exit::Failure);
+        let report = |obstacle| refused(CallFailure::Unanswered(obstacle, String::new()));
+        assert_eq!(report(Obstacle::NoLeader).exit, Exit::NoQuorum);
+        assert_eq!(report(Obstacle::Unreachable).exit, Exit::Failure);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use wardroom_agent::reads::started_at;
 use wardroom_api::v1::{self, Executor, HoldingState, Kind, LocalState, RestartCondition, TaskState};
-use wardroom_api::{CallError, CallKind, Client, ClusterView, UNKNOWN_CALL, Word};
+use wardroom_api::{CallError, CallKind, Client, ClusterView, Word};
 use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::daemon_paths::DAEMON_SOCKET;
 use wardroom_commands::requests::service::create_spec;
@@ -205,7 +205,7 @@ fn chosen(answer: Result<v1::InfoResponse, CallError>, is_remote: bool) -> Resul
     match answer {
         Ok(info) => of_daemon(&info).map(Some),
         // Only embedded clusters have a socket without a daemon. The nodes of another cluster are on other machines.
-        Err(error) if error.to_string().starts_with(UNKNOWN_CALL) && !is_remote => Ok(None),
+        Err(CallError::UnknownCall(_)) if !is_remote => Ok(None),
         Err(error) => Err(Report::from(error).hint(
             "the worker of this machine provides the secrets: start `wardroom daemon` here, and join the cluster",
         )),

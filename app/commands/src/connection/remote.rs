@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use wardroom_api::channel::ConnectFailure;
 use wardroom_api::{BoxStream, Client, Net, TcpNet};
 use wardroom_ca::{Bundle, ExpectPeer, HandshakeError, NodeTls, PeerRefusal, SystemClock};
-use wardroom_report::{NOT_ACCEPTED, Report};
+use wardroom_report::Report;
 
 use crate::time;
 
@@ -113,14 +113,15 @@ fn explain(address: &str, tls: &NodeTls, failures: &[Failure]) -> ConnectFailure
             each.collect::<Vec<_>>().join("; ")
         }
     };
-    let most_serious = failures.iter().map(diagnose).max_by_key(|diagnosis| diagnosis.severity);
+    let most_serious = failures.iter().map(diagnose).max_by_key(|diagnosis| diagnosis.stage);
     let hint = most_serious.map_or("give the address of a manager", |diagnosis| diagnosis.hint).to_owned();
-    ConnectFailure { address: address.to_owned(), cause, hint }
+    let is_denied = failures.iter().any(|failure| matches!(failure.error, HandshakeError::ToldRefused));
+    ConnectFailure { address: address.to_owned(), cause, hint, is_denied }
 }
 
 /// What has failed, from the least to the most serious.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
+enum Stage {
     Connection,
     Handshake,
     NotAccepted,
@@ -129,7 +130,7 @@ enum Severity {
 }
 
 struct Diagnosis {
-    severity: Severity,
+    stage: Stage,
     cause: String,
     hint: &'static str,
 }
@@ -140,25 +141,27 @@ const NO_MANAGER: &str = "check that the address is a manager's TLS port";
 fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
     match error {
         HandshakeError::OwnExpired => Diagnosis {
-            severity: Severity::Validity,
+            stage: Stage::Validity,
             cause: format!("your certificate expired at {}", time::rfc3339(not_after_ms)),
             hint: EXPIRED,
         },
         // TLS has one alert for both causes. By this machine's clock, the certificate has not expired.
         HandshakeError::RefusedAsExpired => Diagnosis {
-            severity: Severity::Validity,
+            stage: Stage::Validity,
             cause: "by the manager's clock, your certificate is not valid yet or has expired".to_owned(),
             hint: "compare this machine's clock with the manager's; if both are right, ask an administrator for a \
                    new bundle",
         },
         HandshakeError::ToldRefused => Diagnosis {
-            severity: Severity::NotAccepted,
-            cause: format!("{NOT_ACCEPTED}: this operator was removed, or belongs to another cluster"),
+            stage: Stage::NotAccepted,
+            cause: "the manager does not accept this certificate: this operator was removed, or belongs to another \
+                    cluster"
+                .to_owned(),
             hint: "ask an administrator to check `wardroom operator ls`, and to create a new bundle if you are not \
                    listed",
         },
         HandshakeError::Refused(PeerRefusal::Expired { .. } | PeerRefusal::NotYetValid { .. }) => Diagnosis {
-            severity: Severity::Validity,
+            stage: Stage::Validity,
             cause: error.to_string(),
             hint: "compare this machine's clock with the manager's, and correct the wrong one",
         },
@@ -173,13 +176,11 @@ fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
             };
             let hint = "do not continue until you know the cause: check the address; if the cluster was created again, \
                         ask for a new bundle";
-            Diagnosis { severity: Severity::Untrusted, cause, hint }
+            Diagnosis { stage: Stage::Untrusted, cause, hint }
         }
-        HandshakeError::Timeout => {
-            Diagnosis { severity: Severity::Handshake, cause: "timeout".to_owned(), hint: NO_MANAGER }
-        }
+        HandshakeError::Timeout => Diagnosis { stage: Stage::Handshake, cause: "timeout".to_owned(), hint: NO_MANAGER },
         HandshakeError::Protocol(_) => {
-            Diagnosis { severity: Severity::Handshake, cause: error.to_string(), hint: NO_MANAGER }
+            Diagnosis { stage: Stage::Handshake, cause: error.to_string(), hint: NO_MANAGER }
         }
         HandshakeError::Stream(error) => {
             let cause = match error.kind() {
@@ -188,7 +189,7 @@ fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
                 _ => error.to_string(),
             };
             Diagnosis {
-                severity: Severity::Connection,
+                stage: Stage::Connection,
                 cause,
                 hint: "check the address, and that the manager runs and can be reached from here",
             }

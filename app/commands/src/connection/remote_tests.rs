@@ -106,8 +106,10 @@ async fn the_managers_reason_for_refusing_a_certificate_is_reported() {
 
 #[test]
 fn a_refused_operator_gets_its_own_error() {
-    let text = diagnosis(&HandshakeError::ToldRefused, 0).cause;
-    assert!(text.starts_with(NOT_ACCEPTED) && text.contains("removed"), "{text}");
+    let refused = Failure { manager: "m1".into(), error: HandshakeError::ToldRefused };
+    let failure = explain("m1", &Cluster::new(1).operator(), &[refused]);
+    assert!(failure.cause.contains("does not accept this certificate: this operator was removed"), "{failure}");
+    assert_eq!(Report::from(wardroom_api::CallError::from(failure)).exit, wardroom_report::Exit::Permission);
 }
 
 #[tokio::test]

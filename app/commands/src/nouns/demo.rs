@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use wardroom_api::v1::{Fault, FaultRequest, Kind, PlanAction, Role};
-use wardroom_api::{SOCKET, UNKNOWN_CALL};
+use wardroom_api::{CallError, SOCKET};
 use wardroom_report::Report;
 use wardroom_view::managers::Quorum;
 
@@ -46,7 +46,7 @@ pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report>
     }
     let message = FaultRequest { node: command.node.clone(), fault: option.fault.into() };
     let caused = session.client.call_within(FAULT_TIMEOUT, message).await.map_err(|error| {
-        if !error.to_string().starts_with(UNKNOWN_CALL) {
+        if !matches!(error, CallError::UnknownCall(_)) {
             return error.into();
         }
         Report::failure(format!("{} is no demo, and only a demo can have faults on demand", session.target))

@@ -124,7 +124,7 @@ fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report
     let size = seen.bytes.div_ceil(1_000_000);
     match seen.missed.as_slice() {
         [] => Ok(format!("no secret value found in {size} MB: {}", seen.named.join(", "))),
-        [missed] if missed.contains(": no such file or folder") => {
+        [missed] if seen.has_unknown_name => {
             Err(Report::failure(format!("cannot search {missed}")).hint("check the name"))
         }
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
@@ -149,6 +149,7 @@ mod tests {
                 places: Vec::new(),
                 bytes: 1,
                 missed,
+                has_unknown_name: false,
                 left_out: Vec::new(),
                 named: vec!["folder x".to_owned()],
             };

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{ClusterView, Method, UNKNOWN_CALL, Written};
+use wardroom_api::{CallError, ClusterView, Method, Written};
 use wardroom_report::Report;
 
 use super::Session;
@@ -107,7 +107,7 @@ impl Session {
         }
         match self.call(objects).await {
             Ok(_) => Ok(true),
-            Err(error) if error.to_string().starts_with(UNKNOWN_CALL) => Ok(false),
+            Err(CallError::UnknownCall(_)) => Ok(false),
             Err(error) => Err(error.into()),
         }
     }

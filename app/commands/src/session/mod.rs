@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use wardroom_api::v1::{self, Kind, object};
 use wardroom_api::{
-    CallError, CallFuture, CallKind, Client, ClusterObject, ClusterView, MONITORING_FORMAT, Method, UNKNOWN_CALL,
+    CallError, CallFuture, CallKind, Cause, Client, ClusterObject, ClusterView, MONITORING_FORMAT, Method,
 };
 use wardroom_report::{Exit, Report};
 use wardroom_spec::did_you_mean;
@@ -130,7 +130,7 @@ impl Session {
     /// Makes one call to the lock of the managers behind this socket.
     pub async fn call_lock<M: Method>(&self, message: M) -> Result<M::Answer, Report> {
         self.client.call_within(LONG_DEADLINE, message).await.map_err(|error| {
-            if !error.to_string().starts_with(UNKNOWN_CALL) {
+            if !matches!(error, CallError::UnknownCall(_)) {
                 return error.into();
             }
             Report::failure(format!("{} has no lock", self.target))
@@ -141,7 +141,7 @@ impl Session {
     /// Explains the error if the socket belongs to an embedded cluster, which has no daemon that could create or leave
     /// a cluster.
     pub fn no_daemon(&self, error: CallError) -> Report {
-        if !error.to_string().starts_with(UNKNOWN_CALL) {
+        if !matches!(error, CallError::UnknownCall(_)) {
             return error.into();
         }
         Report::failure(format!("{} is an embedded cluster, not the daemon of a machine", self.target))
@@ -338,7 +338,8 @@ impl Session {
     /// name.
     pub async fn explain(&self, error: CallError, kind: Kind, reference: &str) -> Report {
         // A value that is missing at its source has no similar name here.
-        let missing = error.kind() == CallKind::NotFound && !error.to_string().starts_with("source ");
+        let missing = error.kind() == CallKind::NotFound
+            && !matches!(error.cause(), Some(Cause::AtSource | Cause::SourceNotFound));
         let report = Report::from(error);
         if !missing {
             return report;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::ClusterView;
+use wardroom_api::audit::ReceiptKind;
 use wardroom_api::v1::{Node, Task, TaskState};
+use wardroom_api::{ClusterView, service_of};
 use wardroom_view::{format, keys, members};
 
 use crate::theme::Tone;
@@ -141,13 +142,9 @@ impl Activity {
         nodes.sort_by_key(|node| !members::is_down(node));
         let nodes: BTreeMap<&str, &str> = nodes.iter().map(|it| (it.hostname.as_str(), it.id.as_str())).collect();
         let recent = view.audit.values().rev().take_while(|record| now_ms.saturating_sub(record.at_ms) < HOUR_MS);
-        for record in recent.filter(|record| record.action == "secret.read") {
-            // `db_password v2 -> worker-1 web.1`
-            let Some((node, task)) = record.object.split_once(" -> ").and_then(|(_, whom)| whom.split_once(' ')) else {
-                continue;
-            };
-            let service = task.rsplit_once('.').map_or(task, |(service, _)| service);
-            for id in services.get(service).into_iter().chain(nodes.get(node)) {
+        for record in recent {
+            let Some(read) = record.receipt().filter(|receipt| receipt.kind == ReceiptKind::Read) else { continue };
+            for id in services.get(service_of(read.task)).into_iter().chain(nodes.get(read.hostname)) {
                 add(Event::Read, id, record.at_ms);
             }
         }
@@ -188,6 +185,7 @@ pub fn count(minutes: &mut [Option<u32>], now_ms: i64, at_ms: i64) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_api::audit::{self, Receipt};
     use wardroom_api::v1::{AuditRecord, Node, Service, ServiceSpec};
 
     use super::*;
@@ -231,10 +229,17 @@ mod tests {
         let spec = ServiceSpec { name: "web.shop".into(), ..ServiceSpec::default() };
         let service = Service { id: "s".into(), spec: Some(spec), ..Service::default() };
         let node = Node { id: "n".into(), hostname: "worker-1".into(), ..Node::default() };
+        let receipt = Receipt {
+            kind: ReceiptKind::Read,
+            has_failed: false,
+            secret: "db",
+            version: 2,
+            hostname: "worker-1",
+            task: "web.shop.1",
+            note: "",
+        };
         let read = |(sequence, ago): (u64, i64)| {
-            let action = "secret.read".into();
-            let object = "db v2 -> worker-1 web.shop.1".into();
-            (sequence, AuditRecord { sequence, at_ms: NOW - ago * MINUTE_MS, action, object, ..AuditRecord::default() })
+            (sequence, AuditRecord { sequence, at_ms: NOW - ago * MINUTE_MS, ..audit::Event::Receipt(receipt).into() })
         };
         let view = ClusterView {
             services: [("s".to_owned(), service)].into(),

@@ -370,7 +370,7 @@ fn is_demo(play: &mut Play) {
     let demo = play.model.demo_probe.unwrap();
     let daemon = play.model.daemon_probe.unwrap();
     play.send(Msg::Response(demo, Err(CallError::NotFound("there is no node".into()))));
-    play.send(Msg::Response(daemon, Err(CallError::Invalid(wardroom_api::UNKNOWN_CALL.into()))));
+    play.send(Msg::Response(daemon, Err(CallError::UnknownCall(String::new()))));
 }
 
 #[test]

@@ -69,7 +69,7 @@ async fn a_leader_can_have_a_fault_while_all_disks_are_full() {
 async fn the_users_own_cluster_has_no_faults() {
     let scratch = tempfile::tempdir().unwrap();
     let (cluster, client) = started(scratch.path(), false).await;
-    let refused = cause(&client, Fault::Stop, "worker-1").await.unwrap_err().to_string();
-    assert!(refused.contains(wardroom_api::UNKNOWN_CALL), "{refused}");
+    let refused = cause(&client, Fault::Stop, "worker-1").await.unwrap_err();
+    assert!(matches!(refused, wardroom_api::CallError::UnknownCall(_)), "{refused}");
     cluster.shutdown().await;
 }

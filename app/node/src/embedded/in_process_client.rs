@@ -26,7 +26,7 @@ pub fn open(address: String) -> (Client, Queue) {
                 },
                 Err(error) => error.to_string(),
             };
-            Err(ConnectFailure { address, cause, hint: "start wardroom again".to_owned() })
+            Err(ConnectFailure::new(address, cause, "start wardroom again"))
         }
     };
     (Client::over(address, connector), connections)

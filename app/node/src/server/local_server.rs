@@ -128,11 +128,9 @@ async fn serve_docker(
             async move {
                 let (near, far) = tokio::io::duplex(PIPE);
                 let handed = incoming.send(LocalConnection { stream: Box::new(far), user }).await;
-                handed.map(|()| near).map_err(|_closed| ConnectFailure {
-                    address: "the cluster".to_owned(),
-                    cause: "the cluster has stopped".to_owned(),
-                    hint: String::new(),
-                })
+                handed
+                    .map(|()| near)
+                    .map_err(|_closed| ConnectFailure::new("the cluster", "the cluster has stopped", ""))
             }
         };
         let client = Client::over("docker.sock", connector);

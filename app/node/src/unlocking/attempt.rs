@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tonic::Code;
 use wardroom_api::Backoff;
+use wardroom_api::WRONG_KEY;
 use wardroom_api::v1;
 use wardroom_keys::{KeyringError, KeyringFile, SecretBytes, Share, UnlockKey, hex};
 
@@ -15,8 +16,6 @@ use crate::messages;
 use crate::refusal::Refusal;
 use crate::requests::DaemonRequest;
 
-/// Docker's message for a well-formed but wrong key.
-pub const WRONG: &str = "swarm could not be unlocked: invalid key provided";
 const SHARE: &str = "SWMSHARE-";
 /// Number of wrong keys without a pause. The next one causes the shortest pause, and each further one doubles it.
 const FREE: u32 = 2;
@@ -90,7 +89,7 @@ impl UnlockAttempts {
             |keyring: &LockedKeyring| (keyring.file.kek_epoch, keyring.file.kek_check) == (share.epoch, share.check);
         if !self.keyrings.iter().any(fits) {
             // This is no attempt to guess a key: epoch and check value are readable in both the share and the keyring.
-            let text = format!("{WRONG}: the share is of unlock key epoch {}, {}", share.epoch, self.needed());
+            let text = format!("{WRONG_KEY}: the share is of unlock key epoch {}, {}", share.epoch, self.needed());
             return Err(Refusal::new(Code::Unauthenticated, text));
         }
         match self.shares.add(share, now_ms)? {
@@ -99,7 +98,7 @@ impl UnlockAttempts {
             Collected::Forged => {
                 self.pace.failed(now_ms);
                 let text = format!(
-                    "{WRONG}: one of the shares is forged; enter all shares again, and use other ones if you can"
+                    "{WRONG_KEY}: one of the shares is forged; enter all shares again, and use other ones if you can"
                 );
                 Err(Refusal::new(Code::Unauthenticated, text))
             }
@@ -121,7 +120,7 @@ impl UnlockAttempts {
             return Err(Refusal::failure(error.to_string()));
         }
         self.pace.failed(now_ms);
-        Err(Refusal::new(Code::Unauthenticated, format!("{WRONG}: {}", self.needed())))
+        Err(Refusal::new(Code::Unauthenticated, format!("{WRONG_KEY}: {}", self.needed())))
     }
 
     /// Returns, for example, `the key of epoch 3 opens manager-1, manager-2; that of epoch 2 opens manager-3`.

@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status};
+use wardroom_api::audit::Unlock;
 use wardroom_api::v1;
 use wardroom_api::v1::lock_server::{Lock, LockServer};
 use wardroom_ca::Clock;
@@ -113,18 +114,13 @@ impl Locks {
 
     /// Starts every manager that this key unlocks. Each then records that in the audit chain, because it could not
     /// while it was locked. The first one also records the wrong keys, which were entered once for all of them.
-    pub async fn open(&self, key: UnlockKey, by: Actor, how: &str, wrong: u32) -> Result<(), Refusal> {
+    pub async fn open(&self, key: UnlockKey, by: Actor, how: &str, mut wrong: u32) -> Result<(), Refusal> {
         let nodes: Vec<_> = self.attempts.borrow().opened_by(&key).map(|keyring| keyring.node.clone()).collect();
         let key = Arc::new(key);
-        let mut after = match wrong {
-            0 => String::new(),
-            1 => ", after 1 wrong key".to_owned(),
-            several => format!(", after {several} wrong keys"),
-        };
         let opening = nodes.iter().map(|node| {
             let key = Arc::clone(&key);
             let by = by.clone();
-            let how = format!("{how}{}", std::mem::take(&mut after));
+            let how = Unlock { means: how, wrong_keys: std::mem::take(&mut wrong) }.to_string();
             ask(node, |reply| DaemonRequest::Open(key, by, how, reply))
         });
         join_all(opening).await.into_iter().collect()

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 use tonic::Code;
+use wardroom_api::WRONG_KEY;
 use wardroom_ca::{Clock, ManualClock};
 use wardroom_keys::{Keyring, KeyringFile, SealingRoot, SecretBytes, SeededRandom, Share, UnlockKey, split};
 
-use super::attempt::{LockedKeyring, Throttle, UnlockAttempts, WRONG};
+use super::attempt::{LockedKeyring, Throttle, UnlockAttempts};
 use super::{Locks, system};
 use crate::refusal::Refusal;
 
@@ -77,7 +78,7 @@ fn wrong_keys_are_reported_counted_and_slowed_down() {
     for _ in 0..3 {
         let refusal = refused(&mut unlocking, wrong.expose(), 0);
         assert_eq!(refusal.code, Code::Unauthenticated);
-        assert_eq!(refusal.text, format!("{WRONG}: the key of epoch 2 opens manager-1"));
+        assert_eq!(refusal.text, format!("{WRONG_KEY}: the key of epoch 2 opens manager-1"));
     }
     let facts = unlocking.facts(0);
     assert_eq!((facts.wrong, facts.wait_ms, facts.locked), (3, 1000, true));

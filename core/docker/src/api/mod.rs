@@ -32,15 +32,13 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use wardroom_api::v1::{Service, ServiceSpec};
-use wardroom_api::{BoxStream, CallError, CallKind, Client};
+use wardroom_api::{BoxStream, CallError, CallKind, Cause, Client};
 use wardroom_engine::Engine;
 use zeroize::Zeroizing;
 
 /// The API version that is announced. Clients with older versions down to `OLDEST` are accepted.
 const VERSION: &str = "1.47";
 const OLDEST: &str = "1.24";
-/// Docker's error for manager requests on a node that is not a manager.
-const NO_MANAGER: &str = "This node is not a swarm manager";
 const LOGIN: &str = "x-registry-auth";
 /// A config has up to 1,000 KiB in Docker, and base64 adds a third.
 const BODY_BYTES_MAX: usize = 1_536 * 1024;
@@ -98,7 +96,9 @@ impl From<CallError> for ErrorResponse {
                 "rpc error: code = Unknown desc = update out of sequence".to_owned(),
             ),
             // Ansible expects this status together with this text.
-            CallKind::Precondition if text.starts_with(NO_MANAGER) => Self(StatusCode::SERVICE_UNAVAILABLE, text),
+            CallKind::Precondition if error.cause() == Some(Cause::NotAManager) => {
+                Self(StatusCode::SERVICE_UNAVAILABLE, text)
+            }
             CallKind::Invalid | CallKind::Precondition => {
                 Self::bad(format!("rpc error: code = InvalidArgument desc = {text}"))
             }

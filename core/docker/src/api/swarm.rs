@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use wardroom_api::{CallError, CallKind, Client, UNKNOWN_CALL, Word, v1};
+use wardroom_api::{CallError, CallKind, Client, Word, v1};
 use wardroom_engine::json;
 use wardroom_keys::SecretBytes;
 
@@ -121,7 +121,7 @@ fn unavailable(error: CallError) -> ErrorResponse {
     let text = error.to_string();
     match error.kind() {
         // Only a daemon has these calls. Any other cluster is part of `wardroom` or `wardroom demo`.
-        CallKind::Invalid if text.starts_with(UNKNOWN_CALL) => {
+        CallKind::Invalid if matches!(error, CallError::UnknownCall(_)) => {
             ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, EMBEDDED.to_owned())
         }
         CallKind::Precondition => ErrorResponse(StatusCode::SERVICE_UNAVAILABLE, text),
@@ -271,7 +271,7 @@ mod tests {
 
     #[test]
     fn an_embedded_cluster_counts_as_a_swarm() {
-        let unknown = CallError::Invalid(format!("{UNKNOWN_CALL}: wardroom.v1.Daemon/Init"));
+        let unknown = CallError::UnknownCall("wardroom.v1.Daemon/Init".to_owned());
         let ErrorResponse(status, text) = unavailable(unknown);
         assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
         assert!(text.starts_with("This node is already part of a swarm."), "{text}");

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::audit::Event;
 use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
@@ -82,13 +83,14 @@ impl VersionedSecret {
     }
 }
 
-/// The action of the audit record that lists the ids of revoked versions.
-pub(crate) const REVOKE_ACTION: &str = "secret.revoke";
-
 /// Marks the versions that the audit records list as revoked, because `docker stack deploy` replaces their labels.
 pub(crate) fn restore_revocations(docker: &mut EngineObjects) {
-    let revocations = docker.audit_records.iter().filter(|record| record.action == REVOKE_ACTION);
-    let revoked: BTreeSet<&str> = revocations.flat_map(|record| record.detail.split(['(', ')'])).collect();
+    let mut revoked = BTreeSet::new();
+    for record in &docker.audit_records {
+        if let Some(Event::RevokedOnSwarm { versions, .. }) = record.event() {
+            revoked.extend(versions.into_iter().map(|(_, id)| id));
+        }
+    }
     for version in docker.secrets.iter_mut().chain(&mut docker.configs) {
         if revoked.contains(version.id.as_str()) {
             version.spec.labels.insert(REVOKED.to_owned(), String::new());

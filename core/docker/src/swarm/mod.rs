@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 use wardroom_api::ClusterObject;
+use wardroom_api::audit::{Encoded, Event};
 use wardroom_api::channel::{MESSAGE_BYTES_MAX, WATCH_BYTES_MAX};
 use wardroom_api::reference::ID_PREFIX_MIN;
 use wardroom_api::v1::control_server::{Control, ControlServer};
@@ -199,6 +200,11 @@ impl Swarm {
 
     async fn audit(&self, action: &str, object: &str, detail: &str) {
         audit_log::add(&self.engine, action, object, detail).await;
+    }
+
+    async fn audit_event(&self, event: Event<'_>) {
+        let Encoded { action, object, detail, .. } = event.encode();
+        self.audit(action, &object, &detail).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! Removes old and revoked versions of secrets from Docker's store, unless they are still needed.
 
+use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{self, PlanAction};
 
 use super::plan::users;
@@ -38,7 +39,8 @@ impl Swarm {
         if !request.plan_only {
             for version in &unneeded {
                 self.engine.delete(&format!("/secrets/{}", version.docker.id)).await?;
-                self.audit("secret.destroy", &version.docker.spec.name, "").await;
+                self.audit_event(Event::Destroyed { versions: Versions::all(&version.docker.spec.name), note: "" })
+                    .await;
             }
         }
         Ok(v1::PruneVersionsResponse {

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Status;
+use wardroom_api::audit::Event;
 use wardroom_api::v1::{self, PlanAction, RotationAction, value};
 use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
@@ -20,7 +21,7 @@ use crate::names::{CONFIG, REVOKED, VersionName, is_own_label, labels_of, shown}
 use crate::objects::{Created, change_files};
 use crate::rotation::is_free;
 use crate::rotation_journal::{Journal, LABEL, Phase};
-use crate::snapshot::versions::{REVOKE_ACTION, Version, VersionedSecret};
+use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{SwarmSnapshot, held_secrets};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
@@ -154,7 +155,8 @@ impl Swarm {
         let active = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
         let templating = &current.docker.spec.templating;
         let id = self.store(&secret.name, &version_name, &value, all, templating).await?;
-        self.audit("secret.rotate", &secret.name, &format!("{} -> {version_name}", journal.from.name)).await;
+        self.audit_event(Event::RotatedOnSwarm { secret: &secret.name, from: &journal.from.name, to: &version_name })
+            .await;
         let rotation_id = journal.id.clone();
         self.spawn_rotation(active, VersionName { id, name: version_name.clone() }, journal);
         let index = self.index().await;
@@ -196,9 +198,8 @@ impl Swarm {
                 };
                 self.engine.edit(&format!("{}/{}", collection(&secret.name), version.docker.id), revoke).await?;
             }
-            let name = |version: &Version| format!("{} ({})", version.docker.spec.name, version.docker.id);
-            let names: Vec<String> = secret.versions.iter().map(name).collect();
-            self.audit(REVOKE_ACTION, &secret.name, &names.join(", ")).await;
+            let versions = secret.versions.iter().map(|it| (it.docker.spec.name.as_str(), it.docker.id.as_str()));
+            self.audit_event(Event::RevokedOnSwarm { secret: &secret.name, versions: versions.collect() }).await;
         }
         Ok(v1::RevokeSecretResponse { plan: Some(planned.plan), index: self.index().await, order: 0 })
     }

@@ -1,6 +1,7 @@
 //! Writes off the copies on the nodes that were removed from a Docker Swarm.
 
 use tonic::Status;
+use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{self, CheckLevel, PlanAction, PlanCheck, PlanStep};
 
 use super::{CallResult, Swarm};
@@ -37,8 +38,9 @@ impl Swarm {
         if !request.plan_only {
             lost_copies::remove(&self.engine, &copies).await?;
             let reason = if reason.is_empty() { "no reason given" } else { reason };
-            for step in &plan.steps {
-                self.audit("secret.write-off", &step.subject, &format!("{}: {reason}", step.detail)).await;
+            for copy in &copies {
+                let versions = Versions::one(&copy.secret_name, copy.version);
+                self.audit_event(Event::WrittenOff { versions, place: &copy.place(), reason }).await;
             }
         }
         let written_off = plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();

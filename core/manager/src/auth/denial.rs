@@ -39,3 +39,28 @@ impl Denial {
         self
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use wardroom_api::audit::DeniedCall;
+    use wardroom_api::{CallError, Cause};
+
+    use super::*;
+
+    #[test]
+    fn a_node_recognises_its_removal() {
+        let denial = Denial::NodeRemoved { id: "n1".into() };
+        assert_eq!(CallError::PermissionDenied(denial.to_string()).cause(), Some(Cause::NodeRemoved));
+    }
+
+    #[test]
+    fn clients_find_the_forbidden_action_in_the_record_of_a_denial() {
+        let action = || "remove secrets".to_owned();
+        let role = Denial::WrongRole { caller: "viewer ada".into(), action: action(), requirement: "only admins may" };
+        let team = Denial::OutsideTeam { member: "ada".into(), action: action(), reason: "db has no team".into() };
+        for denial in [Denial::OperatorOnManager(Box::new(role.clone())), role, team] {
+            let recorded = DeniedCall { reason: &denial.to_string(), count: 2 }.to_string();
+            assert_eq!(DeniedCall::parse(&recorded).forbidden_action(), Some("remove secrets"), "{recorded}");
+        }
+    }
+}

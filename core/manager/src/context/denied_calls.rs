@@ -12,10 +12,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::Request;
 use tower::ServiceExt;
+use wardroom_api::audit;
 use wardroom_api::channel::CALL_DEADLINE;
 use wardroom_state::State;
 use wardroom_state::command::Command;
-use wardroom_state::model::audit::repeated_refusal;
 
 use crate::auth::authorize::short;
 use crate::auth::caller::{COUNT, Caller, Identity};
@@ -167,7 +167,7 @@ async fn write(proposer: &Proposer, note: &DeniedCall) -> bool {
         return repeat_on_leader(proposer, leader, note).await;
     }
     let proposer = if leader.is_some() { &proposer.routed() } else { proposer };
-    let reason = repeated_refusal(&note.reason, note.count);
+    let reason = audit::DeniedCall { reason: &note.reason, count: note.count }.to_string();
     let command = Command::NoteRefusal { method: short(&note.path), reason };
     // Before the cluster is created there is no audit chain, so the record is dropped.
     matches!(proposer.propose(note.caller.actor(), command).await, Ok(_) | Err(ProposeError::Refused(_)))

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ipnet::IpNet;
+use wardroom_api::audit::DeniedCall;
 use wardroom_state::State;
-use wardroom_state::model::audit::{AuditRecord, refused_calls};
+use wardroom_state::model::audit::AuditRecord;
 use wardroom_state::model::monitoring::{Finding, Severity};
 use wardroom_view::attention::{Check, FindingName};
 use wardroom_view::{format, time};
@@ -54,7 +55,7 @@ pub(super) fn findings(state: &State, now_ms: i64) -> Vec<Finding> {
         }
         if record.outcome == "denied" {
             let caller = if name.is_empty() { host(&record.from) } else { name }.to_owned();
-            let calls = refused_calls(&record.detail);
+            let calls = u64::from(DeniedCall::parse(&record.detail).count);
             refused.entry(caller).or_insert((0, record)).0 += calls;
         }
     }

@@ -53,15 +53,6 @@ pub(super) fn batch(kind: ReceiverKind, messages: &[Message]) -> &[Message] {
     &messages[..most.min(messages.len())]
 }
 
-fn word(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Failure => "failure",
-        Severity::Warning => "warning",
-        Severity::Notice => "notice",
-        Severity::Advice => "advice",
-    }
-}
-
 fn time(at_ms: i64) -> String {
     format!("{:.3}", Timestamp::from_millisecond(at_ms).unwrap_or_default())
 }
@@ -108,7 +99,7 @@ impl Sender<'_> {
                 },
                 "check": check_of(message),
                 "name": message.name,
-                "severity": word(message.severity),
+                "severity": message.severity.word(),
                 "text": message.text,
                 "command": message.command,
                 "since": time(message.since_ms),
@@ -132,7 +123,7 @@ impl Sender<'_> {
                 vec![format!("{cluster}: resolved: {}", message.name), format!("  it was: {}", message.text)]
             }
             _ => vec![
-                format!("{cluster}: {}: {}", word(message.severity), message.text),
+                format!("{cluster}: {}: {}", message.severity.word(), message.text),
                 format!("  $ {}   ({})", message.command, message.name),
             ],
         };
@@ -201,7 +192,7 @@ impl Sender<'_> {
             // Each event is an alert of its own.
             let is_event = message.kind == MessageKind::Event;
             let name = if is_event { format!("{}/{}", message.name, message.number) } else { message.name.clone() };
-            let mut labels = self.labels(check_of(message), word(severity));
+            let mut labels = self.labels(check_of(message), severity.word());
             labels["name"] = name.into();
             json!({
                 "labels": labels,

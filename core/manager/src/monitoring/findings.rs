@@ -8,7 +8,7 @@ use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, v1::ManagerStatus};
 use wardroom_state::State;
 use wardroom_state::command::{Command, FindingChanges, MonitoringChange};
-use wardroom_state::model::monitoring::{Finding, Severity};
+use wardroom_state::model::monitoring::Finding;
 use wardroom_view::attention::{self, Attention, Check};
 use wardroom_view::states::States;
 
@@ -129,12 +129,6 @@ fn add_statuses(view: &mut ClusterView, table: &StatusTable) {
 }
 
 fn finding(entry: Attention) -> Finding {
-    let severity = match entry.severity {
-        attention::Severity::Failure => Severity::Failure,
-        attention::Severity::Warning => Severity::Warning,
-        attention::Severity::Notice => Severity::Notice,
-        attention::Severity::Advice => Severity::Advice,
-    };
-    let Attention { name, what, why, command, .. } = entry;
+    let Attention { name, severity, what, why, command, .. } = entry;
     Finding { name, severity, since_ms: 0, what, why, command, secrets: Vec::new(), told_as: None }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::yield_now;
 use wardroom_api::scan::{Piece, WINDOW, mark, pieces};
-use wardroom_api::v1;
+use wardroom_api::{FormerAccess, v1};
 use wardroom_keys::SecretBytes;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{SecretId, ServiceId};
@@ -25,7 +25,7 @@ use wardroom_state::validate::{CONFIG, SOURCE};
 use wardroom_state::{Objects, State};
 use wardroom_view::attention::Check;
 use wardroom_view::exposure::known_values::PastAccess;
-use wardroom_view::{copies, environments, format};
+use wardroom_view::{copies, environments};
 
 use super::activity::finding;
 use crate::context::Context;
@@ -132,7 +132,7 @@ impl Inventory {
         found.extend(digests.variables.into_values().filter_map(in_several_environments));
         let known = self.removed.iter().zip(digests.known).filter(|(_, count)| *count > 0);
         found.extend(known.map(|(name, count)| {
-            let what = format!("the removed operator {name} could read {}", format::count(count, "current value"));
+            let what = FormerAccess { operator: name, readable_values: count }.to_string();
             let command = format!("wardroom operator exposure --rotate {name}");
             finding(Severity::Advice, Check::FormerOperator.about(name), what, String::new(), command)
         }));

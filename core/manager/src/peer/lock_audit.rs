@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use tonic::Status;
+use wardroom_api::audit::Unlock;
 use wardroom_api::v1;
 use wardroom_state::command::{Actor, Command};
 
@@ -33,7 +34,7 @@ pub struct LockEvent {
 }
 
 impl LockEvent {
-    pub const UNLOCKED: &'static str = "swarm.unlock";
+    pub const UNLOCKED: &'static str = Unlock::ACTION;
     pub const LOCKED: &'static str = "swarm.lock";
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::RotationMessage;
 use wardroom_state::State;
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationPhase};
@@ -72,7 +73,7 @@ impl<'a> ChangeOrder<'a> {
             UpdateState::RollbackStarted => Some(format!("waits for the rollback of service {name}")),
             // Replacing tasks would continue the paused update.
             UpdateState::Paused | UpdateState::RollbackPaused if replaces() => {
-                Some(format!("waits for the update of service {name}, which is paused"))
+                Some(RotationMessage::UpdatePaused { service: name }.to_string())
             }
             _ => None,
         }

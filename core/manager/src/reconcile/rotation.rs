@@ -3,6 +3,7 @@
 //! A failure of a task has one cause. It does not count for a rotation if an update or another rotation caused it, or
 //! if the same slot already failed before.
 
+use wardroom_api::RotationMessage;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::holding::{HoldingKey, HoldingState};
@@ -77,9 +78,10 @@ fn roll_forward(
 ) -> (RotationPhase, String) {
     if let Some(failure) = turns.iter().find_map(|change_order| failure(change_order, rotation)) {
         return if state.can_roll_back(rotation) {
-            (RotationPhase::RollingBack, format!("rolled back due to {failure}"))
+            (RotationPhase::RollingBack, RotationMessage::RolledBack { cause: &failure }.to_string())
         } else {
-            (RotationPhase::Failed, format!("failed due to {failure}; there is no previous version to return to"))
+            let cause = format!("{failure}; there is no previous version to return to");
+            (RotationPhase::Failed, RotationMessage::Failed { cause: &cause }.to_string())
         };
     }
     let mut rolls = false;
@@ -123,7 +125,7 @@ fn waits_for_restart(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Opt
         !service.followed_by(task, rotation).all(gets)
     };
     let waits = service.is_paused() && !rotation.paused && change_order.live().any(is_left_out);
-    waits.then(|| format!("waits for the update of service {}, which is paused", service.spec.name))
+    waits.then(|| RotationMessage::UpdatePaused { service: &service.spec.name }.to_string())
 }
 
 /// Explains what happens to tasks that have the new version and do not use it yet.
@@ -135,9 +137,7 @@ fn waits_for_readers(change_order: &ChangeOrder<'_>, rotation: &Rotation) -> Opt
             .then(|| format!("waits for the programs of service {name} to read the new version"));
     }
     Some(if change_order.service.is_paused() {
-        format!(
-            "service {name} still uses the previous version; its tasks are replaced once its paused update is resumed"
-        )
+        RotationMessage::ReadersPaused { service: name }.to_string()
     } else {
         format!("replaces tasks of service {name} that have not read the new version")
     })

@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use wardroom_api::source_error;
 use wardroom_api::v1::SourceCheck;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
@@ -74,7 +75,7 @@ impl<'a> SourcePath<'a> {
             check_may_change(context, self.source)?;
         }
         let answer = context.hooks.ask(self.definition, self.path, operation).await;
-        answer.map_err(|error| Failure::Source { kind: error.kind(), text: format!("source {}: {error}", self.source) })
+        answer.map_err(|error| Failure::Source { kind: error.kind(), text: source_error(self.source, &error) })
     }
 }
 

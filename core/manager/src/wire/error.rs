@@ -97,7 +97,27 @@ impl From<Failure> for Status {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
+    use wardroom_api::{CallError, Cause};
+    use wardroom_state::Noun;
+
     use super::*;
+
+    #[test]
+    fn clients_recognise_the_causes_that_they_act_on() {
+        let cause = |failure: Failure| CallError::from(Status::from(failure)).cause();
+        let missing = |noun| Refusal::NotFound { noun, reference: "a".into() };
+        for (refusal, expected) in [
+            (missing(Noun::Service), Some(Cause::ServiceNotFound)),
+            (missing(Noun::Secret), None),
+            (Refusal::SecretsNotFound { names: vec!["a".into()] }, Some(Cause::GrantedSecretNotFound)),
+            (Refusal::SecretsNotFound { names: vec!["a".into(), "b".into()] }, Some(Cause::GrantedSecretNotFound)),
+            (Refusal::TokenUnknown, Some(Cause::UnknownJoinToken)),
+            (Refusal::RunnerEnded { name: "ci".into() }, Some(Cause::RunnerTokenExpired)),
+        ] {
+            assert_eq!(cause(refusal.clone().into()), expected, "{refusal}");
+        }
+        assert_eq!(cause(Failure::NoLeader), Some(Cause::NoLeader));
+    }
 
     #[test]
     fn every_kind_of_refusal_has_a_grpc_code() {

@@ -1,30 +1,24 @@
 //! Appends records to the audit chain, which keeps only the newest ones and earlier changes by operators.
 
+pub(super) use wardroom_records::audit::Outcome;
+use wardroom_records::audit::{DeniedCall, Encoded, Event, Receipt, ReceiptKind};
+
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
-use crate::model::audit::{AUDIT_KEPT, AuditRecord, refused_calls};
+use crate::model::audit::{AUDIT_KEPT, AuditRecord};
 use crate::model::holding::HoldingKey;
 use crate::model::ids::NodeId;
 
-/// The outcome of an action.
-#[derive(Clone, Copy)]
-pub(super) enum Outcome {
-    Ok,
-    Denied,
-    Failed,
-}
-
-impl Outcome {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Denied => "denied",
-            Self::Failed => "failed",
-        }
-    }
-}
-
 impl Transaction<'_> {
+    pub(super) fn audit_event(&mut self, event: &Event<'_>) {
+        self.audit_encoded(event.encode());
+    }
+
+    fn audit_encoded(&mut self, Encoded { action, object, outcome, detail }: Encoded) {
+        self.audit_outcome(action, object, outcome, detail);
+    }
+
+    /// Records an action whose `detail` is only for people. If code needs its facts, it needs an [`Event`].
     pub(super) fn audit(&mut self, action: &str, object: impl Into<String>, detail: impl Into<String>) {
         self.audit_outcome(action, object, Outcome::Ok, detail);
     }
@@ -94,20 +88,26 @@ impl Transaction<'_> {
             .map_or_else(|| id.to_string(), String::clone)
     }
 
-    /// The version and its task, as `db_password v2 -> ember web.1`.
-    pub(super) fn delivery(&self, key: &HoldingKey) -> String {
-        let task = self.state.tasks().get(&key.task).map_or(key.task.as_str(), |task| task.name.as_str());
-        let secret = self.state.secret_name(&key.secret);
-        let host = self.hostname(&key.node);
-        format!("{secret} v{} -> {host} {task}", key.version)
+    /// Records what has happened to one file of a task.
+    pub(super) fn audit_receipt(&mut self, kind: ReceiptKind, key: &HoldingKey, outcome: Outcome, note: &str) {
+        let receipt = Receipt {
+            kind,
+            has_failed: outcome == Outcome::Failed,
+            secret: self.state.secret_name(&key.secret),
+            version: key.version,
+            hostname: &self.hostname(&key.node),
+            task: self.state.tasks().get(&key.task).map_or(key.task.as_str(), |task| task.name.as_str()),
+            note,
+        };
+        self.audit_encoded(Event::Receipt(receipt).encode());
     }
 }
 
 pub(super) fn note_refusal(step: &mut Transaction<'_>, method: &str, reason: &str) {
-    step.audit_outcome("access.refuse", shorten(method, 200), Outcome::Denied, shorten(reason, 500));
+    step.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
     if step.state.format() >= 6 {
         let before = step.state.format6.refusals;
-        step.state.format6.refusals = before.saturating_add(refused_calls(reason));
+        step.state.format6.refusals = before.saturating_add(DeniedCall::parse(reason).count.into());
         step.on_undo(move |state| state.format6.refusals = before);
     }
 }

@@ -8,6 +8,8 @@
 //!
 //! The holding of a value that a template has inserted begins with its first receipt, and is never pending.
 
+use wardroom_records::audit::ReceiptKind;
+
 use super::audit::Outcome;
 use super::transaction::Transaction;
 use super::{open_copy, version};
@@ -124,8 +126,7 @@ pub(super) fn erase(step: &mut Transaction<'_>, key: &HoldingKey, detail: &str) 
         return;
     }
     step.edit_holding(key, |holding| holding.turn(HoldingState::Erased, ""));
-    let delivery = step.delivery(key);
-    step.audit("secret.erase", delivery, detail);
+    step.audit_receipt(ReceiptKind::Erasure, key, Outcome::Ok, detail);
     settled(step, key);
 }
 
@@ -133,9 +134,8 @@ pub(super) fn erase(step: &mut Transaction<'_>, key: &HoldingKey, detail: &str) 
 pub(super) fn mark_unconfirmed(step: &mut Transaction<'_>, key: &HoldingKey) {
     open_copy::open_lost(step, key);
     step.edit_holding(key, |holding| holding.turn(HoldingState::Unconfirmed, UNCONFIRMED));
-    let delivery = step.delivery(key);
     let detail = format!("target {}: {UNCONFIRMED}", key.target);
-    step.audit_outcome("secret.erase", delivery, Outcome::Failed, detail);
+    step.audit_receipt(ReceiptKind::Erasure, key, Outcome::Failed, &detail);
     settled(step, key);
 }
 

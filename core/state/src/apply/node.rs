@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use wardroom_records::audit::Event;
+
 use super::admit::{VERSION_SHOWN, check_raft_id};
 use super::audit::{counted, shorten};
 use super::task::orphan;
@@ -33,8 +35,8 @@ pub(super) fn set_state(step: &mut Transaction<'_>, id: &NodeId, to: NodeState, 
         node.message.clone_from(&message);
     });
     if from != to {
-        let reason = if message.is_empty() { String::new() } else { format!(": {message}") };
-        step.audit("node.state", hostname, format!("{} -> {}{reason}", lowercase_name(from), lowercase_name(to)));
+        let [from, to] = [from, to].map(lowercase_name);
+        step.audit_event(&Event::NodeState { hostname: &hostname, from: &from, to: &to, reason: &message });
     }
     if step.state.nodes().get(id).is_some_and(Node::has_left) {
         holding::waive_receipts(step, id);

@@ -1,5 +1,7 @@
 //! Opens and closes the records of copies whose erasure no worker will confirm.
 
+use wardroom_records::audit::{Event, Versions};
+
 use super::audit::shorten;
 use super::holding;
 use super::transaction::Transaction;
@@ -83,13 +85,14 @@ fn set(step: &mut Transaction<'_>, key: &HoldingKey, copy: Option<OpenCopy>) {
 pub(super) fn close(step: &mut Transaction<'_>, keys: &[HoldingKey], closure: &Closure) {
     for key in keys {
         let Some(copy) = step.state.open_copy(key) else { continue };
-        let object = format!("{} v{}", copy.secret_name, key.version);
+        let secret = copy.secret_name.clone();
+        let versions = Versions::one(&secret, key.version);
         let place = shorten(&copy.place(), 500);
         match closure {
             Closure::Erased if !can_be_erased(step, key, copy) => continue,
-            Closure::Erased => step.audit("secret.erase", object, format!("{place}: the rendered copy is gone")),
+            Closure::Erased => step.audit_event(&Event::CopyErased { versions, place: &place }),
             Closure::WrittenOff { reason } => {
-                step.audit("secret.write-off", object, format!("{place}: {}", shorten(reason, 500)));
+                step.audit_event(&Event::WrittenOff { versions, place: &place, reason: &shorten(reason, 500) });
             }
         }
         set(step, key, None);

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use wardroom_records::audit::ReceiptKind;
+
 use super::audit::{Outcome, shorten};
 use super::holding::{add_insertion, cut_task, erase, erase_unconfirmed, is_needed};
 use super::transaction::Transaction;
@@ -115,8 +117,7 @@ fn present(step: &mut Transaction<'_>, key: &HoldingKey) {
         return;
     }
     change(step, key, HoldingState::Present, "");
-    let delivery = step.delivery(key);
-    step.audit("secret.deliver", delivery, format!("{}, proven", describe_target(key)));
+    step.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
     erase_undelivered(step, key);
 }
 
@@ -131,9 +132,8 @@ fn failed(step: &mut Transaction<'_>, key: &HoldingKey, message: &str) {
         return;
     }
     change(step, key, HoldingState::Failed, message);
-    let delivery = step.delivery(key);
     let detail = format!("{}: {message}", describe_target(key));
-    step.audit_outcome("secret.deliver", delivery, Outcome::Failed, detail);
+    step.audit_receipt(ReceiptKind::Delivery, key, Outcome::Failed, &detail);
 }
 
 /// Records that the file is there, or may be. If its task does not need it, it has to be erased, so a version that was
@@ -277,8 +277,7 @@ pub(super) fn take_reads(step: &mut Transaction<'_>, node: &NodeId, reads: &[Rea
         }
         step.set_reading(&key, read.reading);
         if let Some(Reading::Read(_)) = read.reading {
-            let delivery = step.delivery(&key);
-            step.audit("secret.read", delivery, describe_target(&key));
+            step.audit_receipt(ReceiptKind::Read, &key, Outcome::Ok, &describe_target(&key));
         }
     }
 }

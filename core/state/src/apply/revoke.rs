@@ -1,6 +1,8 @@
 //! Revokes a secret or one version: cuts its files and drops the sealed value at once. The version is destroyed once
 //! the last worker has confirmed the erasure.
 
+use wardroom_records::audit::{Event, Versions};
+
 use super::audit::counted;
 use super::rotation::end;
 use super::transaction::Transaction;
@@ -70,11 +72,8 @@ fn revoke_all(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> 
         });
     }
     let owed = withdraw(step, id, &live, |_| true);
-    step.audit(
-        "secret.revoke",
-        name,
-        format!("every version, cut from {}, {owed}", counted(services.len(), "service")),
-    );
+    let note = format!("every version, cut from {}, {owed}", counted(services.len(), "service"));
+    step.audit_event(&Event::Revoked { versions: Versions::all(&name), note: &note });
     for number in live {
         version::finish_revoked(step, id, number);
     }
@@ -96,7 +95,7 @@ fn revoke_version(step: &mut Transaction<'_>, id: &SecretId, number: u32) -> Res
         end(step, id, RotationPhase::Failed, &format!("v{number} was revoked"));
     }
     let owed = withdraw(step, id, &[number], |version| version == number);
-    step.audit("secret.revoke", format!("{name} v{number}"), owed);
+    step.audit_event(&Event::Revoked { versions: Versions::one(&name, number), note: &owed });
     version::finish_revoked(step, id, number);
     Ok(())
 }

@@ -2,6 +2,8 @@
 //! leader proposes each phase. A rotation is done only with proof from every task, and is rolled back only if the
 //! previous version still has its value.
 
+use wardroom_records::audit::Event;
+
 use super::audit::{Outcome, shorten};
 use super::check_unchanged;
 use super::secret::{check_size, version_of};
@@ -35,14 +37,10 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
     let from = secret.current;
     let secret_name = secret.name.to_string();
     let same_value = secret.versions.values().rev().find(|version| version.fingerprint == new.fingerprint);
-    let earlier = same_value.map(|version| version.number);
+    let same_as = if step.state.format() >= 6 { same_value.map(|version| version.number) } else { None };
     // The newer rotation replaces a running one, so that a leaked value does not stay in use because a rollout is
     // stuck.
     end(step, id, RotationPhase::Failed, &format!("overtaken by the rotation to v{number}"));
-    let mut detail = format!("{} -> v{number} ({name}), {} bytes", version_or_none(from), new.size);
-    if let Some(earlier) = earlier.filter(|_| step.state.format() >= 6) {
-        detail = format!("{detail}, the value of v{earlier}");
-    }
     let version = version_of(step, new, number, &name);
     let now_ms = step.now_ms;
     step.edit(id, |secret| {
@@ -56,7 +54,7 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
     start(step, command, from, number);
     prune(step, id);
     super::version::forget_oldest(step, id);
-    step.audit("secret.rotate", secret_name, detail);
+    step.audit_event(&Event::Rotated { secret: &secret_name, from, to: number, name: &name, size: new.size, same_as });
     Ok(())
 }
 

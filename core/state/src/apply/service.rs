@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_records::audit::{Event, ServiceChange};
+
 use super::audit::{Outcome, counted, shorten};
 use super::transaction::Transaction;
 use super::{check_unchanged, holding, run_spec_diff};
@@ -29,7 +31,7 @@ pub(super) fn create(step: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceS
     if !spec.constraints.is_empty() {
         detail.push(describe_constraints(&spec.constraints));
     }
-    detail.extend(spec.grants.iter().map(|grant| format!("+{}", describe_grant(step, grant))));
+    detail.extend(spec.grants.iter().map(|grant| grant_added(step, grant).to_string()));
     let service = Service {
         id: id.clone(),
         spec,
@@ -98,15 +100,18 @@ fn check_live(state: &State, grant: &Grant) -> Result<(), Refusal> {
 }
 
 /// Describes the changes, as `+api_key as key.txt (swap), -db_password, 1 replica -> 3 replicas`.
-fn difference(step: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> String {
+fn difference(step: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> Vec<ServiceChange> {
     let added = new.grants.iter().filter(|grant| !old.grants.contains(grant));
     let removed = old.grants.iter().filter(|grant| !new.grants.contains(grant));
-    let mut details: Vec<String> = removed.map(|grant| format!("-{}", describe_grant(step, grant))).collect();
-    details.extend(added.map(|grant| format!("+{}", describe_grant(step, grant))));
-    if old.mode != new.mode {
-        details.push(format!("{} -> {}", describe_mode(old.mode), describe_mode(new.mode)));
+    let mut changes: Vec<ServiceChange> = removed.map(|grant| grant_removed(step, grant)).collect();
+    changes.extend(added.map(|grant| grant_added(step, grant)));
+    // A service never changes between replicated and global.
+    if let (Mode::Replicated(from), Mode::Replicated(to)) = (old.mode, new.mode)
+        && from != to
+    {
+        changes.push(ServiceChange::Scaled { from, to });
     }
-    details.extend(run_spec_diff::difference(&old.run, &new.run));
+    let mut details = run_spec_diff::difference(&old.run, &new.run);
     if old.constraints != new.constraints {
         details.push(describe_constraints(&new.constraints));
     }
@@ -119,20 +124,30 @@ fn difference(step: &Transaction<'_>, old: &ServiceSpec, new: &ServiceSpec) -> S
     if (old.restart, old.max_per_node, old.one_off) != (new.restart, new.max_per_node, new.one_off) {
         details.push("new task settings".to_owned());
     }
-    details.join(", ")
+    changes.extend(details.into_iter().map(ServiceChange::Other));
+    changes
 }
 
-fn describe_grant(step: &Transaction<'_>, grant: &Grant) -> String {
+fn grant_added(step: &Transaction<'_>, grant: &Grant) -> ServiceChange {
     let secret = step.state.secret_name(&grant.secret);
-    let pinned = grant.pinned.map_or_else(String::new, |version| format!(" v{version}"));
-    let target = if grant.target == secret { String::new() } else { format!(" as {}", grant.target) };
+    ServiceChange::GrantAdded { secret: secret.to_owned(), settings: grant_settings(secret, grant) }
+}
+
+fn grant_removed(step: &Transaction<'_>, grant: &Grant) -> ServiceChange {
+    let secret = step.state.secret_name(&grant.secret);
+    ServiceChange::GrantRemoved { secret: secret.to_owned(), settings: grant_settings(secret, grant) }
+}
+
+fn grant_settings(secret: &str, grant: &Grant) -> String {
+    let pinned = grant.pinned.map_or_else(String::new, |version| format!("v{version} "));
+    let target = if grant.target == secret { String::new() } else { format!("as {} ", grant.target) };
     let on_change = match &grant.on_change {
         OnChange::Swap => "swap",
         OnChange::Restart => "restart",
         OnChange::Signal(signal) => signal,
         OnChange::Auto => "auto",
     };
-    format!("{secret}{pinned}{target} ({on_change})")
+    format!("{pinned}{target}({on_change})")
 }
 
 fn describe_constraints(constraints: &[Constraint]) -> String {
@@ -205,10 +220,7 @@ fn begin(step: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
     // Since format 4, a change of constraints moves the tasks one after the other.
     let moves = step.state.has_format_4() && old.constraints != spec.constraints;
     let rolls = old.run != spec.run || old.grants != spec.grants || moves || paused;
-    let detail = match difference(step, old, &spec) {
-        details if same => format!("resumed{details}"),
-        details => details,
-    };
+    let changes = if same { vec![ServiceChange::Other("resumed".to_owned())] } else { difference(step, old, &spec) };
     let name = spec.name.clone();
     let previous = if same { service.previous.clone() } else { Some(old.clone()) };
     let status = if rolls {
@@ -217,7 +229,7 @@ fn begin(step: &mut Transaction<'_>, id: &ServiceId, spec: ServiceSpec) {
         service.update_status.clone()
     };
     put_spec(step, id, spec, previous, status);
-    step.audit("service.update", name, detail);
+    step.audit_event(&Event::ServiceUpdated { service: &name, changes });
 }
 
 fn status(step: &Transaction<'_>, state: UpdateState, message: &str) -> UpdateStatus {
@@ -300,10 +312,8 @@ pub(super) fn roll_back(step: &mut Transaction<'_>, id: &ServiceId, expected: Op
     let spec = step.state.rollback_spec(service)?.clone();
     let name = spec.name.clone();
     let before = service.spec.clone();
-    let detail = match difference(step, &before, &spec) {
-        details if details.is_empty() => "nothing changes".to_owned(),
-        details => details,
-    };
+    let changes = difference(step, &before, &spec);
+    let detail = if changes.is_empty() { "nothing changes".to_owned() } else { ServiceChange::join(&changes) };
     let status = status(step, UpdateState::RollbackStarted, "manually requested rollback");
     put_spec(step, id, spec, Some(before), Some(status));
     step.audit("service.rollback", name, detail);

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use wardroom_records::audit::{Event, Versions};
+
 use super::audit::shorten;
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
@@ -94,15 +96,16 @@ fn await_files(step: &mut Transaction<'_>, id: &NodeId, files: BTreeSet<HoldingK
 pub(super) fn write_off(step: &mut Transaction<'_>, nodes: &[NodeId], values: Option<&SecretValues>, reason: &str) {
     for id in nodes {
         let Some(mut machine) = step.state.suspect_machines().get(id).cloned() else { continue };
-        let detail = format!("{}: {}", machine.place(), shorten(reason, 500));
+        let place = machine.place();
+        let reason = shorten(reason, 500);
         let Some(values) = values else {
-            step.audit("node.write-off", machine.hostname, detail);
+            step.audit("node.write-off", machine.hostname, format!("{place}: {reason}"));
             set(step, id, None);
             continue;
         };
-        let name = step.state.secret_name(&values.secret);
-        let object = values.version.map_or_else(|| name.to_owned(), |number| format!("{name} v{number}"));
-        step.audit("secret.write-off", object, detail);
+        let secret = step.state.secret_name(&values.secret).to_owned();
+        let versions = Versions { secret: &secret, number: values.version };
+        step.audit_event(&Event::WrittenOff { versions, place: &place, reason: &reason });
         machine.written_off.insert(values.clone());
         set(step, id, Some(machine));
     }

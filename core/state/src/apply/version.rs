@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use wardroom_records::audit::{Event, Versions};
+
 use super::audit::counted;
 use super::transaction::Transaction;
 use crate::model::holding::{HoldingKey, HoldingState, Reading};
@@ -125,8 +127,8 @@ pub(super) fn forget_oldest(step: &mut Transaction<'_>, id: &SecretId) {
 fn destroy(step: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
     let now_ms = step.now_ms;
     step.edit(id, |secret| secret.turn(number, VersionState::Destroyed, now_ms));
-    let object = format!("{} v{number}", step.state.secret_name(id));
-    step.audit("secret.destroy", object, why);
+    let name = step.state.secret_name(id).to_owned();
+    step.audit_event(&Event::Destroyed { versions: Versions::one(&name, number), note: why });
 }
 
 impl State {

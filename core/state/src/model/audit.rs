@@ -53,17 +53,6 @@ impl AuditRecord {
     }
 }
 
-/// The reason of a refusal for a record that stands for so many equal calls.
-pub fn repeated_refusal(reason: &str, calls: u32) -> String {
-    if calls <= 1 { reason.to_owned() } else { format!("{reason} ({calls} times)") }
-}
-
-/// The number of calls that a record with the reason from [`repeated_refusal`] stands for.
-pub fn refused_calls(reason: &str) -> u64 {
-    let calls = reason.strip_suffix(" times)").and_then(|rest| rest.rsplit_once('('));
-    calls.and_then(|(_, calls)| calls.parse::<u32>().ok()).unwrap_or(1).into()
-}
-
 /// Operators' changes that are no longer among the newest records. They outlive the deliveries and reads around them,
 /// and therefore have a chain of their own: its hash after a record is that of the hash before it and the record's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

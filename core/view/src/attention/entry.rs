@@ -2,39 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1;
+use wardroom_api::{Severity, v1};
 
 use super::check::{Check, FindingName};
 use crate::about::About;
-
-/// Ordered from worst to least.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// Something does not work now.
-    Failure,
-    /// Something will fail or is unsafe unless an operator acts.
-    Warning,
-    /// Useful to know, and harmless.
-    Notice,
-    /// Nothing is broken, but good practice is different.
-    Advice,
-}
-
-impl Severity {
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Failure => "failure",
-            Self::Warning => "warning",
-            Self::Notice => "notice",
-            Self::Advice => "advice",
-        }
-    }
-
-    /// Whether something is broken, or will be.
-    pub fn is_problem(self) -> bool {
-        self <= Self::Warning
-    }
-}
 
 /// The end of the name of a line that joins many findings. No object has such a name.
 pub(super) const SUM: &str = "/*";
@@ -65,6 +36,11 @@ impl Attention {
 
     pub(super) fn command(&mut self, command: impl Into<String>) {
         self.command = command.into();
+    }
+
+    /// The name of the object, if the check has a finding for each.
+    pub fn object(&self) -> Option<&str> {
+        self.name.split('/').nth(1)
     }
 
     /// Whether it stands for many objects, which a list shows.

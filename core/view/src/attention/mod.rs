@@ -23,11 +23,12 @@ mod summary;
 mod upgrade;
 
 use wardroom_api::ClusterView;
+pub use wardroom_api::Severity;
 use wardroom_api::v1::Kind;
 
 pub use self::check::{Check, FindingName};
+pub use self::entry::Attention;
 use self::entry::Findings;
-pub use self::entry::{Attention, Severity};
 pub use self::managers::SLOW_WRITE_MS;
 pub use self::monitoring::mute_of;
 pub use self::summary::summed;

@@ -1,6 +1,6 @@
 //! Reports sources whose login the leader cannot renew. No secret has to follow such a source for it to matter.
 
-use wardroom_api::ClusterView;
+use wardroom_api::{ClusterView, cause_at_source};
 
 use super::{About, Check, Findings, Severity};
 
@@ -9,7 +9,7 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     for status in statuses.filter(|status| !status.login_error.is_empty()) {
         let name = &status.name;
         let what = format!("the login of source {name} cannot be renewed");
-        let why = status.login_error.split_once(": ").map_or(status.login_error.as_str(), |(_, cause)| cause);
+        let why = cause_at_source(&status.login_error).unwrap_or(&status.login_error);
         let finding = findings.add(Severity::Warning, Check::Source.about(name), what, About::Sources);
         finding.why(why).command(format!("wardroom source test {name}"));
     }

@@ -2,148 +2,25 @@
 
 use std::collections::BTreeSet;
 
+use super::check::Summary;
 use super::entry::SUM;
-use super::{About, Attention, Check, Severity};
+use super::{Attention, Check};
 use crate::format;
 
 /// More entries of one matter than this are one line in [`summed`].
 const NAMED: usize = 3;
 
-/// A problem that many objects can have at once.
-struct Matter {
-    severity: Severity,
-    check: Check,
-    /// What is said about all of them, after their number.
-    what: &'static str,
-    /// The command that shows them, without `wardroom`.
-    command: &'static str,
-    about: About,
-}
-
-const MATTERS: [Matter; 16] = [
-    Matter {
-        severity: Severity::Failure,
-        check: Check::SecretEnds,
-        what: "values in use have ended",
-        command: "secret ls",
-        about: About::Due,
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::SecretEnds,
-        what: "values have ended or end soon",
-        command: "secret ls",
-        about: About::Due,
-    },
-    Matter {
-        severity: Severity::Advice,
-        check: Check::UnreadGrant,
-        what: "services have secrets that they have not read",
-        command: "status",
-        about: About::Services(""),
-    },
-    Matter {
-        severity: Severity::Failure,
-        check: Check::Service,
-        what: "services have failed",
-        command: "service ls",
-        about: About::Services("state=failed|paused|rolled"),
-    },
-    Matter {
-        severity: Severity::Failure,
-        check: Check::NodeDown,
-        what: "nodes are down",
-        command: "node ls",
-        about: About::Nodes("state=down|left"),
-    },
-    Matter {
-        severity: Severity::Failure,
-        check: Check::OldValue,
-        what: "secrets still have an old value",
-        command: "secret ls",
-        about: About::Secrets("state=erased"),
-    },
-    Matter {
-        severity: Severity::Failure,
-        check: Check::Erasure,
-        what: "secrets have unconfirmed erasures",
-        command: "secret ls",
-        about: About::Secrets("state=erased"),
-    },
-    Matter {
-        severity: Severity::Failure,
-        check: Check::Machine,
-        what: "nodes cannot deliver secrets",
-        command: "status",
-        about: About::Nodes(""),
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::Machine,
-        what: "nodes lack rights that tasks need",
-        command: "status",
-        about: About::Nodes(""),
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::Service,
-        what: "services have failed recently",
-        command: "service ls",
-        about: About::Services(""),
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::Update,
-        what: "services have failed updates",
-        command: "service ls",
-        about: About::Services("state=paused|rolled"),
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::EarlierValue,
-        what: "services still use an earlier value",
-        command: "service ls",
-        about: About::Services(""),
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::RotationFailed,
-        what: "rotations have failed",
-        command: "rotation ls",
-        about: About::Secrets("state=rolled"),
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::Schedule,
-        what: "scheduled rotations did not begin",
-        command: "secret ls",
-        about: About::Secrets(""),
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::Certificate,
-        what: "certificates have expired or end soon",
-        command: "node ls",
-        about: About::Keys,
-    },
-    Matter {
-        severity: Severity::Warning,
-        check: Check::FutureCertificate,
-        what: "certificates are not valid yet",
-        command: "node ls",
-        about: About::Keys,
-    },
-];
-
 /// The entries for a screen: a lost quorum comes first, because nothing can be changed without one, and then a value
 /// that should be gone. Many entries of one matter are one line, with the reason that they have in common.
 pub fn summed(mut entries: Vec<Attention>) -> Vec<Attention> {
     entries.sort_by_key(|entry| (entry.severity, entry.check != Check::Quorum, entry.check != Check::OldValue));
-    for Matter { severity, check, what, command, about } in MATTERS {
+    let kinds: BTreeSet<_> = entries.iter().map(|entry| (entry.check, entry.severity)).collect();
+    for (check, severity) in kinds {
+        let Some(Summary { what, command, about }) = check.summary(severity) else { continue };
         let is_one = |entry: &Attention| entry.severity == severity && entry.check == check;
         let all: Vec<&Attention> = entries.iter().filter(|entry| is_one(entry)).collect();
         // One object can have several entries.
-        let objects: BTreeSet<&str> = all.iter().filter_map(|entry| entry.name.split('/').nth(1)).collect();
+        let objects: BTreeSet<&str> = all.iter().filter_map(|entry| entry.object()).collect();
         let Some(first) = entries.iter().position(is_one).filter(|_| objects.len() > NAMED) else { continue };
         let is_common = all.iter().all(|entry| entry.why == all[0].why);
         let sum = Attention {
@@ -167,6 +44,7 @@ pub fn summed(mut entries: Vec<Attention>) -> Vec<Attention> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::attention::{About, Severity};
 
     #[test]
     fn many_entries_of_one_matter_are_one_line() {

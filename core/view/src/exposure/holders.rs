@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::ClusterView;
+use wardroom_api::audit::{Receipt, ReceiptKind};
 use wardroom_api::v1::{AuditRecord, Secret};
+use wardroom_api::{ClusterView, service_of};
 
 use crate::copies::{self, Copies};
 use crate::format;
-use crate::history::index::{Receipt, ReceiptKind, service_of};
 
 /// More machines than this are counted.
 const NAMED: usize = 3;
@@ -104,10 +104,9 @@ pub(super) fn all(
     let mut holders = Holders { found: BTreeMap::new(), runners: runners.collect() };
     for record in own {
         let is_meant = |receipt: &Receipt<'_>| receipt.secret == secret.name && versions.contains(&receipt.version);
-        let Some(receipt) = Receipt::of(record).filter(is_meant) else { continue };
+        let Some(receipt) = record.receipt().filter(is_meant) else { continue };
         let holder = holders.note(receipt.hostname, receipt.task, record.at_ms);
-        let is_lost = receipt.kind == ReceiptKind::Erasure && record.outcome != "ok";
-        holder.has_lost_file |= is_lost && record.detail.contains("node removed");
+        holder.has_lost_file |= receipt.kind == ReceiptKind::Erasure && receipt.has_failed;
     }
     for left in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
         for file in left.awaited.into_iter().chain(left.lost).chain(left.old_templates) {

@@ -10,6 +10,7 @@ mod steps;
 mod tests;
 
 use wardroom_api::ClusterView;
+use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{AuditRecord, Kind, Secret, SuspectMachine, Version, VersionState};
 
 pub use self::holders::Holder;
@@ -174,8 +175,9 @@ impl Exposure {
                 .push(format!("Deliveries are on record only since {since}: tasks that ended before are not listed."));
         }
         let is_write_off = |record: &&&AuditRecord| {
-            let names = |number: &u32| record.object == format!("{} v{number}", self.secret);
-            record.action == "secret.write-off" && record.at_ms >= self.created_at_ms && self.versions.iter().any(names)
+            let Some(Event::WrittenOff { versions, .. }) = record.event() else { return false };
+            let is_meant = self.versions.iter().any(|number| versions == Versions::one(&self.secret, *number));
+            is_meant && record.at_ms >= self.created_at_ms
         };
         match records.iter().filter(is_write_off).count() {
             0 => {}
@@ -200,10 +202,11 @@ fn machines(view: &ClusterView, secret: &Secret, same: &[&Version], records: &[&
     let mut machines: Vec<SuspectMachine> = copies::suspect_machines(view).filter(may_have).cloned().collect();
     // A machine lists its write-offs by the id of the secret, which a removed one has lost.
     if secret.id.is_empty() {
-        let write_offs = || records.iter().filter(|record| record.action == "secret.write-off");
         let is_written_off = |machine: &SuspectMachine, version: &Version| {
-            let objects = [secret.name.clone(), format!("{} v{}", secret.name, version.number)];
-            write_offs().any(|record| objects.contains(&record.object) && record.detail.starts_with(&machine.place))
+            records.iter().any(|record| {
+                let Some(Event::WrittenOff { versions, place, .. }) = record.event() else { return false };
+                place == machine.place && versions.includes(&secret.name, version.number)
+            })
         };
         machines.retain(|machine| !same.iter().all(|version| is_written_off(machine, version)));
     }

@@ -3,9 +3,8 @@
 use std::borrow::Cow;
 
 use wardroom_api::ClusterView;
+use wardroom_api::audit::Event;
 use wardroom_api::v1::{AuditRecord, Secret, Version, VersionState};
-
-use crate::keys;
 
 /// A secret with one of its versions, whether or not they still exist.
 pub struct Leaked<'a> {
@@ -19,7 +18,7 @@ impl<'a> Leaked<'a> {
     /// Takes the newest secret of that name that has had this version. 0 stands for the current or the last one.
     /// `records` are oldest first. A time that is not on record is 0.
     pub fn find(view: &'a ClusterView, name: &str, number: u32, records: &[&AuditRecord]) -> Option<Self> {
-        let mut recorded = replay(name, records, keys::is_docker_swarm(view));
+        let mut recorded = replay(name, records);
         if let Some(secret) = view.secret_named(name) {
             let last = secret.current_version().or(secret.versions.last());
             if let Some(version) = if number == 0 { last } else { secret.version(number) } {
@@ -65,15 +64,17 @@ fn gone(number: u32) -> Version {
 }
 
 /// The secrets that have had this name, oldest first. All their versions count as destroyed.
-fn replay(name: &str, records: &[&AuditRecord], is_swarm: bool) -> Vec<Recorded> {
+fn replay(name: &str, records: &[&AuditRecord]) -> Vec<Recorded> {
     let mut all: Vec<Recorded> = Vec::new();
     for record in records.iter().filter(|record| record.outcome == "ok") {
-        if record.action == "secret.destroy" {
-            let versions = all.last_mut().into_iter().flat_map(|newest| &mut newest.secret.versions);
-            // A Docker Swarm records Docker's name of the version.
-            for version in versions {
-                let object = if is_swarm { version.name.clone() } else { format!("{name} v{}", version.number) };
-                if record.object.eq_ignore_ascii_case(&object) {
+        if let Some(Event::Destroyed { versions: destroyed, .. }) = record.event() {
+            for version in all.last_mut().into_iter().flat_map(|newest| &mut newest.secret.versions) {
+                let is_meant = match destroyed.number {
+                    Some(number) => number == version.number && destroyed.secret.eq_ignore_ascii_case(name),
+                    // A Docker Swarm records Docker's name of the version.
+                    None => destroyed.secret.eq_ignore_ascii_case(&version.name),
+                };
+                if is_meant {
                     version.state_since_ms = record.at_ms;
                 }
             }
@@ -102,21 +103,23 @@ impl Recorded {
             created_by: record.actor.clone(),
             ..gone(number)
         };
-        match record.action.as_str() {
-            "secret.create" => versions.push(new(1, &record.object)),
-            // `v1 -> v2 (db_v2), 9 bytes, the value of v1`, or `db -> db_v2` on a Docker Swarm.
-            "secret.rotate" => {
-                let Some((from, to)) = record.detail.split_once(" -> ") else { return };
-                let to = to.split([' ', ',']).next().unwrap_or(to);
-                if versions.is_empty() && from != "none" {
+        match (record.action.as_str(), record.event()) {
+            ("secret.create", _) => versions.push(new(1, &record.object)),
+            (_, Some(Event::Rotated { from, to, name, same_as, .. })) => {
+                if versions.is_empty() {
+                    versions.extend(from.map(gone));
+                }
+                let earlier = versions.iter().find(|version| Some(version.number) == same_as);
+                let same_as = earlier.map_or(0, Version::first_with_value);
+                versions.push(Version { same_as, ..new(to, name) });
+            }
+            (_, Some(Event::RotatedOnSwarm { from, to, .. })) => {
+                if versions.is_empty() {
                     versions.push(Version { name: from.to_owned(), ..gone(number_in(from).unwrap_or(1)) });
                 }
-                let earlier = record.detail.split_once("the value of ").and_then(|(_, earlier)| number_in(earlier));
-                let first = earlier.and_then(|number| versions.iter().find(|it| it.number == number));
-                let same_as = first.map_or(0, Version::first_with_value);
-                versions.extend(number_in(to).map(|number| Version { same_as, ..new(number, to) }));
+                versions.extend(number_in(to).map(|number| new(number, to)));
             }
-            _ => {
+            ("secret.remove", _) => {
                 if versions.is_empty() {
                     versions.push(gone(1));
                 }
@@ -125,12 +128,12 @@ impl Recorded {
                 }
                 self.removed_at_ms = Some(record.at_ms);
             }
+            _ => {}
         }
     }
 }
 
-/// 2 of `v2`, and of `db_v2`.
-fn number_in(version: &str) -> Option<u32> {
-    let digits = version.rsplit_once("_v").map(|(_, digits)| digits).or(version.strip_prefix('v'));
-    digits?.parse().ok()
+/// The number in Docker's name of a version: 2 of `db_v2`.
+fn number_in(name: &str) -> Option<u32> {
+    name.rsplit_once("_v")?.1.parse().ok()
 }

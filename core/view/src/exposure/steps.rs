@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
+use wardroom_api::service_of;
 use wardroom_api::v1::{Holding, Secret, Task, TaskState};
 
 use super::{Exposure, when};
 use crate::copies::{self, Copies};
-use crate::history::index::service_of;
 use crate::{format, history, keys, reads, rotations, secrets};
 
 #[derive(Debug, PartialEq, Eq)]

@@ -1,9 +1,10 @@
 //! Tests who had a leaked value, and the steps that close the leak.
 
+use wardroom_api::audit::ReceiptKind::{Delivery, Erasure, Read};
 use wardroom_api::v1::{Holding, HoldingState, VersionState};
 
 use super::*;
-use crate::history::index::tests::records;
+use crate::history::index::tests::{change, receipt, records};
 
 fn version(number: u32, state: VersionState, same_as: u32) -> Version {
     let at_ms = i64::from(number) * 600_000;
@@ -46,15 +47,15 @@ fn the_report_names_holders_backups_and_the_file_that_is_left() {
     };
     view.holdings.insert(left.id(), left);
     let records = records(&[
-        (5, "secret.deliver", "db v1 -> w9 of_an_earlier_secret.1"),
-        (11, "secret.deliver", "db v1 -> w1 web.1"),
-        (12, "secret.deliver", "db v1 -> w2 api.1"),
-        (13, "secret.deliver", "db v1 -> ci on [build](x) run.1"),
-        (14, "secret.erase", "db v1 -> ci on [build](x) run.1"),
-        (15, "backup.read", "prod"),
-        (21, "secret.deliver", "db v2 -> w3 mail.1"),
-        (22, "secret.erase", "db v1 -> w1 web.1"),
-        (200, "backup.read", "prod"),
+        (5, receipt(Delivery, "db", 1, "w9", "of_an_earlier_secret.1")),
+        (11, receipt(Delivery, "db", 1, "w1", "web.1")),
+        (12, receipt(Delivery, "db", 1, "w2", "api.1")),
+        (13, receipt(Delivery, "db", 1, "ci on [build](x)", "run.1")),
+        (14, receipt(Erasure, "db", 1, "ci on [build](x)", "run.1")),
+        (15, change("backup.read", "prod")),
+        (21, receipt(Delivery, "db", 2, "w3", "mail.1")),
+        (22, receipt(Erasure, "db", 1, "w1", "web.1")),
+        (200, change("backup.read", "prod")),
     ]);
     insta::assert_snapshot!(exposure(&view, 1, &records).markdown("prod", 86_400_000));
 }
@@ -73,7 +74,7 @@ fn a_value_that_came_back_leaks_in_both_versions() {
 #[test]
 fn records_that_are_no_longer_kept_are_a_limit() {
     let view = view(vec![version(1, VersionState::Current, 0)]);
-    let mut records = records(&[(10, "secret.create", "db"), (90, "secret.read", "db v1 -> w1 web.1")]);
+    let mut records = records(&[(10, change("secret.create", "db")), (90, receipt(Read, "db", 1, "w1", "web.1"))]);
     let says_so =
         |records: &[AuditRecord]| exposure(&view, 1, records).limits.concat().contains("only since 1 Jan 01:30");
     assert!(!says_so(&records));

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use wardroom_api::audit::{Event, ReceiptKind};
+use wardroom_api::service_of;
 use wardroom_api::v1::AuditRecord;
 
 use crate::{format, time};
@@ -25,45 +27,8 @@ const ROUTINE: [&str; 11] = [
     "service.update.done",
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReceiptKind {
-    Delivery,
-    Read,
-    Erasure,
-}
-
-/// A worker's report about one file, from a record about `db v2 -> worker-1 web.3`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Receipt<'a> {
-    pub kind: ReceiptKind,
-    pub secret: &'a str,
-    pub version: u32,
-    pub hostname: &'a str,
-    pub task: &'a str,
-}
-
-impl<'a> Receipt<'a> {
-    pub fn of(record: &'a AuditRecord) -> Option<Self> {
-        let kind = match record.action.as_str() {
-            "secret.deliver" => ReceiptKind::Delivery,
-            "secret.read" => ReceiptKind::Read,
-            "secret.erase" => ReceiptKind::Erasure,
-            _ => return None,
-        };
-        let (what, place) = record.object.split_once(" -> ")?;
-        let (secret, version) = what.rsplit_once(" v")?;
-        let (hostname, task) = place.rsplit_once(' ')?;
-        Some(Self { kind, secret, version: version.parse().ok()?, hostname, task })
-    }
-}
-
-/// The service of a task, such as `web` of `web.3`.
-pub fn service_of(task: &str) -> &str {
-    task.rsplit_once('.').map_or(task, |(service, _)| service)
-}
-
 pub fn is_routine(record: &AuditRecord) -> bool {
-    let is_ready = record.action == "node.state" && record.detail.ends_with("ready");
+    let is_ready = matches!(record.event(), Some(Event::NodeState { to: "ready", reason: "", .. }));
     record.outcome == "ok" && (is_ready || ROUTINE.contains(&record.action.as_str()))
 }
 
@@ -129,7 +94,7 @@ impl AuditIndex {
             }
             previous = Some(record);
             last_of_actor.insert(record.actor.as_str(), record.sequence);
-            if let Some(receipt) = Receipt::of(record).filter(|_| record.outcome == "ok") {
+            if let Some(receipt) = record.receipt().filter(|receipt| !receipt.has_failed) {
                 let service = service_of(receipt.task);
                 let objects = [("secret", receipt.secret), ("service", service), ("node", receipt.hostname)];
                 let changes = objects.iter().filter_map(|object| last_change.get(object));
@@ -157,41 +122,49 @@ fn changed_object(record: &AuditRecord) -> Option<(&'static str, &str)> {
     let kind = match record.action.as_str() {
         "secret.rotate" | "secret.revoke" | "secret.shred" | "rotation.cancel" | "rotation.rollback" => "secret",
         "service.create" | "service.update" | "service.rollback" | "service.remove" => "service",
-        "node.join" | "node.availability" => return Some(("node", &record.object)),
+        "node.join" | "node.availability" => "node",
         _ => return None,
     };
-    Some((kind, record.object.split(' ').next()?))
+    Some((kind, record.object_name()))
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use wardroom_api::audit::Receipt;
+    use wardroom_api::audit::ReceiptKind::{Delivery, Erasure, Read};
+
     use super::*;
 
-    /// Each line has the minute, the action and the object.
-    pub(crate) fn records(lines: &[(i64, &str, &str)]) -> Vec<AuditRecord> {
-        let record = |(sequence, (minute, action, object)): (u64, &(i64, &str, &str))| AuditRecord {
+    pub(crate) fn change(action: &str, object: &str) -> AuditRecord {
+        AuditRecord { action: action.into(), object: object.into(), outcome: "ok".into(), ..AuditRecord::default() }
+    }
+
+    pub(crate) fn receipt(kind: ReceiptKind, secret: &str, version: u32, hostname: &str, task: &str) -> AuditRecord {
+        Event::Receipt(Receipt { kind, has_failed: false, secret, version, hostname, task, note: "" }).into()
+    }
+
+    /// Numbers the records, and dates each to its minute.
+    pub(crate) fn records(lines: &[(i64, AuditRecord)]) -> Vec<AuditRecord> {
+        let record = |(sequence, (minute, record)): (u64, (i64, AuditRecord))| AuditRecord {
             sequence,
             at_ms: minute * 60_000,
-            action: (*action).to_owned(),
-            object: (*object).to_owned(),
-            outcome: "ok".to_owned(),
-            ..AuditRecord::default()
+            ..record
         };
-        (1..).zip(lines).map(record).collect()
+        (1..).zip(lines.to_vec()).map(record).collect()
     }
 
     #[test]
     fn a_receipt_belongs_to_the_latest_change_of_its_secret_or_service() {
         let records = records(&[
-            (0, "service.create", "web"),
-            (0, "secret.deliver", "db v1 -> w1 web.1"),
-            (1, "secret.rotate", "db"),
-            (1, "secret.update", "db"),
-            (1, "secret.deliver", "db v2 -> w1 web.1"),
-            (1, "secret.deliver", "key v1 -> w1 web.1"),
-            (2, "secret.read", "db v2 -> w1 web.1"),
-            (2, "secret.erase", "db v1 -> w1 web.1"),
-            (60, "secret.deliver", "db v2 -> w2 web.1"),
+            (0, change("service.create", "web")),
+            (0, receipt(Delivery, "db", 1, "w1", "web.1")),
+            (1, change("secret.rotate", "db")),
+            (1, change("secret.update", "db")),
+            (1, receipt(Delivery, "db", 2, "w1", "web.1")),
+            (1, receipt(Delivery, "key", 1, "w1", "web.1")),
+            (2, receipt(Read, "db", 2, "w1", "web.1")),
+            (2, receipt(Erasure, "db", 1, "w1", "web.1")),
+            (60, receipt(Delivery, "db", 2, "w2", "web.1")),
         ]);
         let index = AuditIndex::of(records.iter());
         assert_eq!((&index.effects[&1].records, index.effects[&1].text().as_str()), (&vec![2, 6], "2 deliveries"));

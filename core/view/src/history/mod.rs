@@ -2,8 +2,9 @@
 
 pub mod index;
 
-use wardroom_api::ClusterView;
+use wardroom_api::audit::{Event, Receipt, ReceiptKind, ServiceChange};
 use wardroom_api::v1::{AuditRecord, Election};
+use wardroom_api::{CONFIG, ClusterView, SOURCE};
 
 use crate::managers::elections;
 use crate::{format, time};
@@ -56,12 +57,10 @@ const VERBS: &[(&str, &str)] = &[
     ("rotation.pause", "paused the rotation of"),
     ("rotation.resume", "resumed the rotation of"),
     ("rotation.rollback", "rolled back"),
-    ("secret.create", "created secret"),
-    ("secret.deliver", "received"),
+    ("secret.create", "created"),
     ("secret.destroy", "destroyed"),
     ("secret.erase", "erased"),
-    ("secret.read", "read"),
-    ("secret.remove", "removed secret"),
+    ("secret.remove", "removed"),
     ("secret.revoke", "revoked"),
     ("secret.rotate", "rotated"),
     ("secret.scan", "searched for values in"),
@@ -107,101 +106,108 @@ impl Sentence {
 
 /// Converts an audit record to a sentence, with hostnames instead of node ids.
 pub fn sentence(view: &ClusterView, record: &AuditRecord) -> Sentence {
-    if record.action == "service.update"
-        && let Some((verb, rest)) = update(&record.detail)
-    {
-        return Sentence { verb: verb.to_owned(), object: record.object.clone(), rest };
+    let mut sentence = plain_sentence(record);
+    if let Some(event) = record.event() {
+        add_facts(view, &mut sentence, &event);
     }
-    if record.action == "access.refuse" {
-        return refusal(record);
-    }
-    let known = VERBS.iter().find(|(action, _)| *action == record.action);
-    let verb = match (record.action.as_str(), record.outcome.as_str()) {
-        ("secret.erase", "failed") => "could not confirm the erasure of".to_owned(),
-        ("secret.rotate", _) if earlier_value(record).is_some() => "rolled back".to_owned(),
-        ("secret.deliver", "failed") => "did not receive".to_owned(),
-        _ => known.map_or_else(|| record.action.replace('.', " "), |(_, verb)| (*verb).to_owned()),
-    };
-    // `db_password v2 -> worker-1 web.2`
-    let (object, rest) = match record.object.split_once(" -> ") {
-        Some((what, whom)) => {
-            let task = whom.split_once(' ').map_or(whom, |(_, task)| task);
-            let preposition = if record.action == "secret.read" { "in" } else { "for" };
-            (what, format!(" {preposition} {}", format::with_hostnames(view, task)))
-        }
-        None => (record.object.as_str(), rest(record)),
-    };
-    let (object, rest) = match object.split_once(" v") {
-        Some((name, version)) => (name, format!(" v{version}{rest}")),
-        None => (object, rest),
-    };
-    // Configs and the logins of sources are stored as secrets, under names such as `config/web_conf`.
-    let (verb, object) = match (verb.strip_suffix("secret"), object.split_once('/')) {
-        (Some(done), Some((noun @ ("config" | "source"), name))) => (format!("{done}{noun}"), name),
-        _ => (verb, object),
-    };
-    let object = object.strip_prefix("epoch ").unwrap_or(object);
-    Sentence { verb, object: format::with_hostnames(view, object), rest }
+    sentence.object = format::with_hostnames(view, &sentence.object);
+    sentence
 }
 
-/// The version whose value a rotation has made current again, such as `v1`.
-fn earlier_value(record: &AuditRecord) -> Option<&str> {
-    record.detail.split_once(", the value of ").map(|(_, version)| version)
-}
-
-/// `was not allowed to remove secrets`. Other reasons have no such words, and the method is named instead.
-fn refusal(record: &AuditRecord) -> Sentence {
-    let action = record.detail.split_once(" may not ").and_then(|(_, rest)| rest.split([';', ':']).next());
-    let (verb, object) = match action {
-        Some(action) => ("was not allowed to", action),
-        None => ("was refused the call", record.object.as_str()),
+/// The sentence that the action and the object give.
+fn plain_sentence(record: &AuditRecord) -> Sentence {
+    let mut verb = match VERBS.iter().find(|(action, _)| *action == record.action) {
+        Some((_, verb)) => (*verb).to_owned(),
+        None => record.action.replace('.', " "),
     };
-    Sentence { verb: verb.to_owned(), object: object.to_owned(), rest: String::new() }
-}
-
-/// What an update has changed in the service, if it is one thing: `scaled web 3 -> 36`, `let web read db_password`.
-fn update(detail: &str) -> Option<(&'static str, String)> {
-    let tasks =
-        |words: &str| words.strip_suffix(" replicas").or_else(|| words.strip_suffix(" replica")).map(str::to_owned);
-    let name = |grant: &str| grant.split(' ').next().unwrap_or_default().to_owned();
-    if let [(before, after)] = changes(detail).as_slice()
-        && let (Some(before), Some(after)) = (tasks(before), tasks(after))
-    {
-        return Some(("scaled", format!(" {before} -> {after}")));
-    }
-    match detail.split_at_checked(1).filter(|_| !detail.contains(", "))? {
-        ("+", grant) => Some(("let", format!(" read {}", name(grant)))),
-        ("-", grant) => Some(("stopped", format!(" from reading {}", name(grant)))),
-        _ => None,
-    }
-}
-
-/// The settings before and after a change, from a detail such as `3 replicas -> 36 replicas, new labels`.
-pub fn changes(detail: &str) -> Vec<(&str, &str)> {
-    detail.split(", ").filter_map(|part| part.split_once(" -> ")).collect()
-}
-
-fn rest(record: &AuditRecord) -> String {
+    let mut object = record.object.as_str();
+    let mut rest = String::new();
     match record.action.as_str() {
-        "secret.rotate" => {
-            let to = record.detail.split_once("-> ").map_or("", |(_, to)| to);
-            let to = to.split(' ').next().unwrap_or_default();
-            match earlier_value(record) {
-                Some(earlier) => format!(" to the value of {earlier}, as {to}"),
-                None => format!(" to {to}"),
-            }
+        "secret.create" | "secret.remove" => {
+            let (noun, name) = noun_and_name(object);
+            verb = format!("{verb} {noun}");
+            object = name;
         }
-        // The detail begins with the role.
-        "operator.add" | "operator.rm" => format!(" as {}", record.detail.split(',').next().unwrap_or_default()),
-        // The detail begins with the place of the copy.
-        "secret.erase" | "secret.write-off" => format!(" in {}", record.detail.split(": ").next().unwrap_or_default()),
         "node.state" | "node.role" | "node.availability" | "service.update" | "secret.update" | "cluster.update"
         | "cluster.autolock" | "operator.update" | "team.create" | "team.update"
             if !record.detail.is_empty() =>
         {
-            format!(": {}", record.detail)
+            rest = format!(": {}", record.detail);
         }
-        _ => String::new(),
+        _ => {}
+    }
+    Sentence { verb, object: object.to_owned(), rest }
+}
+
+/// Configs and the credentials of sources are stored as secrets, under names such as `config/web_conf`.
+fn noun_and_name(secret: &str) -> (&'static str, &str) {
+    if let Some(name) = secret.strip_prefix(CONFIG) {
+        ("config", name)
+    } else if let Some(name) = secret.strip_prefix(SOURCE) {
+        ("source", name)
+    } else {
+        ("secret", secret)
+    }
+}
+
+fn add_facts(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
+    if let Some(versions) = event.versions() {
+        versions.secret.clone_into(&mut sentence.object);
+        sentence.rest = versions.number.map(|number| format!(" v{number}")).unwrap_or_default();
+    }
+    match event {
+        Event::Receipt(receipt) => {
+            let preposition = if receipt.kind == ReceiptKind::Read { "in" } else { "for" };
+            receipt_verb(receipt).clone_into(&mut sentence.verb);
+            sentence.rest = format!("{} {preposition} {}", sentence.rest, format::with_hostnames(view, receipt.task));
+        }
+        Event::Rotated { to, same_as: Some(earlier), .. } => {
+            "rolled back".clone_into(&mut sentence.verb);
+            sentence.rest = format!(" to the value of v{earlier}, as v{to}");
+        }
+        Event::Rotated { to, .. } => sentence.rest = format!(" to v{to}"),
+        Event::RotatedOnSwarm { to, .. } => sentence.rest = format!(" to {to}"),
+        Event::CopyErased { place, .. } | Event::WrittenOff { place, .. } => {
+            sentence.rest = format!("{} in {place}", sentence.rest);
+        }
+        Event::OperatorAdded { role, .. } | Event::OperatorRemoved { role, .. } => {
+            sentence.rest = format!(" as {role}");
+        }
+        Event::ServiceUpdated { changes, .. } => {
+            if let Some((verb, rest)) = update(changes) {
+                verb.clone_into(&mut sentence.verb);
+                sentence.rest = rest;
+            }
+        }
+        Event::Denied { method, call } => {
+            let (verb, object) = match call.forbidden_action() {
+                Some(action) => ("was not allowed to", action),
+                None => ("was refused the call", *method),
+            };
+            verb.clone_into(&mut sentence.verb);
+            object.clone_into(&mut sentence.object);
+        }
+        _ => {}
+    }
+}
+
+fn receipt_verb(receipt: &Receipt<'_>) -> &'static str {
+    match (receipt.kind, receipt.has_failed) {
+        (ReceiptKind::Delivery, false) => "received",
+        (ReceiptKind::Delivery, true) => "did not receive",
+        (ReceiptKind::Read, _) => "read",
+        (ReceiptKind::Erasure, false) => "erased",
+        (ReceiptKind::Erasure, true) => "could not confirm the erasure of",
+    }
+}
+
+/// What an update has changed in the service, if it is one thing: `scaled web 3 -> 36`, `let web read db_password`.
+fn update(changes: &[ServiceChange]) -> Option<(&'static str, String)> {
+    match changes {
+        [ServiceChange::Scaled { from, to }] => Some(("scaled", format!(" {from} -> {to}"))),
+        [ServiceChange::GrantAdded { secret, .. }] => Some(("let", format!(" read {secret}"))),
+        [ServiceChange::GrantRemoved { secret, .. }] => Some(("stopped", format!(" from reading {secret}"))),
+        _ => None,
     }
 }
 
@@ -288,42 +294,55 @@ pub fn gap(gap_ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use wardroom_api::audit::{DeniedCall, Versions};
     use wardroom_api::v1::ManagerStatus;
 
+    use super::index::tests::{change, receipt};
     use super::*;
 
-    fn record(action: &str, object: &str, detail: &str) -> AuditRecord {
-        AuditRecord { action: action.into(), object: object.into(), detail: detail.into(), ..AuditRecord::default() }
+    fn described(record: impl Into<AuditRecord>) -> String {
+        sentence(&ClusterView::default(), &record.into()).text()
     }
 
     #[test]
     fn records_become_sentences() {
-        let described =
-            |action, object, detail| sentence(&ClusterView::default(), &record(action, object, detail)).text();
-        assert_eq!(described("secret.rotate", "db", "v1 -> v2 (db_v2), 12 bytes"), "rotated db to v2");
-        let back = described("secret.rotate", "db", "v2 -> v3 (db_v3), 12 bytes, the value of v1");
-        assert_eq!(back, "rolled back db to the value of v1, as v3");
-        assert_eq!(described("operator.add", "ci", "runner, for prod.*, ends in 1d"), "added ci as runner");
-        assert_eq!(described("unlock-key.read", "epoch 2", ""), "read unlock key 2");
-        assert_eq!(described("secret.deliver", "db v2 -> ember web.1", "target db"), "received db v2 for web.1");
-        assert_eq!(described("secret.revoke", "db v2", ""), "revoked db v2");
-        assert_eq!(described("node.state", "w", "ready -> down"), "reported w: ready -> down");
-        assert_eq!(described("service.update", "web", "3 replicas -> 36 replicas"), "scaled web 3 -> 36");
-        assert_eq!(described("service.update", "web", "+db_password (auto)"), "let web read db_password");
-        assert_eq!(described("service.update", "web", "-db_password (auto)"), "stopped web from reading db_password");
-        let several = "1 replica -> 2 replicas, image a:1 -> a:2";
-        assert_eq!(described("service.update", "web", several), format!("changed web: {several}"));
-        assert_eq!(changes(several), [("1 replica", "2 replicas"), ("image a:1", "a:2")]);
-        assert_eq!(described("new.thing", "x", ""), "new thing x");
+        let rotated = |same_as| Event::Rotated { secret: "db", from: Some(2), to: 3, name: "db_v3", size: 9, same_as };
+        assert_eq!(described(rotated(None)), "rotated db to v3");
+        assert_eq!(described(rotated(Some(1))), "rolled back db to the value of v1, as v3");
+        assert_eq!(described(Event::RotatedOnSwarm { secret: "db", from: "db", to: "db_v2" }), "rotated db to db_v2");
+        let added = Event::OperatorAdded { name: "ci", role: "runner", note: "for prod.*, ends in 1d" };
+        assert_eq!(described(added), "added ci as runner");
+        assert_eq!(described(change("unlock-key.read", "epoch 2")), "read unlock key epoch 2");
+        assert_eq!(described(change("secret.create", "db")), "created secret db");
+        assert_eq!(described(change("secret.remove", "config/web")), "removed config web");
+        assert_eq!(described(receipt(ReceiptKind::Delivery, "db", 2, "ember", "web.1")), "received db v2 for web.1");
+        assert_eq!(described(Event::Revoked { versions: Versions::one("db", 2), note: "" }), "revoked db v2");
+        let down = Event::NodeState { hostname: "w", from: "ready", to: "down", reason: "" };
+        assert_eq!(described(down), "reported w: ready -> down");
+        let denied = Event::Denied { method: "List", call: DeniedCall { reason: "no", count: 1 } };
+        assert_eq!(described(denied), "was refused the call List");
+        assert_eq!(described(change("new.thing", "x")), "new thing x");
+    }
+
+    #[test]
+    fn an_update_with_one_change_has_its_own_verb() {
+        let updated = |changes| described(Event::ServiceUpdated { service: "web", changes });
+        assert_eq!(updated(vec![ServiceChange::Scaled { from: 3, to: 36 }]), "scaled web 3 -> 36");
+        let added = ServiceChange::GrantAdded { secret: "db".into(), settings: "(auto)".into() };
+        assert_eq!(updated(vec![added]), "let web read db");
+        let removed = ServiceChange::GrantRemoved { secret: "db".into(), settings: "(auto)".into() };
+        assert_eq!(updated(vec![removed]), "stopped web from reading db");
+        let several = vec![ServiceChange::Scaled { from: 1, to: 2 }, ServiceChange::Other("image a:1 -> a:2".into())];
+        assert_eq!(updated(several), "changed web: 1 replica -> 2 replicas, image a:1 -> a:2");
     }
 
     #[test]
     fn an_erasure_names_its_place_and_a_failed_one_is_not_called_erased() {
-        let view = ClusterView::default();
-        let rendered = record("secret.erase", "db v1", "/dev/shm/a on ember: the rendered copy is gone");
-        assert_eq!(sentence(&view, &rendered).text(), "erased db v1 in /dev/shm/a on ember");
-        let failed = AuditRecord { outcome: "failed".into(), ..record("secret.erase", "db v1 -> ember web.1", "") };
-        assert_eq!(sentence(&view, &failed).text(), "could not confirm the erasure of db v1 for web.1");
+        let rendered = Event::CopyErased { versions: Versions::one("db", 1), place: "/dev/shm/a on ember" };
+        assert_eq!(described(rendered), "erased db v1 in /dev/shm/a on ember");
+        let failed =
+            AuditRecord { outcome: "failed".into(), ..receipt(ReceiptKind::Erasure, "db", 1, "ember", "web.1") };
+        assert_eq!(described(failed), "could not confirm the erasure of db v1 for web.1");
     }
 
     #[test]
@@ -354,7 +373,7 @@ mod tests {
             ..ManagerStatus::default()
         };
         view.managers.insert("a".into(), status);
-        let handed = AuditRecord { sequence: 1, at_ms: 5020, ..record("leader.step-down", "b", "") };
+        let handed = AuditRecord { sequence: 1, at_ms: 5020, ..change("leader.step-down", "b") };
         view.audit.insert(1, handed);
         let described: Vec<_> = leader_terms(&view).into_iter().map(|it| (it.why, it.until_ms)).collect();
         let expected = [("", Some(4900)), ("step-down requested", Some(89_600)), (FELL_SILENT, None)];

@@ -119,6 +119,8 @@ struct Affected<'a> {
     verb: &'static str,
     /// The rest of that sentence.
     text: String,
+    /// Whether `text` names tasks that restart unless they read the new file.
+    may_restart: bool,
     /// Why its tasks fail now.
     fails: Option<String>,
 }
@@ -200,7 +202,7 @@ fn services(affected: &[Affected<'_>]) -> Vec<PlanLine> {
     let mut counted: BTreeMap<(&str, &str), (usize, usize)> = BTreeMap::new();
     for service in well {
         // The names of the tasks that may restart would make each line different.
-        let text = if service.text.contains("; ") { "new files, and some restart" } else { service.text.as_str() };
+        let text = if service.may_restart { "new files, and some restart" } else { service.text.as_str() };
         let (services, tasks) = counted.entry((service.verb, text)).or_default();
         *services += 1;
         *tasks += service.running;
@@ -232,6 +234,7 @@ fn of_service<'a>(
     };
     let pace = pace(&spec.update_or_default(), running);
     let signals: BTreeSet<&str> = grants.iter().map(|it| it.signal.as_str()).filter(|it| !it.is_empty()).collect();
+    let mut may_restart = Vec::new();
     let (verb, text) = if grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
         ("restart", format!("with {files}{pace}"))
     } else if !signals.is_empty() {
@@ -239,7 +242,9 @@ fn of_service<'a>(
         ("get", format!("{files} and {signals}{pace}"))
     } else {
         let is_replaceable = !spec.one_off && spec.executor() != Executor::Files;
-        let may_restart = if is_replaceable { restarting(view, &active, grants) } else { Vec::new() };
+        if is_replaceable {
+            may_restart = restarting(view, &active, grants);
+        }
         let within = seconds(spec.update_or_default().monitor_ms);
         let restart = match may_restart.len() {
             0 => String::new(),
@@ -250,7 +255,15 @@ fn of_service<'a>(
         ("get", format!("{files}{restart}"))
     };
     let fails = service_status::fails_now(view, service, tasks, now_ms);
-    Affected { name: format::service_name(service), running, wanted, verb, text, fails }
+    Affected {
+        name: format::service_name(service),
+        running,
+        wanted,
+        verb,
+        text,
+        may_restart: !may_restart.is_empty(),
+        fails,
+    }
 }
 
 /// `, 1 s apart`; empty for a single task.

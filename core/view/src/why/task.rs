@@ -56,7 +56,7 @@ fn assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u
     let link = |holds, text: String| Link::new(Step::Assignment, holds, text).since(task.state_since_ms);
     if task.state() > TaskState::Running {
         return link(StepResult::No, format!("{name} {}", ending(task)))
-            .command(format!("wardroom service ps --no-trunc {}", crate::history::index::service_of(name)));
+            .command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));
     }
     if task.node_id.is_empty() {
         return link(StepResult::NotYet, format!("{name} waits for a node{}", because(task)))

@@ -19,7 +19,7 @@ use rustix::process::geteuid;
 use wardroom_agent::executor::Engine;
 use wardroom_agent::self_test;
 use wardroom_api::v1::{self, Availability, LocalState, Role};
-use wardroom_api::{CallError, Client, ClusterObject, UNKNOWN_CALL};
+use wardroom_api::{CallError, Client, ClusterObject};
 use wardroom_ca::NodeFiles;
 use wardroom_keys::{KeyMemory, process_hardening};
 use wardroom_report::{Exit, Report};
@@ -175,7 +175,7 @@ impl MachineFacts {
         let managers = || status.managers.iter().map(|manager| manager.node_id.as_str());
         let is_embedded = match &self.daemon {
             Err(error) => {
-                error.to_string().starts_with(UNKNOWN_CALL) || matches!(self.target.place, EndpointKind::Own(_))
+                matches!(error, CallError::UnknownCall(_)) || matches!(self.target.place, EndpointKind::Own(_))
             }
             Ok(_) => false,
         };
@@ -368,7 +368,7 @@ fn is_encrypted(device: &str) -> bool {
 /// Asks the daemon to test itself, and reads its file while that exists. The caller adds the other facts.
 async fn self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     let explain = |status| match CallError::from(status) {
-        error if error.to_string().starts_with(UNKNOWN_CALL) => SelfTestError::Unsupported,
+        CallError::UnknownCall(_) => SelfTestError::Unsupported,
         error => SelfTestError::Call(error),
     };
     let mut answers =

@@ -124,7 +124,7 @@ impl OldValue {
         let waits_for = if left.stored.is_empty() && left.pending.is_empty() {
             Vec::new()
         } else if is_held_up {
-            obstacles.into_iter().collect()
+            obstacles.iter().map(ToString::to_string).collect()
         } else if left.pending.is_empty() {
             vec!["nothing needs it".to_owned()]
         } else {

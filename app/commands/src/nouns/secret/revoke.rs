@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
+use wardroom_api::audit::Event;
 use wardroom_api::v1::{self, HoldingState, Kind, VersionState};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
@@ -157,11 +158,11 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
 async fn written_off(secret: &v1::Secret, version: u32, session: &Session) -> usize {
     let filter = v1::AuditFilter { object: secret.name.clone(), since_ms: secret.created_at_ms, ..Default::default() };
     let records = session.audit_records(filter.clone()).await.map(|(_, records)| records).unwrap_or_default();
-    let is_meant = |record: &&v1::AuditRecord| {
-        version == 0 || record.object == secret.name || record.object.ends_with(&format!(" v{version}"))
+    let is_meant = |record: &&v1::AuditRecord| match record.event() {
+        Some(Event::WrittenOff { versions, .. }) => version == 0 || versions.includes(&secret.name, version),
+        _ => false,
     };
-    let write_offs = records.iter().filter(|record| record.action == "secret.write-off");
-    write_offs.filter(|record| filter.takes(record, |_| None)).filter(is_meant).count()
+    records.iter().filter(|record| filter.takes(record, |_| None)).filter(is_meant).count()
 }
 
 impl Outcome {

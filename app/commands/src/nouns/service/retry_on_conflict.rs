@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use wardroom_api::CallKind;
 use wardroom_api::v1::{self, Kind};
+use wardroom_api::{CallKind, Cause};
 use wardroom_report::{Exit, Report};
 
 use crate::follow::service::ServiceChange;
@@ -52,7 +52,7 @@ pub async fn update_with_retry(
                 check_conflict(&service, &spec, &now)?;
                 service = now;
             }
-            Err(error) if error.kind() == CallKind::NotFound && error.to_string().starts_with("service") => {
+            Err(error) if error.cause() == Some(Cause::ServiceNotFound) => {
                 return Err(session.explain(error, Kind::Service, reference).await);
             }
             Err(error) => return Err(error.into()),

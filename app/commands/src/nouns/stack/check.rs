@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::{UNKNOWN_CALL, v1};
+use wardroom_api::{CallError, v1};
 use wardroom_report::Report;
 use wardroom_spec::compose::Stack;
 
@@ -75,7 +75,7 @@ async fn check_with_managers(
         let message = v1::CheckDeploymentRequest { secrets: secrets.to_vec(), services: services.to_vec() };
         match session.call(message).await {
             Ok(_) => {}
-            Err(error) if error.to_string().starts_with(UNKNOWN_CALL) => {
+            Err(CallError::UnknownCall(_)) => {
                 let text = "this manager is too old to check a deployment first, so a step may still be refused";
                 session.output.note(text);
                 break;

@@ -113,9 +113,7 @@ pub async fn note_removed(new_names: &[&str], session: &mut Session) -> Result<(
 fn last_changes(records: &[v1::AuditRecord]) -> BTreeMap<String, &v1::AuditRecord> {
     let actions = ["secret.create", "secret.rotate", "secret.revoke"];
     let changes = records.iter().filter(|record| actions.contains(&record.action.as_str()));
-    // The record of one version has its number after the name.
-    let name = |record: &v1::AuditRecord| record.object.split(' ').next().unwrap_or_default().to_ascii_lowercase();
-    changes.map(|record| (name(record), record)).collect()
+    changes.map(|record| (record.object_name().to_ascii_lowercase(), record)).collect()
 }
 
 /// Summarizes a manager's plan in one line.

@@ -1,7 +1,7 @@
 //! Plans the changes of managers and tokens that the leader does not plan.
 
 use wardroom_api::v1::{self, Kind, PlanAction, Role};
-use wardroom_api::{ClusterView, UNKNOWN_CALL, Word};
+use wardroom_api::{CallError, ClusterView, Word};
 use wardroom_report::Report;
 use wardroom_view::format::{count, is_active};
 use wardroom_view::managers::{Quorum, managers};
@@ -71,8 +71,7 @@ pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session)
 /// An embedded cluster locks all its managers and ends the tasks of its workers, because they share one process.
 pub async fn lock(session: &Session) -> Result<Plan, Report> {
     let (view, connected) = managers_view(&[Kind::Cluster, Kind::Node, Kind::Task], session).await?;
-    let is_embedded =
-        session.call(v1::InfoRequest {}).await.is_err_and(|error| error.to_string().starts_with(UNKNOWN_CALL));
+    let is_embedded = matches!(session.call(v1::InfoRequest {}).await, Err(CallError::UnknownCall(_)));
     Ok(lock_plan(&view, &connected, is_embedded))
 }
 

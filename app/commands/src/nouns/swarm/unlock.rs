@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use wardroom_api::{CallError, v1};
+use wardroom_api::{CallError, Cause, v1};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report};
 
@@ -19,7 +19,6 @@ use crate::{object, time};
 /// Docker's error messages.
 const NOT_LOCKED: &str = "swarm is not locked";
 const NOT_PART: &str = "this node is not part of a swarm";
-const WRONG: &str = "swarm could not be unlocked: invalid key provided";
 
 pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Report> {
     let mut source = KeySource::open(unlock)?;
@@ -144,7 +143,7 @@ fn refusal(error: CallError, facts: &v1::LockFacts) -> Report {
     let text = clean_lines(&error.to_string());
     match error {
         CallError::Invalid(_) => Report::usage(text).hint("a key begins with SWMKEY-1-, a share with SWMSHARE-1-"),
-        CallError::PermissionDenied(_) if text.starts_with(WRONG) => {
+        _ if error.cause() == Some(Cause::WrongUnlockKey) => {
             let waiting = if facts.managers.is_empty() { String::new() } else { waits(facts) + "; " };
             Report::new(Exit::Permission, text).hint(waiting + EARLIER_KEY)
         }

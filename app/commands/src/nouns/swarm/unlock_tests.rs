@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tonic::Status;
+use wardroom_api::WRONG_KEY;
 
 use super::*;
 
@@ -78,10 +79,10 @@ fn each_refusal_has_its_exit_code_and_message() {
     assert_eq!((exit, text.as_str()), (Exit::Usage, "invalid key string"));
     assert!(hint.contains("SWMKEY-1-"));
 
-    let (exit, text, hint) = report(Status::unauthenticated(WRONG), 0);
-    assert_eq!((exit, text.as_str()), (Exit::Permission, WRONG));
+    let (exit, text, hint) = report(Status::unauthenticated(WRONG_KEY), 0);
+    assert_eq!((exit, text.as_str()), (Exit::Permission, WRONG_KEY));
     assert!(hint.starts_with("m1 waits for the unlock key of epoch 2") && hint.contains("unlock-key --epoch"));
-    let longer = format!("{WRONG}: that one is of epoch 1");
+    let longer = format!("{WRONG_KEY}: that one is of epoch 1");
     assert_eq!(report(Status::unauthenticated(longer.as_str()), 0).1, longer);
 
     let (exit, text, _) = report(Status::resource_exhausted("slow down"), 7_200);

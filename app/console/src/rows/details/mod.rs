@@ -236,7 +236,7 @@ fn record_facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
         ("time", plain(time::date(record.at_ms))),
         ("what", named(&format!("{} {}: {}", record.action, record.object, record.outcome))),
     ];
-    for (before, after) in history::changes(&record.detail) {
+    for (before, after) in wardroom_api::audit::transitions(&record.detail) {
         facts.extend([("before", named(before)), ("after", named(after))]);
     }
     facts.push(("detail", named(&record.detail)));

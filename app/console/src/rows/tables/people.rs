@@ -1,5 +1,6 @@
 //! Builds the rows of the people and runners that may use the cluster, and of their teams.
 
+use wardroom_api::FormerAccess;
 use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Team};
 use wardroom_view::attention::certificates::is_expiring;
 use wardroom_view::attention::{Attention, Check, Checked};
@@ -48,7 +49,7 @@ pub fn access_ends(model: &Model, operator: &Operator) -> Text {
 fn removed(model: &Model) -> impl Iterator<Item = (&str, &Attention)> {
     let findings = model.gathered.checklist.iter().filter_map(Checked::finding);
     let findings = findings.filter(|finding| finding.check == Check::FormerOperator);
-    findings.filter_map(|finding| Some((finding.name.split_once('/')?.1, finding)))
+    findings.filter_map(|finding| Some((finding.object()?, finding)))
 }
 
 pub fn table<'a>(model: &'a Model) -> Table<'a> {
@@ -61,7 +62,10 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     };
     let cells = |id: &str| {
         if let Some((name, finding)) = removed(model).find(|(_, finding)| finding.name == id) {
-            let known = finding.what.rsplit_once(&format!("{name} ")).map_or("", |(_, known)| known);
+            let known = match FormerAccess::parse(&finding.what) {
+                Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
+                None => finding.what.clone(),
+            };
             let known = warning(format!("{} {known}", sign::WARNING));
             return Some(vec![dim(name), dim("removed"), dim("-"), dim("-"), dim("-"), known]);
         }

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
+use wardroom_api::audit::Event;
 use wardroom_api::v1::schedule::Source;
-use wardroom_api::v1::{Secret, Version, VersionState};
+use wardroom_api::v1::{AuditRecord, Secret, Version, VersionState};
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::Erasure;
 use wardroom_view::due::{self, Renewal};
@@ -328,14 +329,15 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
     vec![if status.tone == Tone::Accent { accent(number) } else { plain(number) }, status.text(), life, note]
 }
 
+fn is_receipt(record: &AuditRecord) -> bool {
+    matches!(record.event(), Some(Event::Receipt(_) | Event::CopyErased { .. }))
+}
+
 /// The changes of the secret, newest first. Deliveries, reads and erasures are shown in the parts above.
 pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
     let name = secret.name.clone();
-    let version = format!("{} v", secret.name);
-    let is_receipt = |action: &str| matches!(action, "secret.deliver" | "secret.read" | "secret.erase");
     let rows = move || {
-        let records = model.records().rev().filter(|it| !is_receipt(&it.action));
-        let of_it = records.filter(|record| record.object == name || record.object.starts_with(&version));
+        let of_it = model.records().rev().filter(|record| record.object_name() == name && !is_receipt(record));
         of_it.take(HISTORY).map(audit::row).collect()
     };
     let cells = move |key: &str| {

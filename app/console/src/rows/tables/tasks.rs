@@ -132,7 +132,7 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
             plain(format!("v{}", rotation.to)),
             status.text(),
             if count.tasks == 0 {
-                dim("no task reads it")
+                dim(if rotations::is_running(rotation) { "no task reads it" } else { "no task then" })
             } else {
                 bar(count.proven, count.tasks, BAR, status.tone) + plain(figure)
             },

@@ -5,7 +5,7 @@ pub mod records;
 pub mod secret_pages;
 
 use wardroom_api::v1::{Change, Kind, WatchMessage, change, object, watch_message};
-use wardroom_api::{CallError, CallKind, FeedEvent, UNKNOWN_CALL};
+use wardroom_api::{CallError, CallKind, FeedEvent};
 
 use super::config_text;
 use super::operation::{edit, grants};
@@ -131,7 +131,7 @@ pub fn on_response(model: &mut Model, ticket: Ticket, response: Result<Response,
         return;
     }
     if model.daemon_probe == Some(ticket) {
-        model.is_embedded = response.is_err_and(|error| error.to_string().starts_with(UNKNOWN_CALL));
+        model.is_embedded = matches!(response, Err(CallError::UnknownCall(_)));
         return;
     }
     if secret_pages::awaits(model, ticket) {

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use wardroom_agent::manager_client::{self, CallFailure};
+use wardroom_agent::manager_client::{self, CallFailure, Obstacle};
 use wardroom_api::v1;
 use wardroom_ca::{JoinTls, JoinToken, KeyRequest, NodeFiles};
 use wardroom_keys::SecretBytes;
@@ -68,7 +68,7 @@ impl Supervisor {
         let admission = manager_client::join(&*self.environment.net, &tls, &request.remotes, &message, check);
         let answer = self.unless_stopped(admission).await?.map_err(|failure| match failure {
             CallFailure::Refused(status) => Refusal::from(status),
-            CallFailure::Unproven(reason) => Refusal::state(reason),
+            CallFailure::Unanswered(Obstacle::Unproven | Obstacle::OtherRoot, reason) => Refusal::state(reason),
             other => {
                 Refusal::unreachable(format!("{other}. Nothing was changed on this machine; repeat the same command"))
             }

@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 use wardroom_api::v1::control_client::ControlClient;
-use wardroom_api::{NO_LEADER, v1};
+use wardroom_api::{CallError, Cause, v1};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::Command;
@@ -47,7 +47,7 @@ pub(crate) async fn backup(context: &Context, request: Request<v1::BackupRequest
     let led = match forward::stream_of_leader(context, &caller, &request, START_TIMEOUT, open).await {
         Ok(Some(chunks)) => return Ok(chunks),
         Ok(None) => true,
-        Err(status) if status.message().starts_with(NO_LEADER) => false,
+        Err(status) if CallError::from(status.clone()).cause() == Some(Cause::NoLeader) => false,
         Err(status) => return Err(status),
     };
     if caller.forwarded {

@@ -19,6 +19,11 @@ use crate::reconcile::change_order::ChangeOrder;
 use crate::stale_values::{VersionInUse, will_use};
 use crate::wire::error::Failure;
 
+/// The subject of the steps that concern the service itself.
+fn service_subject(spec: &ServiceSpec) -> String {
+    format!("service {}", spec.name)
+}
+
 #[allow(clippy::unnecessary_wraps)] // all plan functions have the same signature
 pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, health: &Health) -> Result<Plan, Failure> {
     let running = tasks(state, service);
@@ -53,7 +58,7 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
     let replaced = replaced(state, service, spec);
     if service.spec.run != spec.run || replaced > 0 {
         let detail = format!("{} replaced, {}", counted(replaced, "task"), replacing(&spec.update));
-        plan.step(PlanAction::Restart, format!("service {}", spec.name), detail);
+        plan.step(PlanAction::Restart, service_subject(spec), detail);
     } else {
         let has_new_value = |new: &&&Grant| {
             let mut before = removed.iter().filter(|old| old.target == new.target);
@@ -77,7 +82,7 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
     }
     plan.0.steps.extend(scaling(service, spec));
     if plan.0.steps.is_empty() {
-        plan.step(PlanAction::Keep, format!("service {}", spec.name), "nothing changes");
+        plan.step(PlanAction::Keep, service_subject(spec), "nothing changes");
     }
 
     let valueless = |grant: &&&Grant| state.version_wanted(grant).is_none();
@@ -158,7 +163,7 @@ pub(crate) fn grants(state: &State, updates: &[ServiceUpdate], health: &Health) 
         let one = update(state, service, &change.spec, health)?.0;
         // A grant's step names only the secret, which is not enough for several services.
         let steps = one.steps.into_iter().map(|step| v1::PlanStep {
-            detail: if step.subject.starts_with("service ") {
+            detail: if step.subject == service_subject(&change.spec) {
                 step.detail
             } else {
                 format!("{} of service {}", step.detail, service.spec.name)
@@ -189,7 +194,7 @@ fn moves(state: &State, service: &Service, spec: &ServiceSpec) -> Option<v1::Pla
     let away = tasks(state, service).iter().filter(|task| !fits(task)).count();
     (away > 0).then(|| {
         let detail = format!("{} moved to other nodes, {}", counted(away, "task"), replacing(&spec.update));
-        step(PlanAction::Restart, format!("service {}", spec.name), detail)
+        step(PlanAction::Restart, service_subject(spec), detail)
     })
 }
 
@@ -197,7 +202,7 @@ fn scaling(service: &Service, spec: &ServiceSpec) -> Option<v1::PlanStep> {
     let (Mode::Replicated(before), Mode::Replicated(after)) = (service.spec.mode, spec.mode) else {
         return None;
     };
-    let subject = format!("service {}", spec.name);
+    let subject = service_subject(spec);
     let between = |from: u32, to: u32| counted(usize::try_from(to - from).unwrap_or(usize::MAX), "task");
     match before.cmp(&after) {
         std::cmp::Ordering::Less => Some(step(PlanAction::Create, subject, format!("{} more", between(before, after)))),
@@ -231,7 +236,7 @@ pub(super) fn reader_steps(
             None => kept.push(task.name.clone()),
         }
     }
-    let subject = || format!("service {}", spec.name);
+    let subject = || service_subject(spec);
     let mut steps = Vec::new();
     if !replaced.is_empty() {
         let detail = format!(

@@ -1,5 +1,7 @@
 //! Stores findings, mutes and receivers, and the messages that wait for each receiver.
 
+use wardroom_records::audit::{Event, Outcome};
+
 use crate::apply::audit::{duration, shorten};
 use crate::apply::transaction::Transaction;
 use crate::command::FindingChanges;
@@ -62,10 +64,13 @@ impl Transaction<'_> {
             "unlock-key.read" => self.alert("unlock-key-read", "the unlock key was read"),
             "backup.read" => self.alert("backup-read", &format!("a backup was read, encrypted {detail}")),
             "task.enter" => self.alert("task-entered", &format!("the program {detail} was run in task {object}")),
-            "swarm.unlock" if detail.ends_with(" wrong keys") => {
-                self.alert("wrong-keys", &format!("{object} was unlocked {detail}"));
-            }
             _ => {}
+        }
+        // One wrong key is a typing error.
+        if let Some(Event::Unlocked { hostname, unlock }) = Event::parse(action, object, Outcome::Ok.as_str(), detail)
+            && unlock.wrong_keys > 1
+        {
+            self.alert("wrong-keys", &format!("{hostname} was unlocked {unlock}"));
         }
     }
 }
@@ -186,4 +191,42 @@ pub(super) fn note_delivery(step: &mut Transaction<'_>, name: &str, delivery: &D
             }
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use wardroom_records::audit::Unlock;
+
+    use super::*;
+    use crate::command::{Command, MonitoringChange};
+    use crate::model::monitoring::ReceiverKind;
+    use crate::testing::Script;
+
+    #[test]
+    fn an_unlock_after_several_wrong_keys_is_an_alert() {
+        let mut script = Script::new();
+        script.play(Command::RaiseFormat { format: 6 });
+        let destination = Destination {
+            kind: ReceiverKind::Hook,
+            target: "page".into(),
+            sealed_address: Vec::new(),
+            sealed_key: None,
+            ca_pem: String::new(),
+            heartbeat_ms: 0,
+        };
+        let name = "ops".to_owned();
+        script.play(Command::Monitoring(MonitoringChange::AddReceiver { name, destination, replace: false }));
+        for wrong_keys in 0..=2 {
+            let unlock = Unlock { means: "with the key", wrong_keys };
+            let event = Event::Unlocked { hostname: "m1", unlock }.encode();
+            script.play(Command::NoteAccess {
+                action: event.action.into(),
+                object: event.object,
+                detail: event.detail,
+            });
+        }
+        let waiting = &script.state.monitoring().receivers["ops"].waiting;
+        assert_eq!(waiting.iter().map(|message| &message.name).collect::<Vec<_>>(), ["wrong-keys"]);
+        assert!(waiting[0].text.starts_with("m1 was unlocked with the key, after 2 wrong keys"), "{waiting:?}");
+    }
 }

@@ -1,5 +1,7 @@
 //! Stores the schedule of backups, and the record of each backup.
 
+use wardroom_records::audit::Event;
+
 use crate::apply::audit::{Outcome, counted, duration, shorten};
 use crate::apply::transaction::Transaction;
 use crate::model::monitoring::{Backup, BackupFile, BackupSchedule, Monitoring};
@@ -28,8 +30,7 @@ pub(super) fn schedule(step: &mut Transaction<'_>, new: Option<&BackupSchedule>)
 pub(super) fn record(step: &mut Transaction<'_>, backup: &Backup) {
     let backup = Backup { at_ms: step.now_ms, by: step.actor.name.clone(), verified_at_ms: None, ..backup.clone() };
     let is_scheduled = backup.is_scheduled;
-    // A person's backup has its record since it was read.
-    let written = is_scheduled.then(|| format!("{} on {}", backup.file.path, backup.file.hostname));
+    let BackupFile { path, hostname } = backup.file.clone();
     step.edit_monitoring(|Monitoring { backups, backup_schedule, .. }| {
         backups.push(backup);
         let mut alike = backups.iter().enumerate().filter(|(_, other)| other.is_scheduled == is_scheduled);
@@ -40,8 +41,9 @@ pub(super) fn record(step: &mut Transaction<'_>, backup: &Backup) {
             schedule.failure = None;
         }
     });
-    if let Some(detail) = written {
-        step.audit("backup.write", step.cluster_name(), detail);
+    // A person's backup has its record since it was read.
+    if is_scheduled {
+        step.audit_event(&Event::BackupWritten { cluster: &step.cluster_name(), path: &path, hostname: &hostname });
     }
 }
 

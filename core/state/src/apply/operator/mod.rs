@@ -3,6 +3,8 @@
 pub(super) mod history;
 pub(super) mod team;
 
+use wardroom_records::audit::Event;
+
 use super::audit::duration;
 use super::node::learn_root;
 use super::runner;
@@ -32,12 +34,12 @@ pub(super) fn add(step: &mut Transaction<'_>, operator: &Operator, runner: Optio
         ended => ended.map(|(operator, _)| operator.id.clone()),
     };
     if let Some(ended) = ended {
-        remove(step, &ended, ", whose token had ended")?;
+        remove(step, &ended, "whose token had ended")?;
     }
     let new = Operator { created_at_ms: step.now_ms, created_by: step.actor.name.clone(), ..operator.clone() };
     step.insert(operator.id.clone(), new);
     learn_root(step, &operator.certificate);
-    let mut detail = operator.role.as_str().to_owned();
+    let mut note = String::new();
     if let Some(runner) = runner {
         runner::put(step, &operator.id, Some(runner.clone()));
         let left_ms = u64::try_from(runner.ends_at_ms.saturating_sub(step.now_ms)).unwrap_or(0);
@@ -45,9 +47,9 @@ pub(super) fn add(step: &mut Transaction<'_>, operator: &Operator, runner: Optio
             Some(identity) => format!("with an identity of {}", identity.issuer),
             None => format!("ends in {}", duration(left_ms)),
         };
-        detail = format!("{detail}, for {}, {limit}", runner.secrets.join(" "));
+        note = format!("for {}, {limit}", runner.secrets.join(" "));
     }
-    step.audit("operator.add", &operator.name, detail);
+    step.audit_event(&Event::OperatorAdded { name: &operator.name, role: operator.role.as_str(), note: &note });
     match operator.role {
         OperatorRole::Admin => step.alert("new-admin", &format!("{} was added as an admin", operator.name)),
         OperatorRole::Runner => step.alert("new-runner", &format!("{} was added as a runner", operator.name)),
@@ -63,7 +65,7 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &OperatorId, why: &str) -> 
     runner::put(step, id, None);
     step.edit_teams(|teams| _ = teams.members.remove(id));
     step.remove_operator(id);
-    step.audit("operator.rm", name, format!("{}{why}", role.as_str()));
+    step.audit_event(&Event::OperatorRemoved { name: &name, role: role.as_str(), note: why });
     Ok(())
 }
 

@@ -3,17 +3,9 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
+pub use wardroom_records::finding::Severity;
 
 use crate::model::ids::SecretId;
-
-/// Ordered from worst to least.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Severity {
-    Failure,
-    Warning,
-    Notice,
-    Advice,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {

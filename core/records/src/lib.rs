@@ -1,0 +1,15 @@
+//! Defines the facts that managers record and clients read, and is the only place that knows their stored text.
+//!
+//! That text is a storage format, although people can read it: audit records are hashed, all managers of a cluster of
+//! mixed releases must write the same bytes, and old records are never rewritten. To change what users see, change
+//! `core/view`, which builds its sentences from these types.
+//!
+//! | part | what it defines |
+//! |---|---|
+//! | [`audit`] | the events in the audit records of every release, and of a Docker Swarm |
+//! | [`rotation`] | why a rotation waits or has failed |
+//! | [`finding`] | how serious a finding is, and the facts of a recorded one |
+
+pub mod audit;
+pub mod finding;
+pub mod rotation;
