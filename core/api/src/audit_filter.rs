@@ -56,7 +56,8 @@ impl AuditRecord {
             let version = Versions::one(secret, version).to_string();
             return [secret, &version, hostname, task, service_of(task)].into_iter().any(is_name);
         }
-        is_name(&self.object) || is_name(self.object_name())
+        // The first word also finds objects such as `db v2` and `epoch 2`.
+        is_name(&self.object) || self.object.split(' ').next().is_some_and(is_name)
     }
 }
 
@@ -113,6 +114,7 @@ mod tests {
             let record = AuditRecord::from(event);
             assert_eq!(record.is_about(name), expected, "{name} in {record:?}");
         }
+        assert!(record("", "epoch 2", "ok").is_about("epoch"));
     }
 
     #[test]
