@@ -18,6 +18,7 @@ pub mod keys;
 pub mod managers;
 pub mod members;
 pub mod old_values;
+pub mod order;
 pub mod plan_text;
 pub mod reads;
 pub mod rotations;

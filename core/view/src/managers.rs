@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Election, ManagerStatus, Node, Role};
 
+use crate::order::natural_order;
+
 /// A manager that is this many entries behind the leader needs attention.
 pub const LAG_NOTED: u64 = 100;
 
@@ -71,7 +73,7 @@ pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
             }
         })
         .collect();
-    found.sort_by(|a, b| a.node.hostname.cmp(&b.node.hostname));
+    found.sort_by(|a, b| natural_order(&a.node.hostname, &b.node.hostname));
     found
 }
 

@@ -4,6 +4,8 @@ use wardroom_api::v1::schedule::Source as Schedule;
 use wardroom_api::v1::{Follow, Secret, SourceCheck, SourceStatus};
 use wardroom_api::{ClusterView, SOURCE};
 
+use crate::order::natural_order;
+
 /// The labels with the facts about a source that operators can see.
 pub const KIND_LABEL: &str = "kind";
 pub const ADDRESS_LABEL: &str = "at";
@@ -53,7 +55,7 @@ impl<'a> Source<'a> {
     /// All sources, by name.
     pub fn all(view: &'a ClusterView) -> Vec<Self> {
         let mut all: Vec<Self> = view.sources.values().map(|login| Self::new(view, login)).collect();
-        all.sort_by_key(Self::name);
+        all.sort_by(|a, b| natural_order(a.name(), b.name()));
         all
     }
 

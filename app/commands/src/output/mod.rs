@@ -16,18 +16,17 @@ use crate::go_template::render;
 
 pub mod config_names;
 mod frontend;
-mod natural_order;
 mod outcome;
 mod plan;
 mod recorder;
 mod table;
 
 pub use frontend::{Ask, Frontend, Note, NoteLevel, ReviewedCluster};
-pub use natural_order::natural_order;
 pub use outcome::{Change, Created, CreatedKind, Outcome};
 pub use plan::{Basis, Listing, Plan, check_runnable};
 pub use recorder::{Recorder, Stage, Transcript};
 pub use table::{PrintedPages, Table};
+pub use wardroom_view::order::natural_order;
 
 /// Builds a JSON object with these fields of a message, in this order. `name: value` gives a field another value.
 /// Scripts read the names.

@@ -2,9 +2,13 @@
 //! separates alternatives within a term, `!` inverts a term, and `field=value` matches one field or label;
 //! `field==value` matches only the whole value. Case is ignored.
 
+use std::cmp::Ordering;
+
+use wardroom_view::order::natural_order;
+
 /// The fields of one row that a filter searches: a line `name=text` for each, in lower case. One string takes much less
 /// time and memory than one for each field, and most rows are refused by a single search.
-#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Fields(String);
 
 impl Fields {
@@ -13,6 +17,11 @@ impl Fields {
         // A word of a filter has no line end.
         self.0.push_str(&field.replace('\n', " "));
         self.0.push('\n');
+    }
+
+    /// Compares the first fields in natural order, then the others.
+    pub fn compare(&self, other: &Self) -> Ordering {
+        natural_order(&self.0, &other.0)
     }
 
     /// The text of the first field.

@@ -65,7 +65,7 @@ pub enum Sort {
     Name,
     /// Newest first.
     Age,
-    /// By the text of the column with this index. Numbers are compared with their units.
+    /// By the sort keys of the column with this index.
     Column(usize),
 }
 

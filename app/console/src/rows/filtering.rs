@@ -7,7 +7,7 @@ use std::rc::Rc;
 use super::tables;
 use super::tables::audit;
 use super::tables::secret::{self, SecretColumn};
-use super::{Row, Table, order};
+use super::{Row, Table};
 use crate::model::secret_order::Entry;
 use crate::model::{FOLD, Folded, List, ListId, Model, Sort, SortOrder};
 
@@ -68,7 +68,7 @@ fn set_secret_rows(model: &Model, table: &Table<'_>, id: ListId, list: &mut List
     let order = list.sort.unwrap_or(SortOrder::by(Sort::Name));
     let is_reversed = order.is_reversed;
     let by = match order.by {
-        // Ages are compared faster as times.
+        // The entries have these times, so no cell has to be built.
         Sort::Column(at) if is_age(at) => Sort::Age,
         by => by,
     };
@@ -101,8 +101,7 @@ fn set_secret_rows(model: &Model, table: &Table<'_>, id: ListId, list: &mut List
             // Objects are found much faster in the order of their ids.
             let mut by_id: Vec<usize> = (0..found.len()).collect();
             by_id.sort_unstable_by_key(|at| found[*at].0);
-            let mut keys: Vec<_> =
-                by_id.into_iter().map(|at| (order::key(&table.cell(found[at].0, column)), at)).collect();
+            let mut keys: Vec<_> = by_id.into_iter().map(|at| (table.sort_key(found[at].0, column), at)).collect();
             keys.sort_unstable();
             found = keys.into_iter().map(|(_, at)| found[at]).collect();
         }

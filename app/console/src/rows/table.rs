@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::order;
+use wardroom_view::order::natural_order;
+
+use super::{Cell, SortKey};
 use crate::model::filter::has_word;
 use crate::model::{Fields, Sort, SortOrder};
 use crate::widgets::{Column, Text};
@@ -48,12 +50,12 @@ impl<'a> Row<'a> {
 
 type Rows<'a> = Box<dyn Fn() -> Vec<Row<'a>> + 'a>;
 
-type Cells<'a> = Box<dyn Fn(&str) -> Vec<Text> + 'a>;
+type Cells<'a> = Box<dyn Fn(&str) -> Vec<Cell> + 'a>;
 
 type Group<'a> = Box<dyn Fn(&str) -> Option<String> + 'a>;
 
 /// Returns one cell of a row.
-type OneCell<'a> = Rc<dyn Fn(&str, usize) -> Option<Text> + 'a>;
+type OneCell<'a> = Rc<dyn Fn(&str, usize) -> Option<Cell> + 'a>;
 
 /// What the rows are that a list folds into one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -78,16 +80,16 @@ pub struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    pub fn new(
+    pub fn new<C: Into<Cell>>(
         columns: impl Into<Vec<Column>>,
         rows: impl Fn() -> Vec<Row<'a>> + 'a,
-        cells: impl Fn(&str) -> Option<Vec<Text>> + 'a,
+        cells: impl Fn(&str) -> Option<Vec<C>> + 'a,
     ) -> Self {
         Self {
             columns: columns.into(),
             rows: Box::new(rows),
             // An object that was removed since the rows were built leaves an empty row for one frame.
-            cells: Box::new(move |key| cells(key).unwrap_or_default()),
+            cells: Box::new(move |key| cells(key).unwrap_or_default().into_iter().map(Into::into).collect()),
             cell: None,
             empty: "none",
             fold: Fold::default(),
@@ -97,11 +99,11 @@ impl<'a> Table<'a> {
     }
 
     /// A table of a few objects that are found together.
-    pub fn of<T: 'a>(
+    pub fn of<T: 'a, C: Into<Cell>>(
         columns: impl Into<Vec<Column>>,
         found: Vec<T>,
         row: impl Fn(&T) -> Row<'a> + 'a,
-        cells: impl Fn(&T) -> Vec<Text> + 'a,
+        cells: impl Fn(&T) -> Vec<C> + 'a,
     ) -> Self {
         let found = Rc::new(found);
         let row = Rc::new(row);
@@ -115,16 +117,27 @@ impl<'a> Table<'a> {
     }
 
     /// A table whose cells are built one by one. Its rows are known already.
-    pub fn of_cells(columns: Vec<Column>, cell: impl Fn(&str, usize) -> Option<Text> + 'a) -> Self {
+    pub fn of_cells(columns: Vec<Column>, cell: impl Fn(&str, usize) -> Option<Cell> + 'a) -> Self {
         let cell: OneCell<'a> = Rc::new(cell);
         let of_row = Rc::clone(&cell);
         let count = columns.len();
-        let cells = move |key: &str| (0..count).map(|column| of_row(key, column)).collect();
+        let cells = move |key: &str| (0..count).map(|column| of_row(key, column)).collect::<Option<Vec<Cell>>>();
         Self { cell: Some(cell), ..Self::new(columns, Vec::new, cells) }
     }
 
     pub fn or_empty(self, empty: &'static str) -> Self {
         Self { empty, ..self }
+    }
+
+    /// Lists the rows by name, unless the user chooses another order.
+    pub fn by_name(self) -> Self {
+        let unsorted = self.rows;
+        let rows = move || {
+            let mut rows = unsorted();
+            rows.sort_by(|a, b| natural_order(&a.name, &b.name));
+            rows
+        };
+        Self { rows: Box::new(rows), ..self }
     }
 
     pub fn rows(&self) -> Vec<Row<'a>> {
@@ -137,17 +150,24 @@ impl<'a> Table<'a> {
     pub fn cells(&self, key: &str) -> Vec<Text> {
         #[cfg(test)]
         crate::model::count_visits(1);
-        (self.cells)(key)
+        (self.cells)(key).into_iter().map(|cell| cell.text).collect()
     }
 
-    pub fn cell(&self, key: &str, column: usize) -> String {
+    fn cell(&self, key: &str, column: usize) -> Option<Cell> {
         #[cfg(test)]
         crate::model::count_visits(1);
-        let cell = match &self.cell {
+        match &self.cell {
             Some(cell) => cell(key, column),
-            None => self.cells(key).into_iter().nth(column),
-        };
-        cell.as_ref().map(Text::string).unwrap_or_default()
+            None => (self.cells)(key).into_iter().nth(column),
+        }
+    }
+
+    pub fn text_of(&self, key: &str, column: usize) -> String {
+        self.cell(key, column).map(|cell| cell.text.string()).unwrap_or_default()
+    }
+
+    pub fn sort_key(&self, key: &str, column: usize) -> SortKey {
+        self.cell(key, column).map_or(SortKey::Empty, |cell| cell.sort_key())
     }
 
     /// Whether a line of titles is drawn above the rows.
@@ -185,7 +205,7 @@ impl<'a> Table<'a> {
     /// Whether the row has a text in the column with that name.
     pub fn has(&self, key: &str, name: &str, text: &str) -> bool {
         let column = self.columns.iter().position(|column| column.word().eq_ignore_ascii_case(name));
-        column.is_some_and(|column| has_word(&self.cell(key, column).to_lowercase(), text))
+        column.is_some_and(|column| has_word(&self.text_of(key, column).to_lowercase(), text))
     }
 
     /// The rows that need attention, or all, in the order of the list.
@@ -196,9 +216,9 @@ impl<'a> Table<'a> {
         }
         let Some(SortOrder { by, is_reversed }) = order else { return rows };
         match by {
-            Sort::Name => rows.sort_by_cached_key(|row| row.name.to_lowercase()),
+            Sort::Name => rows.sort_by_cached_key(|row| SortKey::name(&row.name)),
             Sort::Age => rows.sort_by_key(|row| Reverse(row.at_ms)),
-            Sort::Column(column) => rows.sort_by_cached_key(|row| order::key(&self.cell(&row.key, column))),
+            Sort::Column(column) => rows.sort_by_cached_key(|row| self.sort_key(&row.key, column)),
         }
         if is_reversed {
             rows.reverse();

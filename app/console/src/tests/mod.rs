@@ -22,4 +22,6 @@ mod receivers;
 mod scale;
 mod screens;
 mod slips;
+mod sorting;
+mod steps;
 mod teams;

@@ -3,13 +3,15 @@
 use ratatui::layout::Position;
 
 use super::play::{play, sized};
+use super::steps::on;
 use crate::effect::Effect;
 use crate::model::{ListId, Overlay, ScreenId};
 use crate::msg::{Mouse, Msg};
 
 #[test]
 fn esc_goes_back_to_the_previous_screen() {
-    let mut play = play("4j<enter><esc>");
+    let mut play = on(ScreenId::Secrets);
+    play.open_row("pay_tls_cert").back();
     assert_eq!(
         (play.model.screen(), play.model.selected(ListId::Secrets)),
         (&ScreenId::Secrets, Some("s-pay_tls_cert"))
@@ -47,7 +49,8 @@ fn a_part_of_a_name_finds_the_object() {
         ("svc", ScreenId::Services),
         ("pods", ScreenId::Tasks),
     ] {
-        let play = play(&format!(":{line}<enter>"));
+        let mut play = on(ScreenId::Cluster);
+        play.command(line);
         assert_eq!(*play.model.screen(), place, "{line}: {:?}", play.model.messages);
     }
 }

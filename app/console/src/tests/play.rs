@@ -94,13 +94,13 @@ impl Play {
         self
     }
 
-    fn press(&mut self, key: Key) {
+    pub(super) fn press(&mut self, key: Key) {
         self.now_ms += KEY_MS;
         self.send(Msg::Key(key));
         self.plan();
     }
 
-    fn choose(&mut self, word: &str) -> &mut Self {
+    pub(super) fn choose(&mut self, word: &str) -> &mut Self {
         self.keys(".");
         let offer = keymap::menu(&self.model).into_iter().find(|offer| offer.binding.word == word);
         let Some(offer) = offer else { panic!("the menu has no '{word}':\n{}", self.screen()) };

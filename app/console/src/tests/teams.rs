@@ -5,6 +5,7 @@ use wardroom_api::v1::{Caller, Operator, OperatorRole, Team, Teams};
 
 use super::fixture::{DAY, cluster, operator};
 use super::play::{Play, sized};
+use crate::model::ScreenId;
 
 /// ben is in the team pay, which owns the service api. That reads secrets of others, too.
 pub(super) fn with_teams() -> ClusterView {
@@ -38,6 +39,6 @@ fn a_member_is_named_and_is_offered_only_what_the_team_may_do() {
 fn the_page_of_a_team_sends_only_the_patterns_that_have_changed() {
     let mut play = sized((120, 40), "");
     play.show(with_teams());
-    play.keys("333e pay.*");
+    play.open(ScreenId::Teams).act("edit").keys(" pay.*");
     assert_eq!(play.model.operation.unwrap().page.lines(), [["team", "update", "pay", "--add", "pay.*"]]);
 }

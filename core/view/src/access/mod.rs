@@ -10,6 +10,7 @@ use wardroom_api::v1::{Node, Operator, OperatorRole, Secret, Service, Team, Upda
 use wardroom_api::{CONFIG, ClusterView, SOURCE, patterns};
 
 use crate::format::service_name;
+use crate::order::Natural;
 
 /// How an operator can get a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,13 +70,13 @@ pub fn nodes<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a str> {
 /// Sorted by name.
 pub fn services<'a>(view: &'a ClusterView, team: &Team) -> Vec<&'a Service> {
     let mut own: Vec<&Service> = view.services.values().filter(|it| owns(&team.patterns, service_name(it))).collect();
-    own.sort_by_key(|service| service_name(service));
+    own.sort_by_key(|service| Natural(service_name(service)));
     own
 }
 
 fn sorted<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut names: Vec<&str> = names.collect();
-    names.sort_unstable();
+    names.sort_unstable_by_key(|name| Natural(*name));
     names.dedup();
     names
 }

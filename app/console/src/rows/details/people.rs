@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::teams::owns;
 use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Secret, Team};
+use wardroom_view::order::Natural;
 use wardroom_view::{access, format, history, members, time};
 
 use super::{Details, labelled};
@@ -105,7 +106,7 @@ fn tree(view: &ClusterView, team: &Team) -> Vec<Text> {
     let secret_width = groups.iter().flat_map(|(_, secrets)| secrets).map(|it| it.name.len()).max().unwrap_or(0);
     let mut lines = Vec::new();
     for (service, mut secrets) in groups {
-        secrets.sort_by_key(|secret| &secret.name);
+        secrets.sort_by_key(|secret| Natural(&secret.name));
         let root = strong(service) + dim(format!(" {}", "─".repeat(service_width - service.len())));
         if secrets.is_empty() {
             lines.push(root.clone() + dim("─── no secret"));

@@ -1,6 +1,7 @@
 //! Lists the facts about a source: its checks, the cause of a failure, and the way from its paths to the services.
 
 use wardroom_api::v1::{Secret, SourceCheck};
+use wardroom_view::order::Natural;
 use wardroom_view::sources::{self, Source};
 use wardroom_view::{format, history, secrets, time};
 
@@ -53,7 +54,7 @@ pub fn details(model: &Model, source: &Source<'_>) -> Details {
     let all = followers(model, source);
     let shown = all.iter().take(FOLLOWERS_SHOWN).filter_map(|id| model.cluster.secrets.get(id));
     let mut shown: Vec<&Secret> = shown.collect();
-    shown.sort_by_key(|secret| &secret.name);
+    shown.sort_by_key(|secret| Natural(&secret.name));
     let of_secret = || shown.iter().map(|secret| secret.schedule_error.as_str()).find(|error| !error.is_empty());
     let stored = source.login.current_version().map_or_else(String::new, |version| {
         format!(

@@ -2,11 +2,12 @@
 
 use wardroom_api::v1::{Node, NodeState};
 use wardroom_view::attention::{Attention, Severity};
+use wardroom_view::order::Natural;
 use wardroom_view::states::FileCounts;
 
 use crate::model::Model;
 use crate::model::size::left_width;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
 
@@ -48,7 +49,7 @@ fn holders(model: &Model) -> (Vec<&Node>, bool) {
         node.runs_tasks && (node.state() != NodeState::Down || model.states.files_of_node(&node.id).sum() > 0)
     };
     let mut nodes: Vec<&Node> = view.nodes.values().filter(holds).collect();
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.sort_by_key(|node| Natural(&node.hostname));
     let room = (usize::from(left_width(model.size.width)).saturating_sub(50) / WORKER).max(1);
     let more = nodes.len() > room;
     nodes.truncate(room);
@@ -67,12 +68,12 @@ pub fn memory_table(model: &Model) -> Table<'_> {
         let secret = model.cluster.secrets.get(id)?;
         let rolling = model.states.state(secret, model.now_ms).is_rolling();
         let version = format!("v{}", secret.current);
-        let mut cells = vec![
+        let mut cells = cells![
             plain(&secret.name),
             match (secret.current, rolling) {
-                (0, _) => dim("revoked"),
-                (_, true) => accent(version),
-                (_, false) => plain(version),
+                (0, _) => dim("revoked").into(),
+                (_, true) => accent(version).by_number(secret.current),
+                (_, false) => plain(version).by_number(secret.current),
             },
         ];
         let mut rest = model.states.files(id);
@@ -81,13 +82,14 @@ pub fn memory_table(model: &Model) -> Table<'_> {
             rest = rest.without(held);
             // What a silent worker has is what it said last.
             let dots = dots(held);
-            cells.push(if node.state() == NodeState::Ready { dots } else { dots.dimmed() });
+            let dots = if node.state() == NodeState::Ready { dots } else { dots.dimmed() };
+            cells.push(dots.by_number(held.sum()));
         }
         if more {
-            cells.push(dots(rest));
+            cells.push(dots(rest).by_number(rest.sum()));
         }
         let readers = model.states.readers(id);
-        cells.push(if readers.is_empty() { warning("nobody") } else { plain(readers) });
+        cells.push(if readers.is_empty() { warning("nobody") } else { plain(readers) }.into());
         Some(cells)
     };
     let is_none = model.cluster.secrets.is_empty();

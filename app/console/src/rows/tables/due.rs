@@ -4,7 +4,7 @@ use wardroom_view::due::{Due, Renewal, SOON_MS};
 use wardroom_view::time::{self, DAY};
 
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, dim, line, plain, toned};
 
@@ -64,7 +64,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             Renewal::ByPerson => toned(format!("{}: {}", time::relative(model.now_ms, due.at_ms), due.what), tone),
             Renewal::Automatic { .. } => dim(&due.what),
         };
-        Some(vec![plain(&due.name), time_line(model, due, tone), when])
+        Some(cells![plain(&due.name), time_line(model, due, tone).by_time(due.at_ms), when.by_time(due.at_ms)])
     };
     let heading = |key: &str| {
         let due = of_key(model, key)?;

@@ -12,13 +12,11 @@ use crate::widgets::{Column, plain};
 
 pub fn services_table<'a>(model: &'a Model) -> Table<'a> {
     let rows = || {
-        let mut found: Vec<&Service> = model.cluster.services.values().collect();
-        found.sort_by_key(|service| format::service_name(service));
         let row = |service: &'a Service| {
             let labels = service.spec.as_ref().map(|spec| &spec.labels);
             Row::new(&service.id, format::service_name(service)).at(service.created_at_ms).labels(labels)
         };
-        found.into_iter().map(row).collect()
+        model.cluster.services.values().map(row).collect()
     };
     let cells = |id: &str| {
         let service = model.cluster.services.get(id)?;
@@ -26,7 +24,7 @@ pub fn services_table<'a>(model: &'a Model) -> Table<'a> {
         let secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
         Some(vec![plain(&spec.name), plain(secrets.join(" "))])
     };
-    Table::new(vec![Column::new("SERVICE"), Column::new("SECRET")], rows, cells)
+    Table::new(vec![Column::new("SERVICE"), Column::new("SECRET")], rows, cells).by_name()
 }
 
 /// The axis that a filter is for: the services if it finds one by its name, else the secrets.
@@ -59,13 +57,11 @@ pub fn secrets_table(model: &Model) -> Table<'_> {
             let row = Row::new(&secret.id, &secret.name).at(secrets::created_at_ms(secret));
             row.problem(model.states.state(secret, model.now_ms).is_problem()).labels(Some(&secret.labels))
         });
-        let mut rows: Vec<Row<'_>> = rows.collect();
-        rows.sort_by(|a, b| a.name.cmp(&b.name));
-        rows
+        rows.collect()
     };
     let cells = |id: &str| {
         let secret = model.cluster.secrets.get(id)?;
         Some(vec![plain(&secret.name), plain(model.states.readers(id))])
     };
-    Table::new(vec![Column::new("SECRET"), Column::new("SERVICE")], rows, cells)
+    Table::new(vec![Column::new("SECRET"), Column::new("SERVICE")], rows, cells).by_name()
 }

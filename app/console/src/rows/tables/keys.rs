@@ -5,11 +5,12 @@ use wardroom_api::v1::{JoinTokenFacts, Role};
 use wardroom_view::attention::certificates;
 use wardroom_view::key_changes::{KeyChange, key_changes};
 use wardroom_view::keys::{self, ManagerKeyInfo};
+use wardroom_view::order::Natural;
 use wardroom_view::{format, members, time};
 
 use crate::model::ListId;
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, line, plain, strong, toned, warning};
 
@@ -177,7 +178,7 @@ fn certificates(model: &Model) -> Vec<Certificate<'_>> {
         }
     });
     let mut found: Vec<Certificate<'_>> = nodes.chain(operators).collect();
-    found.sort_by_key(|it| (it.expires_ms, it.name));
+    found.sort_by_key(|it| (it.expires_ms, Natural(it.name)));
     let root = view.cluster.as_ref().map(|cluster| Certificate {
         key: "root",
         name: "root",
@@ -197,10 +198,11 @@ pub fn certificates_table<'a>(model: &'a Model) -> Table<'a> {
         let part = |length: i64| u64::try_from(length).unwrap_or(0);
         let left = bar(part(it.expires_ms - model.now_ms), part(it.expires_ms - it.issued_ms), BAR, tone);
         let older = members::is_under_older_root(&model.cluster, it.issuer);
-        vec![
+        cells![
             plain(it.name),
             plain(it.holder),
-            toned(time::long_left(model.now_ms, it.expires_ms), if tone == Tone::Good { Tone::Plain } else { tone }),
+            toned(time::long_left(model.now_ms, it.expires_ms), if tone == Tone::Good { Tone::Plain } else { tone })
+                .by_time(it.expires_ms),
             if older { warning("from older root") } else { left },
         ]
     };
@@ -230,7 +232,12 @@ pub fn tokens_table(model: &Model) -> Table<'_> {
             (uses, most) => format!("{uses} of {most}"),
         };
         let since = time::clock_or_day(model.now_ms, facts.created_at_ms);
-        vec![plain(format!("{word}s")), plain(since), plain(ends), plain(used)]
+        cells![
+            plain(format!("{word}s")),
+            plain(since).by_time(facts.created_at_ms),
+            plain(ends).by_time(facts.expires_at_ms),
+            plain(used).by_number(facts.uses)
+        ]
     };
     Table::of(
         vec![Column::new("LETS IN"), Column::new("SINCE"), Column::new("ENDS"), Column::new("USED")],
@@ -247,10 +254,10 @@ pub fn changes_table(model: &Model) -> Table<'_> {
         let tone = if found.is_done() { Tone::Good } else { Tone::Accent };
         let pending = found.parts.iter().find(|part| !part.is_done());
         let pending = pending.map_or_else(Text::default, |part| dim(format!("{}: {}", part.name, part.words)));
-        vec![
-            dim(time::clock_or_day(model.now_ms, found.at_ms)),
+        cells![
+            dim(time::clock_or_day(model.now_ms, found.at_ms)).by_time(found.at_ms),
             plain(found.what.as_str()),
-            bar(done, all, BAR, tone) + plain(format!("  {done} of {all}")),
+            (bar(done, all, BAR, tone) + plain(format!("  {done} of {all}"))).by_number(done),
             pending,
         ]
     };

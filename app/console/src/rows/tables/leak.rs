@@ -3,7 +3,7 @@
 use wardroom_view::exposure::{Holder, Step};
 
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, dim, good, plain, warning};
 
@@ -12,11 +12,11 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     let row = |holder: &&Holder| Row::new(holder.who(), holder.name.clone()).problem(!holder.is_erased());
     let cells = |holder: &&Holder| {
         let mark = if holder.is_erased() { good(sign::GOOD) } else { warning(sign::WAITING) };
-        vec![
+        cells![
             plain(holder.who()),
             plain(holder.machines()),
-            plain(holder.period()),
-            mark + plain(format!(" {}", holder.state())),
+            plain(holder.period()).by_time(holder.from_ms),
+            (mark + plain(format!(" {}", holder.state()))).by_number(holder.remaining.len()),
         ]
     };
     let columns =

@@ -1,12 +1,13 @@
 //! Builds the rows of the nodes, and of the files in one node's memory.
 
 use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Reading};
+use wardroom_view::order::Natural;
 use wardroom_view::{format, members, secrets, time};
 
 use super::{Status, tasks};
 use crate::model::Model;
 use crate::model::activity::Event;
-use crate::rows::{Fold, Row, Table};
+use crate::rows::{Cell, Fold, Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, bad, dim, good, plain, strong, warning};
 
@@ -40,7 +41,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let view = &model.cluster;
     let rows = || {
         let mut nodes: Vec<&Node> = view.nodes.values().collect();
-        nodes.sort_by(|a, b| (a.role, &a.hostname).cmp(&(b.role, &b.hostname)));
+        nodes.sort_by_key(|node| (node.role, Natural(&node.hostname)));
         let row = |node: &'a Node| {
             Row::new(&node.id, &node.hostname)
                 .at(node.state_since_ms)
@@ -58,16 +59,16 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             (0, files) => plain(format::count(files, "file")),
             (owed, _) => bad(format!("{owed} to be erased")),
         };
-        Some(vec![
+        Some(cells![
             plain(&node.hostname),
             plain(members::role_words(node, "becomes")),
             status_text(model, node),
             rank(members::manager_status(view, node)),
-            if node.runs_tasks { plain(tasks.to_string()) } else { dim("-") },
-            memory,
+            if node.runs_tasks { plain(tasks.to_string()).by_number(tasks) } else { dim("-").into() },
+            memory.by_number(held.sum()),
             tasks::last_hour(model, id, Event::Restart),
             tasks::last_hour(model, id, Event::Read),
-            plain(time::long_left(model.now_ms, node.certificate_not_after_ms)),
+            plain(time::long_left(model.now_ms, node.certificate_not_after_ms)).by_time(node.certificate_not_after_ms),
             plain(&node.version),
             dim(format::labels(&node.labels)),
         ])
@@ -104,7 +105,7 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
         let of_node = view.holdings.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
         let mut found: Vec<(&String, &Holding)> = of_node.collect();
         found.sort_by_key(|(_, it)| {
-            (is_gone(it), !it.owed, &it.secret_name, &it.task_name, std::cmp::Reverse(it.version))
+            (is_gone(it), !it.owed, Natural(&it.secret_name), Natural(&it.task_name), std::cmp::Reverse(it.version))
         });
         let row = |(key, holding): (&'a String, &'a Holding)| {
             Row::new(key, &holding.secret_name)
@@ -131,7 +132,7 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
     .folded(Fold { noun: "erased file", is_past: true })
 }
 
-fn file_cells(model: &Model, held: &Holding) -> Vec<Text> {
+fn file_cells(model: &Model, held: &Holding) -> Vec<Cell> {
     let view = &model.cluster;
     let since = time::clock_or_day(model.now_ms, held.since_ms);
     let bytes = match held.state() {
@@ -141,15 +142,15 @@ fn file_cells(model: &Model, held: &Holding) -> Vec<Text> {
         _ if secrets::is_proof(held) => good(sign::GOOD) + plain(format!(" {} {since}", secrets::proved(view))),
         _ => warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
     };
-    vec![
+    cells![
         plain(&held.secret_name),
-        plain(format!("v{}", held.version)),
+        plain(format!("v{}", held.version)).by_number(held.version),
         plain(format::with_hostnames(view, &held.task_name)),
         bytes,
         match held.reading() {
-            Reading::Read => plain(time::clock_or_day(model.now_ms, held.read_at_ms)),
-            Reading::Watched => dim("not yet"),
-            Reading::Unknown => dim("-"),
+            Reading::Read => plain(time::clock_or_day(model.now_ms, held.read_at_ms)).by_time(held.read_at_ms),
+            Reading::Watched => dim("not yet").into(),
+            Reading::Unknown => dim("-").into(),
         },
         dim(&held.target),
     ]

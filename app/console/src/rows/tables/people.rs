@@ -5,11 +5,12 @@ use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Team};
 use wardroom_view::attention::certificates::is_expiring;
 use wardroom_view::attention::{Attention, Check, Checked};
 use wardroom_view::due::Renewal;
+use wardroom_view::order::natural_order;
 use wardroom_view::{access, format, members, time};
 
 use super::due::is_soon;
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
@@ -56,7 +57,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let rows = || {
         let row = |it: &'a Operator| Row::new(&it.id, &it.name).at(it.created_at_ms).problem(ends_soon(model, it));
         let mut rows: Vec<Row<'a>> = model.cluster.operators.values().map(row).collect();
-        rows.sort_by(|a, b| a.name.cmp(&b.name));
+        rows.sort_by(|a, b| natural_order(&a.name, &b.name));
         rows.extend(removed(model).map(|(name, finding)| Row::new(&finding.name, name).problem(true)));
         rows
     };
@@ -67,17 +68,19 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
                 None => finding.what.clone(),
             };
             let known = warning(format!("{} {known}", sign::WARNING));
-            return Some(vec![dim(name), dim("removed"), dim("-"), dim("-"), dim("-"), known]);
+            return Some(cells![dim(name), dim("removed"), dim("-"), dim("-"), dim("-"), known]);
         }
         let operator = model.cluster.operators.get(id)?;
-        let last = last_record(model, operator);
-        Some(vec![
+        Some(cells![
             plain(&operator.name),
             plain(members::operator_role(operator)),
             if operator.team.is_empty() { dim("all") } else { plain(&operator.team) },
             plain(members::comes_in_with(operator)),
-            last.map_or_else(|| dim("-"), |record| plain(time::relative(model.now_ms, record.at_ms))),
-            access_ends(model, operator),
+            match last_record(model, operator) {
+                Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
+                None => dim("-").into(),
+            },
+            access_ends(model, operator).by_time(members::operator_life(operator).1),
         ])
     };
     let columns = [
@@ -100,13 +103,15 @@ pub fn teams(model: &Model) -> Table<'_> {
     let rows = || access::teams(view).iter().map(|team| Row::new(&team.name, &team.name)).collect();
     let cells = |name: &str| {
         let team = team(model, name)?;
+        let secrets = model.gathered.secrets_of_team.get(name).copied().unwrap_or(0);
+        let services = access::services(view, team).len();
         let or_dash = |names: Vec<&str>| if names.is_empty() { dim("-") } else { plain(names.join(", ")) };
-        Some(vec![
+        Some(cells![
             plain(&team.name),
             plain(team.patterns.join(" ")),
             or_dash(access::members(view, team)),
-            plain(format::number(model.gathered.secrets_of_team.get(name).copied().unwrap_or(0))),
-            plain(access::services(view, team).len().to_string()),
+            plain(format::number(secrets)).by_number(secrets),
+            plain(services.to_string()).by_number(services),
             or_dash(access::nodes(view, team)),
         ])
     };
@@ -118,5 +123,5 @@ pub fn teams(model: &Model) -> Table<'_> {
         Column::new("SERVICES").optional(1),
         Column::new("OWN NODES").optional(2),
     ];
-    Table::new(columns, rows, cells).or_empty("every operator can read every value: n creates a team")
+    Table::new(columns, rows, cells).by_name().or_empty("every operator can read every value: n creates a team")
 }

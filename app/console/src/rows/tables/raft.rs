@@ -6,7 +6,7 @@ use wardroom_view::{format, history, time};
 
 use super::audit;
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 
@@ -76,11 +76,12 @@ pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
     };
     let cells = |manager: &Manager<'_>| {
         let LogPosition { stored, last, tone } = log_position(model, manager);
-        vec![
+        let write_us = manager.status.and_then(|status| status.log.as_ref()).map_or(u64::MAX, |log| log.fsync_p50_us);
+        cells![
             name(manager),
             state_text(manager),
-            bar(stored, last, 12, tone) + plain(format!(" {}", format::number(stored))),
-            disk(manager, true),
+            (bar(stored, last, 12, tone) + plain(format!(" {}", format::number(stored)))).by_number(stored),
+            disk(manager, true).by_number(write_us),
         ]
     };
     Table::of(
@@ -107,16 +108,18 @@ pub fn changes_table(model: &Model) -> Table<'_> {
         let record = record(model, key)?;
         let who = history::who(&model.cluster, &record.actor);
         let mut on = Text::default();
+        let mut stored_on = 0_usize;
         // A Docker Swarm does not report how far its logs are.
         for manager in found.iter().filter(|manager| !manager.learns && last > 0) {
             let has = last.saturating_sub(manager.lag) >= record.index;
+            stored_on += usize::from(has);
             on = on + if has { good(sign::GOOD) } else { warning(sign::WAITING) };
         }
-        Some(vec![
-            plain(format::number(record.index)),
-            dim(time::clock_or_day(model.now_ms, record.at_ms)),
+        Some(cells![
+            plain(format::number(record.index)).by_number(record.index),
+            dim(time::clock_or_day(model.now_ms, record.at_ms)).by_time(record.at_ms),
             plain(format!("{who} ")) + audit::sentence(model, record),
-            on,
+            on.by_number(stored_on),
         ])
     };
     Table::new(

@@ -1,11 +1,12 @@
 //! Defines the list of services and tasks that read a secret, with file, worker and proof.
 
 use wardroom_api::v1::{Grant, HoldingState, Reading, Service, Task};
+use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
 
 use super::service;
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Cell, Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
 
@@ -35,7 +36,7 @@ fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
     let services =
         view.services.values().filter(|service| service.spec.as_ref().is_some_and(|it| it.grants_secret(secret_id)));
     let mut services: Vec<&Service> = services.collect();
-    services.sort_by_key(|service| format::service_name(service));
+    services.sort_by_key(|service| Natural(format::service_name(service)));
     for service in services {
         let mut tasks: Vec<&Task> = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).collect();
         tasks.sort_by_key(|task| (task.slot, &task.name));
@@ -83,7 +84,7 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
     Table::of(columns, found, row, cells).or_empty(empty)
 }
 
-fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<Text> {
+fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<Cell> {
     let group: Vec<&Reader<'_>> = all.iter().filter(|it| it.has_same_file(reader)).collect();
     let at = group.iter().position(|it| it.key() == reader.key()).unwrap_or(0);
     let name = format::service_name(reader.service);
@@ -106,9 +107,9 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<T
             Text::from(" ".repeat(missing + 1)) + line(end)
         }
     };
-    let Some(task) = reader.task else { return vec![strong(name), file + dim("   no task runs")] };
+    let Some(task) = reader.task else { return cells![strong(name), file + dim("   no task runs")] };
     let view = &model.cluster;
-    vec![
+    cells![
         if same_service { Text::default() } else { strong(name) },
         file + branch + plain(format::with_hostnames(view, &task.name)),
         plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) }),
@@ -139,12 +140,12 @@ fn has(model: &Model, reader: &Reader<'_>, task: &Task) -> Text {
 }
 
 /// Whether the task's own program has read its version.
-fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Text {
+fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
     let file = task.files.iter().find(|file| file.target == reader.grant.target);
     let held = file.and_then(|file| secrets::holding(&model.cluster, task, file));
     match held.map(|held| (held.reading(), held.read_at_ms)) {
-        Some((Reading::Read, at_ms)) => plain(time::clock_or_day(model.now_ms, at_ms)),
-        Some((Reading::Watched, _)) => dim("not yet"),
-        _ => dim("-"),
+        Some((Reading::Read, at_ms)) => plain(time::clock_or_day(model.now_ms, at_ms)).by_time(at_ms),
+        Some((Reading::Watched, _)) => dim("not yet").into(),
+        _ => dim("-").into(),
     }
 }

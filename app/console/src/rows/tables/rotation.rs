@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::{HoldingState, Rotation, RotationPhase, Task, TaskState};
+use wardroom_view::order::Natural;
 use wardroom_view::{format, secrets};
 
 use crate::model::{Model, ScreenId};
-use crate::rows::{Row, Table, order};
+use crate::rows::{Row, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain};
 
@@ -52,7 +53,7 @@ pub fn signs<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Sign)>
         }
     }
     let mut found: Vec<(&Task, Sign)> = newest.into_values().map(|task| (task, sign(model, rotation, task))).collect();
-    found.sort_by_cached_key(|(task, _)| (order::key(view.hostname(&task.node_id)), order::key(&task.name)));
+    found.sort_by_cached_key(|(task, _)| (Natural(view.hostname(&task.node_id)), Natural(&task.name)));
     found
 }
 

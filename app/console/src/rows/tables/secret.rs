@@ -17,7 +17,7 @@ use wardroom_view::{copies, format, history, keys, rotations, time};
 use super::{Status, audit, grants};
 use crate::model::secret_order::Entry;
 use crate::model::{Filter, ListId, Model};
-use crate::rows::{Row, Table};
+use crate::rows::{Cell, Row, Table};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, dim, plain, span, warning};
 use crate::widgets::{good, toned};
@@ -155,13 +155,13 @@ fn origin(secret: &Secret) -> Text {
     }
 }
 
-fn due_text(model: &Model, secret: &Secret) -> Text {
+fn due_cell(model: &Model, secret: &Secret) -> Cell {
     match due::of_secret(secret) {
-        None => dim("-"),
-        Some((_, Renewal::Automatic { every_ms })) => plain(time::every(every_ms)),
+        None => dim("-").into(),
+        Some((at_ms, Renewal::Automatic { every_ms })) => plain(time::every(every_ms)).by_time(at_ms),
         Some((at_ms, renewal)) => {
             let tone = if super::due::is_soon(model, at_ms, renewal) { Tone::Warning } else { Tone::Plain };
-            toned(format!("{}, by hand", time::relative(model.now_ms, at_ms)), tone)
+            toned(format!("{}, by hand", time::relative(model.now_ms, at_ms)), tone).by_time(at_ms)
         }
     }
 }
@@ -170,25 +170,28 @@ fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table
     let cell = move |id: &str, column: usize| {
         let secret = model.cluster.secrets.get(id)?;
         Some(match columns.get(column)? {
-            SecretColumn::Name => plain(shown(&secret.name)),
-            SecretColumn::Version => {
-                plain(if secret.current == 0 { "-".to_owned() } else { format!("v{}", secret.current) })
-            }
-            SecretColumn::State => status_of(model.states.state(secret, model.now_ms)).text(),
-            SecretColumn::Age => plain(time::age(model.now_ms, created_at_ms(secret))),
+            SecretColumn::Name => plain(shown(&secret.name)).into(),
+            SecretColumn::Version => match secret.current {
+                0 => plain("-").into(),
+                current => plain(format!("v{current}")).by_number(current),
+            },
+            SecretColumn::State => status_of(model.states.state(secret, model.now_ms)).text().into(),
+            SecretColumn::Age => plain(time::age(model.now_ms, created_at_ms(secret))).by_age(created_at_ms(secret)),
             SecretColumn::InMemory => match (model.states.files(id).proved, model.states.files(id).sum()) {
-                (_, 0) => dim(sign::NOTHING),
-                (proved, all) if proved == all => plain(format::count(all, "file")),
-                (proved, all) => warning(format!("{proved} of {all} {}", secrets::proved(&model.cluster))),
+                (_, 0) => dim(sign::NOTHING).into(),
+                (proved, all) if proved == all => plain(format::count(all, "file")).by_number(all),
+                (proved, all) => {
+                    warning(format!("{proved} of {all} {}", secrets::proved(&model.cluster))).by_number(all)
+                }
             },
-            SecretColumn::UsedBy => plain(model.states.readers(id)),
-            SecretColumn::Origin => origin(secret),
-            SecretColumn::Due => due_text(model, secret),
+            SecretColumn::UsedBy => plain(model.states.readers(id)).into(),
+            SecretColumn::Origin => origin(secret).into(),
+            SecretColumn::Due => due_cell(model, secret),
             SecretColumn::Size => match secret.current_version().map_or(0, |version| version.size) {
-                0 => dim("-"),
-                size => plain(format::size(size.into())),
+                0 => dim("-").into(),
+                size => plain(format::size(size.into())).by_number(size),
             },
-            SecretColumn::Labels => dim(format::labels(&secret.labels)),
+            SecretColumn::Labels => dim(format::labels(&secret.labels)).into(),
         })
     };
     Table::of_cells(columns.iter().map(|column| column.definition()).collect(), cell)

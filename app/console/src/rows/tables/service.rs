@@ -3,15 +3,16 @@
 use std::cell::OnceCell;
 
 use wardroom_api::Word;
-use wardroom_api::v1::{Grant, RotationProgress, Service};
+use wardroom_api::v1::{Grant, OnChange, RotationProgress, Service};
 use wardroom_spec::compose::NAMESPACE;
+use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, grants, members, rotations, secrets, time};
 
 use super::{Status, tasks};
 use crate::model::activity::Event;
 use crate::model::{Model, ScreenId};
-use crate::rows::{Fold, Row, Table};
+use crate::rows::{Cell, Fold, Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, bar, dim, good, plain, strong, warning};
 
@@ -58,7 +59,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
                 .labels(service.spec.as_ref().map(|spec| &spec.labels))
         };
         let mut found: Vec<Row<'a>> = view.services.values().map(row).collect();
-        found.sort_by(|a, b| (folds && !a.problem, &a.name).cmp(&(folds && !b.problem, &b.name)));
+        found.sort_by(|a, b| (folds && !a.problem, Natural(&a.name)).cmp(&(folds && !b.problem, Natural(&b.name))));
         found
     };
     let by_service = OnceCell::new();
@@ -73,16 +74,16 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let verdict = service_status::verdict(view, service, tasks, None, model.now_ms);
         let mut secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
         secrets.dedup();
-        Some(vec![
+        Some(cells![
             plain(&spec.name),
-            plain(format!("{running} of {wanted}")),
+            plain(format!("{running} of {wanted}")).by_number(running),
             rotating(model, id, &verdict).unwrap_or_else(|| status_text(&verdict)),
             tasks::last_hour(model, id, Event::Restart),
             tasks::last_hour(model, id, Event::Read),
             if secrets.is_empty() { dim("-") } else { plain(secrets.join(", ")) },
             spec.labels.get(NAMESPACE).map_or_else(|| dim("-"), plain),
             plain(spec.executor().word()),
-            plain(time::age(model.now_ms, service.created_at_ms)),
+            plain(time::age(model.now_ms, service.created_at_ms)).by_age(service.created_at_ms),
             dim(if spec.run.as_ref().is_some_and(|run| !run.image.is_empty()) {
                 spec.run.as_ref().map_or_else(String::new, |run| format::image_name(&run.image).to_owned())
             } else {
@@ -156,16 +157,16 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
 
 /// What happens to a task when its secret gets a new value.
 pub fn on_rotation(grant: &Grant) -> String {
-    match format::on_change(grant.on_change()) {
-        "auto" => "restarts if not re-read".to_owned(),
-        "swap" => "no restart".to_owned(),
-        "restart" => "restarts".to_owned(),
-        _ if grant.signal.is_empty() => "sends SIGHUP".to_owned(),
-        _ => format!("sends {}", grant.signal),
+    match grant.on_change() {
+        OnChange::Unspecified | OnChange::Auto => "restarts if not re-read".to_owned(),
+        OnChange::Swap => "no restart".to_owned(),
+        OnChange::Restart => "restarts".to_owned(),
+        OnChange::Signal if grant.signal.is_empty() => "sends SIGHUP".to_owned(),
+        OnChange::Signal => format!("sends {}", grant.signal),
     }
 }
 
-fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Text> {
+fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Cell> {
     let view = &model.cluster;
     let version = view.secrets.get(&grant.secret_id).map_or(0, |secret| grants::version(secret, grant));
     let tasks = grants::Tasks::of(view, |id| id == service.id);
@@ -178,10 +179,10 @@ fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Text> {
     } else {
         warning(sign::WAITING) + plain(format!(" {figure}{pinned}"))
     };
-    vec![
+    cells![
         strong(&grant.secret_name),
         plain(&grant.target),
-        memory,
+        memory.by_number(proven),
         plain(on_rotation(grant)),
         dim(format!("{}, {}:{}", format::mode(grant.mode), grant.uid, grant.gid)),
     ]

@@ -5,7 +5,7 @@ use wardroom_view::{format, secrets, time};
 
 use crate::model::Model;
 use crate::operations::catalog::sources::kind_name;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, warning};
 
@@ -35,7 +35,8 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         Row::new(&source.login.id, source.name()).at(source.login.created_at_ms).problem(source.error().is_some())
     };
     let cells = |source: &Source<'_>| {
-        vec![
+        let followers = followers(model, source).len();
+        cells![
             plain(source.name()),
             plain(kind_name(source.kind())),
             if source.address().is_empty() {
@@ -44,11 +45,11 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
                 plain(source.address())
             },
             state(model, source),
-            plain(format::number(followers(model, source).len())),
+            plain(format::number(followers)).by_number(followers),
             match source.login_ends_at_ms() {
-                Some(at_ms) => plain(time::relative(model.now_ms, at_ms)),
-                None if source.has_login() => dim("not known"),
-                None => dim("no login"),
+                Some(at_ms) => plain(time::relative(model.now_ms, at_ms)).by_time(at_ms),
+                None if source.has_login() => dim("not known").into(),
+                None => dim("no login").into(),
             },
         ]
     };

@@ -2,17 +2,18 @@
 
 use wardroom_api::v1::Service;
 use wardroom_view::format;
+use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 
 use super::service::status_text;
 use crate::model::Model;
 use crate::model::gathered::Stack;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::widgets::{Column, dim, plain};
 
 pub fn services<'a>(model: &'a Model, stack: &Stack) -> Vec<&'a Service> {
     let mut services: Vec<&Service> = stack.services.iter().filter_map(|id| model.cluster.services.get(id)).collect();
-    services.sort_by_key(|service| format::service_name(service));
+    services.sort_by_key(|service| Natural(format::service_name(service)));
     services
 }
 
@@ -36,10 +37,10 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let prefix = format!("{name}_");
         let names = services(model, stack).into_iter().map(format::service_name);
         let names: Vec<&str> = names.map(|service| service.strip_prefix(&prefix).unwrap_or(service)).collect();
-        Some(vec![
+        Some(cells![
             plain(name),
             worst(model, stack).map_or_else(|| dim("no service"), |state| status_text(&state)),
-            plain(format::number(stack.secrets.len())),
+            plain(format::number(stack.secrets.len())).by_number(stack.secrets.len()),
             plain(names.join(", ")),
         ])
     };
@@ -49,5 +50,5 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new("OWN SECRETS").right_aligned(),
         Column::new("SERVICES"),
     ];
-    Table::new(columns, rows, cells).or_empty("there is no stack yet: n deploys a stack file")
+    Table::new(columns, rows, cells).by_name().or_empty("there is no stack yet: n deploys a stack file")
 }

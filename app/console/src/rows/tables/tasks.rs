@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Rotation, RotationPhase, Task, TaskState};
+use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
 use super::Status;
 use crate::model::Model;
 use crate::model::activity::Event;
-use crate::rows::{Fold, Row, Table};
+use crate::rows::{Cell, Fold, Row, Table, cells};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, bar, dim, good, plain, spark, strong, warning};
+use crate::widgets::{Column, bar, dim, good, plain, spark, strong, warning};
 
 const BAR: usize = 16;
 
@@ -22,8 +23,8 @@ fn sorted<'a>(model: &Model, tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a T
         let active = format::is_active(task);
         let ended = if active { 0 } else { task.state_since_ms };
         let service = task.name.rsplit_once('.').map_or(task.name.as_str(), |(service, _)| service);
-        let worker = model.cluster.hostname(&task.node_id).to_owned();
-        (!active, std::cmp::Reverse(ended), service.to_owned(), task.slot, worker, task.id.clone())
+        let worker = Natural(model.cluster.hostname(&task.node_id));
+        (!active, std::cmp::Reverse(ended), Natural(service), task.slot, worker, &task.id)
     });
     found
 }
@@ -56,7 +57,7 @@ pub fn table<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a) -> Table
     .folded(Fold { noun: "ended task", is_past: true })
 }
 
-fn cells(model: &Model, task: &Task) -> Vec<Text> {
+fn cells(model: &Model, task: &Task) -> Vec<Cell> {
     let view = &model.cluster;
     let is_healthy = format::is_well(&task.health);
     let word = task.state().word();
@@ -75,25 +76,26 @@ fn cells(model: &Model, task: &Task) -> Vec<Text> {
         () if proved == files => good(sign::GOOD) + plain(format!(" {files} {}", secrets::proved(view))),
         () => warning(sign::WAITING) + plain(format!(" {proved} of {files} {}", secrets::proved(view))),
     };
-    vec![
+    cells![
         plain(format::with_hostnames(view, &task.name)),
         status.text(),
         plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) }),
-        files,
-        plain(time::age(model.now_ms, task.state_since_ms)),
+        files.by_number(proved),
+        plain(time::age(model.now_ms, task.state_since_ms)).by_age(task.state_since_ms),
         format::task_problem(task).map_or_else(|| dim(&task.message), warning),
     ]
 }
 
 /// What happened to a service or node in the last hour, with one bar for five minutes. A dash if nothing happened.
-pub fn last_hour(model: &Model, id: &str, event: Event) -> Text {
+pub fn last_hour(model: &Model, id: &str, event: Event) -> Cell {
     let minutes = model.activity.of(id, event);
     let sum = |minutes: &[Option<u32>]| minutes.iter().flatten().copied().reduce(|a, b| a + b);
-    if sum(minutes).unwrap_or(0) == 0 {
-        return dim("-");
+    let total = sum(minutes).unwrap_or(0);
+    if total == 0 {
+        return dim("-").into();
     }
     let bars: Vec<Option<u32>> = minutes.chunks(5).map(sum).collect();
-    plain(format!("{:>3} ", sum(minutes).unwrap_or(0))) + spark(&bars, event.tone())
+    (plain(format!("{total:>3} ")) + spark(&bars, event.tone())).by_number(total)
 }
 
 pub fn rotation_state(rotation: &Rotation) -> Status {
@@ -127,17 +129,17 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
         let count = rotations::count(rotation);
         let status = rotation_state(rotation);
         let figure = format!("  {} of {}", count.proven, format::count(count.tasks, "task"));
-        Some(vec![
+        Some(cells![
             strong(&rotation.secret_name),
-            plain(format!("v{}", rotation.to)),
+            plain(format!("v{}", rotation.to)).by_number(rotation.to),
             status.text(),
             if count.tasks == 0 {
-                dim(if rotations::is_running(rotation) { "no task reads it" } else { "no task then" })
+                dim(if rotations::is_running(rotation) { "no task reads it" } else { "no task then" }).into()
             } else {
-                bar(count.proven, count.tasks, BAR, status.tone) + plain(figure)
+                (bar(count.proven, count.tasks, BAR, status.tone) + plain(figure)).by_number(count.proven)
             },
             plain(history::who(&model.cluster, &rotation.actor)),
-            dim(time::clock_or_day(model.now_ms, rotation.started_at_ms)),
+            dim(time::clock_or_day(model.now_ms, rotation.started_at_ms)).by_time(rotation.started_at_ms),
             if status.tone == Tone::Bad { warning(&rotation.message) } else { dim(&rotation.message) },
         ])
     };

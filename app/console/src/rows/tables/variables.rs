@@ -7,7 +7,7 @@ use wardroom_view::attention::Check;
 use wardroom_view::{environments, secrets, time};
 
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Cell, Row, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, warning};
 
@@ -32,22 +32,27 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let cells = |name: &str| {
         let in_each = model.gathered.variables.get(name)?;
         let cell = |environment| match in_each.get(environment).and_then(|id| model.cluster.secrets.get(id)) {
-            None => warning(format!("{} missing", sign::WARNING)),
-            Some(secret) if secret.current == 0 => warning(format!("{} revoked", sign::WARNING)),
+            None => warning(format!("{} missing", sign::WARNING)).into(),
+            Some(secret) if secret.current == 0 => warning(format!("{} revoked", sign::WARNING)).into(),
             Some(secret) => {
                 let age = time::age(model.now_ms, secrets::created_at_ms(secret));
-                good(sign::GOOD)
-                    + plain(format!(" v{}", secret.current))
-                    + dim(format!(", {age} old"))
-                    + same_as(model, secret)
+                let version = good(sign::GOOD) + plain(format!(" v{}", secret.current));
+                (version + dim(format!(", {age} old")) + same_as(model, secret)).by_number(secret.current)
             }
         };
         let readers = in_each.values().map(|id| model.states.readers(id)).filter(|readers| !readers.is_empty());
         let readers = readers.collect::<Vec<_>>().join(", ");
         let readers = if readers.is_empty() { dim("-") } else { plain(readers) };
-        Some(std::iter::once(plain(name)).chain(environments.iter().map(cell)).chain([readers]).collect())
+        Some(
+            std::iter::once(Cell::from(plain(name)))
+                .chain(environments.iter().map(cell))
+                .chain([readers.into()])
+                .collect(),
+        )
     };
     let columns = std::iter::once(Column::new("VARIABLE")).chain(environments.iter().map(Column::new));
     let columns = columns.chain([Column::new("USED BY").optional(1)]);
-    Table::new(columns.collect::<Vec<_>>(), rows, cells).or_empty("there is no environment yet: i imports a .env file")
+    Table::new(columns.collect::<Vec<_>>(), rows, cells)
+        .by_name()
+        .or_empty("there is no environment yet: i imports a .env file")
 }

@@ -4,9 +4,10 @@ use wardroom_api::Word;
 use wardroom_api::v1::{Forwarder, Receiver};
 use wardroom_view::alerts;
 use wardroom_view::attention::Check;
+use wardroom_view::order::natural_order;
 
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, warning};
 
@@ -37,16 +38,20 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let receiver = |it: &'a Receiver| Row::new(&it.name, &it.name).problem(!it.error.is_empty());
         let forwarder =
             |it: &'a Forwarder| Row::new(format!("{FORWARDER}{}", it.name), &it.name).problem(has_stopped(model, it));
-        monitoring.receivers.iter().map(receiver).chain(monitoring.forwarders.iter().map(forwarder)).collect()
+        let mut rows: Vec<Row<'a>> = monitoring.receivers.iter().map(receiver).collect();
+        rows.sort_by(|a, b| natural_order(&a.name, &b.name));
+        rows.extend(monitoring.forwarders.iter().map(forwarder));
+        rows
     };
     let cells = |key: &str| {
         if let Some(it) = forwarder(model, key) {
             let state = state(has_stopped(model, it), &alerts::progress(&model.cluster, it));
-            return Some(vec![plain(&it.name), plain("audit forward"), dim("-"), state, dim("-")]);
+            return Some(cells![plain(&it.name), plain("audit forward"), dim("-"), state, dim("-")]);
         }
         let it = receiver(model, key)?;
         let state = state(!it.error.is_empty(), &alerts::delivery(it, model.now_ms));
-        Some(vec![plain(&it.name), plain(it.kind().word()), plain(&it.target), state, plain(alerts::heartbeat(it))])
+        let heartbeat = plain(alerts::heartbeat(it)).by_number(it.heartbeat_ms);
+        Some(cells![plain(&it.name), plain(it.kind().word()), plain(&it.target), state, heartbeat])
     };
     let columns = [
         Column::new("RECEIVER"),

@@ -4,7 +4,7 @@ use wardroom_api::v1::BackupRecord;
 use wardroom_view::{backups, format, history, time};
 
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::rows::{Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain};
 
@@ -36,13 +36,13 @@ pub fn table(model: &Model) -> Table<'_> {
     let rows = || all(model).map(|backup| Row::new(key(backup), &backup.file).at(backup.at_ms)).collect();
     let cells = |key: &str| {
         let backup = of_key(model, key)?;
-        Some(vec![
-            plain(time::day_and_minute(backup.at_ms)),
+        Some(cells![
+            plain(time::day_and_minute(backup.at_ms)).by_time(backup.at_ms),
             plain(backups::file(backup).rsplit('/').next().unwrap_or_default()),
             plain(&backup.hostname),
-            plain(format::size(backup.bytes)),
+            plain(format::size(backup.bytes)).by_number(backup.bytes),
             plain(by(model, backup)),
-            verified(model, backup),
+            verified(model, backup).by_time(backup.verified_at_ms),
         ])
     };
     let columns = [

@@ -5,7 +5,7 @@ use wardroom_view::time;
 
 use crate::model::Model;
 use crate::rows::tables::cluster::mark;
-use crate::rows::{Fold, Row, Table};
+use crate::rows::{Fold, Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain};
 
@@ -32,14 +32,14 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let cells = |key: &str| {
         Some(match of_key(model, key)? {
             Checked::Met(check) => {
-                vec![good(sign::GOOD) + plain(format!(" {}", check.goal())), Text::default(), dim(key)]
+                cells![good(sign::GOOD) + plain(format!(" {}", check.goal())), Text::default(), dim(key)]
             }
             Checked::Found(finding) => {
                 let what = match finding.mute {
                     Some(_) => dim(format!("{} muted: {}", sign::NOTHING, finding.what)),
                     None => mark(finding.severity) + plain(format!(" {}", finding.text())),
                 };
-                vec![what, plain(time::age(model.now_ms, finding.since_ms)), dim(key)]
+                cells![what, plain(time::age(model.now_ms, finding.since_ms)).by_age(finding.since_ms), dim(key)]
             }
         })
     };
