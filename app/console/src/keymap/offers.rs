@@ -8,7 +8,7 @@ use crate::input::Key;
 use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage};
 use crate::operations::OperationId;
 use crate::operations::catalog::{edit_config, open_copies, revoke, rollback};
-use crate::rows::{selection, tables};
+use crate::rows::{lists, selection};
 
 /// An action that does something here, with its keys.
 pub struct Offer {
@@ -47,7 +47,7 @@ fn applies(model: &Model, action: Action) -> bool {
         Action::Start(_) => model.is_first_visit(),
         Action::ShowUnlockKey => keys::autolock(view) || !keys::is_docker_swarm(view),
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder | Action::Columns => {
-            model.focused() != ListId::Audit && tables::titles(model, model.focused()).len() > 1
+            model.focused() != ListId::Audit && lists::titles(model, model.focused()).len() > 1
         }
         Action::Change(id) if id.check_supported(view, model.is_demo).is_err() => false,
         Action::Change(OperationId::PauseOrResumeRotation | OperationId::CancelRotation) => selection::rotates(model),

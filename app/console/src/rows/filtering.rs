@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::tables;
-use super::tables::audit;
-use super::tables::secret::{self, SecretColumn};
+use super::lists;
+use super::lists::monitoring::audit;
+use super::lists::secrets::secret::{self, SecretColumn};
 use super::{Row, Table};
 use crate::model::secret_order::Entry;
 use crate::model::{FOLD, Folded, List, ListId, Model, Sort, SortOrder};
@@ -14,7 +14,7 @@ use crate::model::{FOLD, Folded, List, ListId, Model, Sort, SortOrder};
 /// Returns the list with new rows: those that pass its filter, in its order. While the filter is typed, only as many as
 /// `most` are searched for.
 pub fn with_rows(model: &Model, id: ListId, mut list: List, most: usize) -> List {
-    let table = tables::of(model, id);
+    let table = lists::of(model, id);
     list.folded = None;
     list.has_more = false;
     if id == ListId::Audit {

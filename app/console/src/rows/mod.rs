@@ -6,9 +6,9 @@ pub mod details;
 pub mod filtering;
 pub mod gather;
 pub mod lesson;
+pub mod lists;
 pub mod selection;
 mod table;
-pub mod tables;
 
 pub(crate) use cell::cells;
 pub use cell::{Cell, SortKey};

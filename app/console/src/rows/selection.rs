@@ -8,8 +8,10 @@ use wardroom_view::keys;
 use wardroom_view::sources::Source;
 use wardroom_view::{format, rotations};
 
-use super::tables;
-use super::tables::{readers, service as service_screen, why};
+use super::lists;
+use super::lists::secrets::readers;
+use super::lists::services::service as service_screen;
+use super::lists::services::why;
 use crate::model::{List, ListId, Model, ScreenId};
 use crate::operations::{Pair, Selected};
 
@@ -31,7 +33,7 @@ fn why_pair<'a>(model: &'a Model, key: &str) -> Option<&'a Pair> {
 pub fn problem(model: &Model) -> Option<&Attention> {
     match row(model) {
         (ListId::Attention, key) => model.problems.iter().find(|item| item.name == key),
-        (ListId::Checks | ListId::People, key) => tables::monitoring::checks::of_key(model, key)?.finding(),
+        (ListId::Checks | ListId::People, key) => lists::monitoring::checks::of_key(model, key)?.finding(),
         _ => None,
     }
 }
@@ -47,16 +49,16 @@ pub fn finding_to_mute(model: &Model) -> Option<&Attention> {
 }
 
 pub fn backup(model: &Model) -> Option<&BackupRecord> {
-    tables::monitoring::backups::of_key(model, model.selected(ListId::Backups)?)
+    lists::monitoring::backups::of_key(model, model.selected(ListId::Backups)?)
 }
 
 pub fn receiver(model: &Model) -> Option<&Receiver> {
-    tables::monitoring::alerts::receiver(model, model.selected(ListId::Alerts)?)
+    lists::monitoring::alerts::receiver(model, model.selected(ListId::Alerts)?)
 }
 
 pub fn due(model: &Model) -> Option<&Due> {
     let (list, key) = row(model);
-    tables::due::of_key(model, key).filter(|_| list == ListId::Due)
+    lists::secrets::due::of_key(model, key).filter(|_| list == ListId::Due)
 }
 
 /// The object of the selected problem or date.
@@ -184,7 +186,7 @@ pub fn operator(model: &Model) -> Option<&Operator> {
 }
 
 pub fn team(model: &Model) -> Option<&wardroom_api::v1::Team> {
-    tables::people::team(model, model.selected(ListId::Teams)?)
+    lists::access::people::team(model, model.selected(ListId::Teams)?)
 }
 
 pub fn source(model: &Model) -> Option<Source<'_>> {
@@ -222,7 +224,7 @@ pub fn can_explain(model: &Model) -> bool {
 /// The filter that finds the audit records of the selected row.
 pub fn history_filter(model: &Model) -> Option<String> {
     if let Some(operator) = operator(model) {
-        return Some(format!("who={}", tables::people::actor(operator)));
+        return Some(format!("who={}", lists::access::people::actor(operator)));
     }
     let name = match model.focused() {
         ListId::Logs | ListId::Backups => return None,
@@ -288,7 +290,7 @@ pub fn all(model: &Model) -> Selected<'_> {
         finding: finding_to_mute(model),
         backup: backup(model),
         receiver: receiver(model),
-        forwarder: model.selected(ListId::Alerts).and_then(|key| tables::monitoring::alerts::forwarder(model, key)),
+        forwarder: model.selected(ListId::Alerts).and_then(|key| lists::monitoring::alerts::forwarder(model, key)),
         manager: model.selected(ListId::Managers).and_then(|id| view.nodes.get(id)),
         token_role: token_role(model),
         is_read_only: model.read_only(),

@@ -9,7 +9,7 @@ use super::parts::{list, tabs};
 use crate::model::records::OlderRecords;
 use crate::model::size::{WIDE, WIDEST};
 use crate::model::{ListId, Model};
-use crate::rows::tables::audit::{self, Search};
+use crate::rows::lists::monitoring::audit::{self, Search};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, bad, below, dim, good, spark, warning};
 

@@ -17,8 +17,9 @@ use super::parts::tips;
 use crate::model::activity::{self, RepeatedFailure};
 use crate::model::size::{WIDE, WIDEST};
 use crate::model::{Link, ListId, Model};
-use crate::rows::tables::cluster::mark;
-use crate::rows::tables::{audit, raft};
+use crate::rows::lists::cluster::overview::mark;
+use crate::rows::lists::cluster::raft;
+use crate::rows::lists::monitoring::audit;
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, below, dim, extent, good, line, plain, spark, table, warning, wrap};
 

@@ -7,7 +7,7 @@ use wardroom_view::{alerts, backups, due, time};
 use super::Canvas;
 use super::parts::list;
 use crate::model::{ListId, Model};
-use crate::rows::tables;
+use crate::rows::lists;
 use crate::theme::sign;
 use crate::widgets::{Text, accent, below, dim, plain, warning, wrap};
 
@@ -53,7 +53,7 @@ pub fn draw_alerts(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             room,
             "What needs attention now",
             Text::default(),
-            &tables::of(model, ListId::Attention),
+            &lists::of(model, ListId::Attention),
         );
     }
 }

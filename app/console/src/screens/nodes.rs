@@ -9,9 +9,9 @@ use super::parts::list::{self, height};
 use super::parts::tabs;
 use super::{Canvas, tasks};
 use crate::model::{ListId, Model};
+use crate::rows::lists;
+use crate::rows::lists::cluster::nodes::{files_table, status_text};
 use crate::rows::selection;
-use crate::rows::tables;
-use crate::rows::tables::nodes::{files_table, status_text};
 use crate::widgets::{Text, below, dim};
 use crate::widgets::{extent, key, plain, strong, warning};
 
@@ -20,7 +20,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &N
     let id = node.id.clone();
 
     let area = list::draw_static(canvas, area, &node.hostname, status_text(model, node), &files_table(model, &node.id));
-    let tasks = tables::tasks::table(model, move |task| task.node_id == id);
+    let tasks = lists::services::tasks::table(model, move |task| task.node_id == id);
     let area = list::draw_static(canvas, area, "Its tasks", Text::default(), &tasks);
     tasks::activity(canvas, area, model, &node.id);
 }

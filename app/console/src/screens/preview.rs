@@ -9,7 +9,8 @@ use super::parts::{details, list};
 use super::{Canvas, cluster, nodes, secret, service};
 use crate::model::gathered::Stack;
 use crate::model::{ListId, Model, ScreenId, TABS};
-use crate::rows::tables::{self, stacks};
+use crate::rows::lists;
+use crate::rows::lists::services::stacks;
 use crate::rows::{self, selection};
 use crate::widgets::{Text, below, dim};
 
@@ -75,14 +76,14 @@ fn config(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
     let services: Vec<String> = stacks::services(model, stack).iter().map(|service| service.id.clone()).collect();
     let note = dim(format::count(services.len(), "service"));
-    let area = list::draw_rows(canvas, area, name, note, &tables::of(model, ListId::Services), &services);
+    let area = list::draw_rows(canvas, area, name, note, &lists::of(model, ListId::Services), &services);
     if !stack.secrets.is_empty() {
         list::draw_rows(
             canvas,
             area,
             "Its secrets",
             Text::default(),
-            &tables::of(model, ListId::Secrets),
+            &lists::of(model, ListId::Secrets),
             &stack.secrets,
         );
     }

@@ -9,7 +9,7 @@ use super::parts::layout::{Height, stack};
 use super::parts::list::{self, height, is_focused};
 use super::{Canvas, cluster};
 use crate::model::{ListId, Model};
-use crate::rows::tables::raft::{LogPosition, disk, log_position, name, state_text};
+use crate::rows::lists::cluster::raft::{LogPosition, disk, log_position, name, state_text};
 use crate::theme::Tone;
 use crate::theme::sign;
 use crate::widgets::bad;

@@ -11,8 +11,10 @@ use super::parts::layout::{Height, gone, stack, subject};
 use super::parts::strips::{self, StripStyle, Strips};
 use super::{Canvas, logs};
 use crate::model::{List, ListId, Model};
-use crate::rows::tables::rotation::{Sign, Versions, glyph, sign_label, signs, versions};
-use crate::rows::tables::{self, Status, service};
+use crate::rows::lists;
+use crate::rows::lists::Status;
+use crate::rows::lists::secrets::rotation::{Sign, Versions, glyph, sign_label, signs, versions};
+use crate::rows::lists::services::service;
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, below, dim, extent, good, heading, plain, strong, table, toned};
 
@@ -100,7 +102,7 @@ fn progress(model: &Model, rotation: &Rotation, service_id: Option<&str>) -> Tas
 
 /// The bar with the number of tasks that have the version they should have.
 pub fn measure(model: &Model, rotation: &Rotation, width: u16) -> Text {
-    let Status { tone, word, .. } = tables::tasks::rotation_state(rotation);
+    let Status { tone, word, .. } = lists::services::tasks::rotation_state(rotation);
     let Versions { to, from } = versions(rotation);
     let TaskCount { has, all } = progress(model, rotation, None);
     let what = if to < from { format!("back on v{to}") } else { word.to_owned() };

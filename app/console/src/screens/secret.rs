@@ -10,8 +10,8 @@ use super::parts::layout::{Height, flow, gone, stack, subject};
 use super::parts::list::{self, height};
 use super::rotation::{self, Outcome};
 use crate::model::{ListId, Model};
-use crate::rows::tables::readers;
-use crate::rows::tables::secret::{LIFE, copies_table, history_table, lifetime, versions_table};
+use crate::rows::lists::secrets::readers;
+use crate::rows::lists::secrets::secret::{LIFE, copies_table, history_table, lifetime, versions_table};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, bad, below, dim, extent, good, plain, warning};
 

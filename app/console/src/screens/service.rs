@@ -10,8 +10,8 @@ use super::{Canvas, logs, tasks};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
 use crate::operations::catalog::edit_service;
-use crate::rows::tables;
-use crate::rows::tables::service::{grants_table, status_text};
+use crate::rows::lists;
+use crate::rows::lists::services::service::{grants_table, status_text};
 use crate::theme::Tone;
 use crate::widgets::{Text, below, dim, plain};
 
@@ -38,7 +38,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
     let id = service.id.clone();
 
-    let tasks = tables::tasks::table(model, move |task| task.service_id == id);
+    let tasks = lists::services::tasks::table(model, move |task| task.service_id == id);
     let area = list::draw_static(canvas, area, format::service_name(service), facts(model, service), &tasks);
     let height = logs::last_lines_height(model);
     logs::last_lines(canvas, Rect { height: height.min(area.height), ..area }, model);

@@ -10,7 +10,7 @@ use super::logs;
 use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
 use crate::model::{ListId, Model};
-use crate::rows::tables::why::{Chain, chains};
+use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, bad, below, dim, good, key, plain, strong};
 

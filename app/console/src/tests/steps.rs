@@ -96,7 +96,7 @@ impl Play {
     /// Sorts by the column with this title, in the overlay that lists the columns.
     #[track_caller]
     pub fn sort_by(&mut self, title: &str) -> &mut Self {
-        let titles = crate::rows::tables::titles(&self.model, self.model.focused());
+        let titles = crate::rows::lists::titles(&self.model, self.model.focused());
         let Some(at) = titles.iter().position(|known| known == title) else { panic!("no {title} in {titles:?}") };
         self.keys("C").keys(&"j".repeat(at)).keys("<enter><esc>")
     }
@@ -105,7 +105,7 @@ impl Play {
     pub fn rows(&mut self) -> Vec<String> {
         self.buffer();
         let list = self.model.focused();
-        let table = crate::rows::tables::of(&self.model, list);
+        let table = crate::rows::lists::of(&self.model, list);
         self.model.list(list).unwrap().keys.iter().map(|key| table.text_of(key, 0)).collect()
     }
 }

@@ -13,7 +13,7 @@ use crate::keymap::{self, Action, Context, Offer};
 use crate::model::{Access, AuditView, FOLD, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort};
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, OperationId};
-use crate::rows::{selection, tables};
+use crate::rows::{lists, selection};
 
 pub fn perform(model: &mut Model, action: Action) {
     let list = keymap::movement_list(model);
@@ -108,7 +108,7 @@ pub fn perform(model: &mut Model, action: Action) {
 /// Answers a key that has no meaning in this list. As in k9s, a capital letter sorts by the column that begins with it.
 pub fn unknown(model: &mut Model, key: Key) {
     let list = model.focused();
-    let titles = tables::titles(model, list);
+    let titles = lists::titles(model, list);
     let is_free = |letter: &char| letter.is_uppercase() && !keymap::changes_somewhere(&model.options.keys, key);
     let letter = key.typed().filter(is_free);
     if let Some(at) = titles.iter().skip(1).position(|title| letter.is_some_and(|letter| title.starts_with(letter))) {

@@ -3,11 +3,11 @@
 use crate::keymap::Action;
 use crate::model::overlay::{Columns, Overlay};
 use crate::model::{Level, Model, Rebuild, Sort};
-use crate::rows::tables;
+use crate::rows::lists;
 
 pub fn open(model: &mut Model) {
     let list = model.focused();
-    let titles = tables::titles(model, list);
+    let titles = lists::titles(model, list);
     if titles.len() < 2 {
         return model.show_message(Level::Info, "this list has no columns to choose from");
     }

@@ -4,7 +4,7 @@ use wardroom_view::attention::{attention_with, summed};
 use wardroom_view::history;
 
 use crate::model::{ListId, Model, Rebuild};
-use crate::rows::tables::rotation;
+use crate::rows::lists::secrets::rotation;
 use crate::rows::{filtering, gather};
 
 /// More rows than a screen shows at once.

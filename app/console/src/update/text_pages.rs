@@ -10,7 +10,7 @@ use crate::keymap::Action;
 use crate::model::overlay::{Link, Overlay, TextPage};
 use crate::model::{Level, ListId, Model, ScreenId};
 use crate::operations::Pair;
-use crate::rows::{details, selection, tables};
+use crate::rows::{details, lists, selection};
 use crate::widgets::{SafeText, Text, accent, dim, key as key_text, plain, strong, toned, wrap};
 
 /// The columns by which long lines scroll.
@@ -218,7 +218,7 @@ pub fn why(model: &mut Model) {
 /// Explains every step of the selected chain, in full.
 fn steps(model: &mut Model) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
-    let Some(chain) = tables::why::selected_chain(model) else { return };
+    let Some(chain) = lists::services::why::selected_chain(model) else { return };
     let Some(pair) = pairs.get(chain.pair) else { return };
     let task = selection::task(model).map(|task| task.id.as_str());
     let why = wardroom_view::why::why(&model.cluster, &pair.service_id, &pair.secret_id, task);

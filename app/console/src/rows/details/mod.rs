@@ -12,9 +12,9 @@ use wardroom_api::v1::{AuditRecord, Task, Version, VersionState};
 use wardroom_view::managers::{Manager, managers};
 use wardroom_view::{format, history, key_changes, keys, members, secrets, time};
 
+use super::lists::cluster::raft;
+use super::lists::monitoring::audit;
 use super::selection;
-use super::tables::audit;
-use super::tables::raft;
 use crate::model::{ListId, Model, ScreenId};
 use crate::widgets::key;
 use crate::widgets::{Text, bad, dim, good, plain, toned, warning, wrap};

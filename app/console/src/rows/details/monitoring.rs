@@ -7,7 +7,7 @@ use wardroom_view::{alerts, backups, format, time};
 
 use super::{Details, remedy};
 use crate::model::Model;
-use crate::rows::tables::monitoring;
+use crate::rows::lists::monitoring;
 use crate::widgets::{Text, dim, plain, warning};
 
 fn when(model: &Model, at_ms: i64) -> Text {

@@ -10,7 +10,8 @@ use wardroom_view::{access, format, history, members, time};
 
 use super::{Details, labelled};
 use crate::model::Model;
-use crate::rows::tables::{audit, people};
+use crate::rows::lists::access::people;
+use crate::rows::lists::monitoring::audit;
 use crate::theme::sign;
 use crate::widgets::{Text, dim, good, plain, strong, warning};
 

@@ -7,7 +7,7 @@ use wardroom_view::{format, history, secrets, time};
 
 use super::{Details, labelled};
 use crate::model::Model;
-use crate::rows::tables::sources::{followers, state};
+use crate::rows::lists::secrets::sources::{followers, state};
 use crate::theme::sign;
 use crate::widgets::{Text, accent, dim, good, line, plain, warning};
 

@@ -6,7 +6,8 @@ use wardroom_view::{format, time};
 use super::tabs;
 use crate::model::geometry::NO_ROW;
 use crate::model::{FOLD, Filter, Folded, List, ListId, Model, Sort, SortOrder};
-use crate::rows::tables::{self, secret};
+use crate::rows::lists;
+use crate::rows::lists::secrets::secret;
 use crate::rows::{Fold, Row, Table};
 use crate::screens::Canvas;
 use crate::theme::sign;
@@ -52,7 +53,7 @@ pub fn condition(list: &List, columns: &[Column]) -> Text {
 /// room for a row would say nothing.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text) {
     let Some(list) = model.list(id).filter(|_| area.height > 1) else { return };
-    let table = tables::of(model, id);
+    let table = lists::of(model, id);
     let condition = condition(list, &table.columns);
     let head = u16::from(table.is_headed());
     // Headings without a row would say nothing either.
@@ -228,7 +229,7 @@ pub fn draw_rows(
 
 /// Draws the first rows with a problem that pass the filter.
 pub fn matching(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, filter: &str) {
-    let table = tables::of(model, id);
+    let table = lists::of(model, id);
     let filter = Filter::new(filter);
     let inner = canvas.section(area, title, dim("enter lists them"), false);
     let shown = usize::from(inner.height.saturating_sub(1));

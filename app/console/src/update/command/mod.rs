@@ -19,7 +19,7 @@ use crate::model::{AuditView, Filter, LIST_TABS, Level, ListId, Model, Rebuild, 
 use crate::operations::Operation;
 use crate::operations::catalog::typed;
 use crate::operations::{LookupError, OperationError, OperationId, Pair, lookup};
-use crate::rows::{selection, tables};
+use crate::rows::{lists, selection};
 use suggestions::{names, nearest, suggest};
 
 /// Opens the command line, with every command above it.
@@ -350,7 +350,7 @@ fn apply(model: &mut Model, list: ListId, text: &str) {
         return logs::find(model, text);
     }
     if matches!(list, ListId::Matrix | ListId::MatrixSecrets) {
-        let searched = tables::grants::searched_axis(model, &Filter::new(text));
+        let searched = lists::services::grants::searched_axis(model, &Filter::new(text));
         for axis in [ListId::Matrix, ListId::MatrixSecrets] {
             set_filter(model, axis, if axis == searched { text } else { "" });
         }

@@ -4,7 +4,7 @@ use wardroom_view::attention::{Checked, Severity};
 use wardroom_view::time;
 
 use crate::model::Model;
-use crate::rows::tables::cluster::mark;
+use crate::rows::lists::cluster::overview::mark;
 use crate::rows::{Fold, Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain};

@@ -8,8 +8,8 @@ use wardroom_view::due::Renewal;
 use wardroom_view::order::natural_order;
 use wardroom_view::{access, format, members, time};
 
-use super::due::is_soon;
 use crate::model::Model;
+use crate::rows::lists::secrets::due::is_soon;
 use crate::rows::{Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, plain, warning};

@@ -9,9 +9,10 @@ use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, grants, members, rotations, secrets, time};
 
-use super::{Status, tasks};
 use crate::model::activity::Event;
 use crate::model::{Model, ScreenId};
+use crate::rows::lists::Status;
+use crate::rows::lists::services::tasks;
 use crate::rows::{Cell, Fold, Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, bar, dim, good, plain, strong, warning};

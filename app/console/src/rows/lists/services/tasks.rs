@@ -7,9 +7,9 @@ use wardroom_api::v1::{Rotation, RotationPhase, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
-use super::Status;
 use crate::model::Model;
 use crate::model::activity::Event;
+use crate::rows::lists::Status;
 use crate::rows::{Cell, Fold, Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, bar, dim, good, plain, spark, strong, warning};

@@ -5,9 +5,9 @@ use wardroom_view::format;
 use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 
-use super::service::status_text;
 use crate::model::Model;
 use crate::model::gathered::Stack;
+use crate::rows::lists::services::service::status_text;
 use crate::rows::{Row, Table, cells};
 use crate::widgets::{Column, dim, plain};
 

@@ -14,9 +14,11 @@ use wardroom_view::secrets::{self, SecretState, created_at_ms};
 use wardroom_view::sources;
 use wardroom_view::{copies, format, history, keys, rotations, time};
 
-use super::{Status, audit, grants};
 use crate::model::secret_order::Entry;
 use crate::model::{Filter, ListId, Model};
+use crate::rows::lists::Status;
+use crate::rows::lists::monitoring::audit;
+use crate::rows::lists::services::grants;
 use crate::rows::{Cell, Row, Table};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, dim, plain, span, warning};
@@ -160,7 +162,11 @@ fn due_cell(model: &Model, secret: &Secret) -> Cell {
         None => dim("-").into(),
         Some((at_ms, Renewal::Automatic { every_ms })) => plain(time::every(every_ms)).by_time(at_ms),
         Some((at_ms, renewal)) => {
-            let tone = if super::due::is_soon(model, at_ms, renewal) { Tone::Warning } else { Tone::Plain };
+            let tone = if crate::rows::lists::secrets::due::is_soon(model, at_ms, renewal) {
+                Tone::Warning
+            } else {
+                Tone::Plain
+            };
             toned(format!("{}, by hand", time::relative(model.now_ms, at_ms)), tone).by_time(at_ms)
         }
     }

@@ -4,8 +4,8 @@ use wardroom_api::v1::AuditRecord;
 use wardroom_view::managers::{LAG_NOTED, Manager, managers};
 use wardroom_view::{format, history, time};
 
-use super::audit;
 use crate::model::Model;
+use crate::rows::lists::monitoring::audit;
 use crate::rows::{Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};

@@ -4,9 +4,10 @@ use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Rea
 use wardroom_view::order::Natural;
 use wardroom_view::{format, members, secrets, time};
 
-use super::{Status, tasks};
 use crate::model::Model;
 use crate::model::activity::Event;
+use crate::rows::lists::Status;
+use crate::rows::lists::services::tasks;
 use crate::rows::{Cell, Fold, Row, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, bad, dim, good, plain, strong, warning};

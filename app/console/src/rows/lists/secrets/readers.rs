@@ -4,8 +4,8 @@ use wardroom_api::v1::{Grant, HoldingState, Reading, Service, Task};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
 
-use super::service;
 use crate::model::Model;
+use crate::rows::lists::services::service;
 use crate::rows::{Cell, Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
