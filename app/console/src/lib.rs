@@ -17,8 +17,8 @@
 //! | `settings` | reads `config.toml` |
 //! | `update/` | applies a message to the model, and builds its rows again |
 //! | `screens/` | draws the model |
-//! | `keymap/` | the table of keys, and their actions |
-//! | `rows/` | what each list contains, in which order, and what is selected |
+//! | `keymap/` | finds the action of a key, and decides which actions are offered |
+//! | `rows/` | the description of each list: columns, rows, filter, details and actions |
 //! | `msg`, `model/`, `effect` | what `update` receives, changes and returns |
 //! | `options` | what the console is started with |
 //! | `lesson/` | lesson files, and their conditions |

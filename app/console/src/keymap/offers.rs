@@ -7,8 +7,8 @@ use super::{Action, Binding, Context, bindings, context, movement_list, rights, 
 use crate::input::Key;
 use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage};
 use crate::operations::OperationId;
-use crate::operations::catalog::{edit_config, open_copies, revoke, rollback};
-use crate::rows::{lists, selection};
+use crate::operations::catalog::{edit_config, open_copies, rollback};
+use crate::rows::{Selection, lists, selection};
 
 /// An action that does something here, with its keys.
 pub struct Offer {
@@ -18,58 +18,55 @@ pub struct Offer {
 
 pub fn offers(model: &Model, context: Context) -> Vec<Offer> {
     let all = bindings(&model.options.keys, context, model.read_only()).into_iter();
+    let row = selection::of(model);
     let useful = all.filter(|(_, binding)| {
-        !matches!(context, Context::List(_)) || (applies(model, binding.action) && rights::may(model, binding))
+        !matches!(context, Context::List(_)) || (applies(model, &row, binding) && rights::may(model, binding))
     });
     useful.map(|(keys, binding)| Offer { keys, binding }).collect()
 }
 
 /// Whether the action does something with the selected row.
-fn applies(model: &Model, action: Action) -> bool {
+fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
     let view = &model.cluster;
-    let secret = || selection::secret(model);
+    if let Action::Change(id) = binding.action
+        && id.check_supported(view, model.is_demo).is_err()
+    {
+        return false;
+    }
+    if let Some(condition) = binding.condition {
+        return condition(model, row);
+    }
     let has_row = || model.selected(model.focused()).is_some();
-    match action {
-        Action::Test if model.focused() == ListId::Alerts => selection::receiver(model).is_some(),
-        Action::EditSecret | Action::Open if model.focused() == ListId::Variables => secret().is_some(),
-        Action::EditSecret if model.focused() == ListId::Due => secret().is_some(),
+    match binding.action {
         Action::Next | Action::Previous => model.screen().lists().len() > 1,
         Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row(),
-        Action::Logs => selection::service(model).is_some() && model.focused() != ListId::Logs,
+        Action::Logs => row.service.is_some() && model.focused() != ListId::Logs,
         Action::Why => selection::can_explain(model),
         Action::AuditOf => selection::history_filter(model).is_some(),
-        Action::Copy => selection::remedy(model).is_some() || selection::name(model).is_some(),
-        Action::Remedy => selection::remedy(model).is_some(),
-        Action::Leak => secret().is_some_and(|secret| !edit_config::is_config(secret)),
-        Action::UsedBy => secret().is_some(),
-        Action::WhoCanRead => secret().is_some() && view.teams.is_some(),
+        Action::Copy => selection::fix(model).is_some() || selection::name(model).is_some(),
+        Action::Remedy => selection::fix(model).is_some(),
+        Action::Leak => row.secret.is_some_and(|secret| !edit_config::is_config(secret)),
+        Action::UsedBy => row.secret.is_some(),
+        Action::WhoCanRead => row.secret.is_some() && view.teams.is_some(),
         Action::Plan | Action::Undo => !model.staged.is_empty(),
         Action::Start(_) => model.is_first_visit(),
         Action::ShowUnlockKey => keys::autolock(view) || !keys::is_docker_swarm(view),
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder | Action::Columns => {
-            model.focused() != ListId::Audit && lists::titles(model, model.focused()).len() > 1
+            lists::titles(model, model.focused()).len() > 1
         }
-        Action::Change(id) if id.check_supported(view, model.is_demo).is_err() => false,
         Action::Change(OperationId::PauseOrResumeRotation | OperationId::CancelRotation) => selection::rotates(model),
         Action::Change(OperationId::RollBackSecret) => {
-            selection::rotates(model) || secret().is_some_and(|secret| rollback::candidates(view, secret).is_ok())
+            selection::rotates(model) || row.secret.is_some_and(|secret| rollback::candidates(view, secret).is_ok())
         }
         Action::Change(OperationId::WriteOffCopies) => {
-            secret().is_some_and(|it| !open_copies::hostnames(view, &it.name).is_empty())
+            row.secret.is_some_and(|it| !open_copies::hostnames(view, &it.name).is_empty())
         }
         Action::Change(OperationId::MuteOrUnmute) => selection::finding_to_mute(model).is_some(),
-        Action::Change(OperationId::ReplaceReceiver) => selection::receiver(model).is_some(),
         Action::Change(OperationId::EndBackupSchedule) => {
             view.monitoring.as_ref().is_some_and(|it| it.backup_schedule.is_some())
         }
-        Action::Change(OperationId::RemoveOperator | OperationId::EditOperator) => selection::operator(model).is_some(),
-        Action::Change(OperationId::RenewOperator) => {
-            selection::operator(model).is_some_and(|it| it.unix_user.is_empty())
-        }
-        Action::Change(OperationId::RotateSecret) if model.focused() == ListId::Variables => secret().is_some(),
-        Action::Change(OperationId::RevokeSecret) if model.focused() == ListId::Versions => {
-            secret().is_some_and(|secret| !revoke::is_gone(view, secret, selection::version(model).unwrap_or(0)))
-        }
+        Action::Change(OperationId::RemoveOperator | OperationId::EditOperator) => row.operator.is_some(),
+        Action::Change(OperationId::RenewOperator) => row.operator.is_some_and(|it| it.unix_user.is_empty()),
         Action::Change(id) => has_row() || id.needs_no_row(),
         _ => true,
     }
@@ -154,7 +151,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         }
         (Context::List(ListId::Variables), Action::Remedy) => "set it",
         (_, Action::Change(OperationId::PauseOrResumeRotation)) if is_paused() => "resume",
-        (_, Action::Change(OperationId::EditOperator)) => match selection::operator(model) {
+        (_, Action::Change(OperationId::EditOperator)) => match selection::of(model).operator {
             Some(operator) if operator.role() == OperatorRole::Runner => "team",
             _ => "role and team",
         },

@@ -2,34 +2,23 @@
 
 use super::*;
 use crate::input::key::char_key;
-use crate::model::{LIST_TABS, TABS};
+use crate::operations::OperationId;
+use crate::rows::lists;
 
 fn contexts() -> Vec<Context> {
-    let places = TABS.iter().chain(&LIST_TABS).map(|tab| tab.screen.clone());
-    let details = [
-        ScreenId::Secret(String::new()),
-        ScreenId::Service(String::new()),
-        ScreenId::Node(String::new()),
-        ScreenId::Leak { secret: String::new(), version: 0 },
-        ScreenId::Rotation(String::new()),
-        ScreenId::Why { pairs: Vec::new(), task: None },
-    ];
-    let logs = ScreenId::Logs { service: String::new(), task: None };
-    let lists = places.chain(details).chain([logs]).flat_map(|place| place.lists().to_vec());
-    let others =
-        [Context::Change, Context::Text, Context::Columns, Context::Menu, Context::Shown, Context::Line, Context::Lock];
-    lists.map(Context::List).chain(others).collect()
+    lists::IDS.iter().copied().map(Context::List).chain(table::PAGES).collect()
 }
 
 #[test]
 fn every_key_has_one_meaning_in_a_context() {
     for context in contexts() {
-        let mut seen: Vec<(u8, Key)> = Vec::new();
-        for binding in table::all() {
-            let Some(near) = specificity(binding, context) else { continue };
-            for key in binding.keys {
-                assert!(!seen.contains(&(near, *key)), "{context:?}: {} {}", key.name(), binding.name);
-                seen.push((near, *key));
+        for bindings in [table::own(context), table::inherited(context)] {
+            let mut seen: Vec<Key> = Vec::new();
+            for binding in bindings {
+                for key in binding.keys {
+                    assert!(!seen.contains(key), "{context:?}: {} {}", key.name(), binding.name);
+                    seen.push(*key);
+                }
             }
         }
     }
@@ -79,15 +68,12 @@ fn read_only_sessions_hide_keys_that_change_the_cluster() {
     assert!(writes(false) && !writes(true));
 }
 
-fn in_lists() -> impl Iterator<Item = &'static Binding> {
-    table::all().filter(|binding| !matches!(binding.on, BindingScope::Only(_)))
-}
-
 #[test]
 fn no_letter_looks_in_one_list_and_changes_in_another() {
     let mut writes: BTreeMap<char, bool> = BTreeMap::new();
     // As in a pager, `n` finds the next one where nothing can be created.
-    for binding in in_lists().filter(|binding| !matches!(binding.action, Action::NextHit | Action::NextRefused)) {
+    for binding in table::in_lists().filter(|binding| !matches!(binding.action, Action::NextHit | Action::NextRefused))
+    {
         for letter in binding.keys.iter().filter_map(|key| key.typed()).filter(char::is_ascii_alphabetic) {
             assert_eq!(*writes.entry(letter).or_insert(binding.writes), binding.writes, "{letter}: {}", binding.name);
         }
@@ -112,7 +98,7 @@ fn every_name_of_earlier_settings_is_still_known() {
 fn the_manual_has_the_letters_of_the_table() {
     const HEAD: &str = "| letter | changes something | words on the screens |\n|---|---|---|\n";
     let mut words: BTreeMap<(bool, char), Vec<&str>> = BTreeMap::new();
-    for binding in in_lists().filter(|binding| !binding.word.is_empty()) {
+    for binding in table::in_lists().filter(|binding| !binding.word.is_empty()) {
         let letter = binding.keys.first().and_then(|key| key.typed()).filter(char::is_ascii_alphabetic);
         let Some(known) = letter.map(|letter| words.entry((binding.writes, letter)).or_default()) else { continue };
         if !known.contains(&binding.word) {

@@ -24,6 +24,8 @@ pub struct Gathered {
     pub secrets_of_team: BTreeMap<String, usize>,
     pub audit: AuditIndex,
     pub exposure: Option<Exposure>,
+    /// The id of the secret that has leaked, unless it was removed.
+    pub leaked_id: Option<String>,
     pub checklist: Vec<Checked>,
     /// The number of versions that have a value, and of secrets with a current one.
     pub data_keys: usize,

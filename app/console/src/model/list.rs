@@ -12,54 +12,6 @@ use super::{Fields, Filter};
 /// The key of the row that stands for the older rows, which are folded until the user opens it.
 pub const FOLD: &str = "(older)";
 
-/// All lists of the console. Their columns are defined in `rows`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ListId {
-    Attention,
-    /// Which worker has which secret in memory.
-    Memory,
-    Managers,
-    Changes,
-    Keys,
-    Certificates,
-    Tokens,
-    KeyChanges,
-    People,
-    Teams,
-    Backups,
-    Secrets,
-    Configs,
-    /// The variables of all environments.
-    Variables,
-    Sources,
-    Due,
-    LeakSteps,
-    LeakHolders,
-    Stacks,
-    /// The nodes that have joined since the screen was opened.
-    Joined,
-    Versions,
-    Readers,
-    Services,
-    ServiceTasks,
-    ServiceGrants,
-    /// The two axes of the matrix: services down, secrets across.
-    Matrix,
-    MatrixSecrets,
-    Nodes,
-    NodeFiles,
-    NodeTasks,
-    Audit,
-    Checks,
-    Alerts,
-    Rotations,
-    RotationTasks,
-    Tasks,
-    Logs,
-    /// The chains from the grants to the programs.
-    Why,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sort {
     Name,

@@ -1,14 +1,61 @@
-//! Keeps the current screen and the way back to earlier ones. Going back restores the selection, filters and focus.
+//! Names the lists and the screens. Keeps the current screen and the way back to earlier ones: going back restores the
+//! selection, filters and focus.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use wardroom_api::ClusterView;
 use wardroom_view::attention::About;
-use wardroom_view::keys;
 
-use super::{List, ListId};
+use super::List;
 use crate::operations::Pair;
+
+/// All lists of the console. Each has a description in `rows/lists/`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ListId {
+    Attention,
+    /// Which worker has which secret in memory.
+    Memory,
+    Managers,
+    Changes,
+    Keys,
+    Certificates,
+    Tokens,
+    KeyChanges,
+    People,
+    Teams,
+    Backups,
+    Secrets,
+    Configs,
+    /// The variables of all environments.
+    Variables,
+    Sources,
+    Due,
+    LeakSteps,
+    LeakHolders,
+    Stacks,
+    /// The nodes that have joined since the screen was opened.
+    Joined,
+    Versions,
+    Readers,
+    Services,
+    ServiceTasks,
+    ServiceGrants,
+    /// The two axes of the matrix: services down, secrets across.
+    Matrix,
+    MatrixSecrets,
+    Nodes,
+    NodeFiles,
+    NodeTasks,
+    Audit,
+    Checks,
+    Alerts,
+    Rotations,
+    RotationTasks,
+    Tasks,
+    Logs,
+    /// The chains from the grants to the programs.
+    Why,
+}
 
 /// A screen and the object that it shows, by its id.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,44 +115,50 @@ pub enum AuditView {
     Refused,
 }
 
+/// How a digit and `:` reach a screen.
 pub struct Tab {
-    pub screen: ScreenId,
+    pub digit: usize,
+    /// `:` accepts it in any case, and in the singular.
     pub name: &'static str,
+    pub screen: ScreenId,
+    /// Other words for it after `:`, such as those that users of k9s type.
+    pub aliases: &'static [&'static str],
+    /// `:NOUN` and `:NOUN ls` open it.
+    pub noun: Option<&'static str>,
+    pub is_on_docker_swarm: bool,
+}
+
+impl Tab {
+    pub const fn new(digit: usize, name: &'static str, screen: ScreenId) -> Self {
+        Self { digit, name, screen, aliases: &[], noun: None, is_on_docker_swarm: true }
+    }
+
+    pub const fn aliases(mut self, aliases: &'static [&'static str]) -> Self {
+        self.aliases = aliases;
+        self
+    }
+
+    pub const fn noun(mut self, noun: &'static str) -> Self {
+        self.noun = Some(noun);
+        self
+    }
+
+    pub const fn not_on_docker_swarm(mut self) -> Self {
+        self.is_on_docker_swarm = false;
+        self
+    }
 }
 
 /// The screens in the tab bar, in the order of their digits.
-pub const TABS: [Tab; 8] = [
-    Tab { screen: ScreenId::Cluster, name: "Cluster" },
-    Tab { screen: ScreenId::Raft, name: "Raft" },
-    Tab { screen: ScreenId::Keys, name: "Keys" },
-    Tab { screen: ScreenId::Secrets, name: "Secrets" },
-    Tab { screen: ScreenId::Services, name: "Services" },
-    Tab { screen: ScreenId::Nodes, name: "Nodes" },
-    Tab { screen: ScreenId::Audit(AuditView::People), name: "Audit" },
-    Tab { screen: ScreenId::Tasks, name: "Tasks" },
-];
-
-/// The lists that share a digit, in the order in which the digit goes through them.
-pub static LIST_TABS: [Tab; 19] = [
-    Tab { screen: ScreenId::Keys, name: "Keys" },
-    Tab { screen: ScreenId::People, name: "People" },
-    Tab { screen: ScreenId::Teams, name: "Teams" },
-    Tab { screen: ScreenId::Backups, name: "Backups" },
-    Tab { screen: ScreenId::Secrets, name: "Secrets" },
-    Tab { screen: ScreenId::Configs, name: "Configs" },
-    Tab { screen: ScreenId::Environments, name: "Environments" },
-    Tab { screen: ScreenId::Sources, name: "Sources" },
-    Tab { screen: ScreenId::Due, name: "Due" },
-    Tab { screen: ScreenId::Services, name: "Services" },
-    Tab { screen: ScreenId::Stacks, name: "Stacks" },
-    Tab { screen: ScreenId::Grants, name: "Access" },
-    Tab { screen: ScreenId::Nodes, name: "Nodes" },
-    Tab { screen: ScreenId::Join, name: "Join" },
-    Tab { screen: ScreenId::Audit(AuditView::People), name: "People" },
-    Tab { screen: ScreenId::Audit(AuditView::Everything), name: "Everything" },
-    Tab { screen: ScreenId::Audit(AuditView::Refused), name: "Refused" },
-    Tab { screen: ScreenId::Checks, name: "Checks" },
-    Tab { screen: ScreenId::Alerts, name: "Alerts" },
+pub static TABS: [Tab; 8] = [
+    Tab::new(1, "Cluster", ScreenId::Cluster).aliases(&["status", "pulse", "pulses"]),
+    Tab::new(2, "Raft", ScreenId::Raft),
+    Tab::new(3, "Keys", ScreenId::Keys),
+    Tab::new(4, "Secrets", ScreenId::Secrets),
+    Tab::new(5, "Services", ScreenId::Services),
+    Tab::new(6, "Nodes", ScreenId::Nodes),
+    Tab::new(7, "Audit", ScreenId::Audit(AuditView::People)).aliases(&["ev", "events"]),
+    Tab::new(8, "Tasks", ScreenId::Tasks).aliases(&["po", "pod", "pods"]),
 ];
 
 impl ScreenId {
@@ -142,48 +195,12 @@ impl ScreenId {
         }
     }
 
-    pub fn tab(&self) -> usize {
+    /// The id of the secret, service or node that the screen shows. Empty for other screens.
+    pub fn object_id(&self) -> &str {
         match self {
-            Self::Cluster => 0,
-            Self::Raft => 1,
-            Self::Keys | Self::People | Self::Teams | Self::Backups => 2,
-            Self::Secrets
-            | Self::Configs
-            | Self::Environments
-            | Self::Sources
-            | Self::Due
-            | Self::Secret(_)
-            | Self::Leak { .. }
-            | Self::Rotation(_) => 3,
-            Self::Services | Self::Service(_) | Self::Stacks | Self::Grants | Self::Why { .. } | Self::Logs { .. } => 4,
-            Self::Nodes | Self::Node(_) | Self::Join => 5,
-            Self::Audit(_) | Self::Checks | Self::Alerts => 6,
-            Self::Tasks => 7,
+            Self::Secret(id) | Self::Service(id) | Self::Node(id) => id,
+            _ => "",
         }
-    }
-
-    /// Whether this kind of cluster has what the screen shows.
-    pub fn exists_on(&self, view: &ClusterView) -> bool {
-        let is_own_feature = matches!(
-            self,
-            Self::People
-                | Self::Teams
-                | Self::Backups
-                | Self::Sources
-                | Self::Due
-                | Self::Audit(AuditView::Refused)
-                | Self::Alerts
-        );
-        !is_own_feature || !keys::is_docker_swarm(view)
-    }
-
-    /// This screen and the other lists of its digit. Empty for a screen that is no such list.
-    pub fn list_tabs(&self, view: &ClusterView) -> Vec<&'static Tab> {
-        let is_listed = LIST_TABS.iter().any(|tab| tab.screen == *self);
-        LIST_TABS
-            .iter()
-            .filter(|tab| is_listed && tab.screen.tab() == self.tab() && tab.screen.exists_on(view))
-            .collect()
     }
 
     /// The screen that shows more about a problem.

@@ -2,7 +2,8 @@
 
 use wardroom_view::order::Natural;
 
-use crate::widgets::Text;
+use crate::theme::Tone;
+use crate::widgets::{Text, toned};
 
 /// A cell that shows a number, a size or a time has to carry that value, because its text is never parsed. A [`Text`]
 /// alone is a name or a word.
@@ -60,6 +61,24 @@ impl Text {
     }
 }
 
+/// The state of an object: a coloured glyph, and the word that means the same.
+#[derive(Clone, Copy, Debug)]
+pub struct Status {
+    glyph: &'static str,
+    pub tone: Tone,
+    pub word: &'static str,
+}
+
+impl Status {
+    pub fn new(glyph: &'static str, tone: Tone, word: &'static str) -> Self {
+        Self { glyph, tone, word }
+    }
+
+    pub fn text(self) -> Text {
+        toned(format!("{} ", self.glyph), self.tone) + self.word.into()
+    }
+}
+
 /// The cells of a row, from texts and cells.
 macro_rules! cells {
     ($($cell:expr),* $(,)?) => {
@@ -70,7 +89,6 @@ pub(crate) use cells;
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::widgets::plain;
 
     #[test]

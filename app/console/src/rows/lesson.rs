@@ -2,10 +2,9 @@
 
 use wardroom_view::format;
 
-use super::selection;
+use super::{selection, tabs};
 use crate::lesson::facts::FactSource;
 use crate::lesson::file::{Part, Prose};
-use crate::model::LIST_TABS;
 use crate::model::{Model, ScreenId, TABS};
 
 pub fn facts(model: &Model) -> FactSource<'_> {
@@ -40,7 +39,7 @@ fn screen(model: &Model) -> String {
         ScreenId::Why { .. } => "why".to_owned(),
         ScreenId::Leak { secret: name, .. } => format!("leak {name}"),
         ScreenId::Audit(_) => "audit".to_owned(),
-        other => LIST_TABS.iter().find(|tab| tab.screen == *other).unwrap_or(&TABS[other.tab()]).name.to_lowercase(),
+        other => tabs::of_lists().find(|tab| tab.screen == *other).unwrap_or(&TABS[other.tab()]).name.to_lowercase(),
     }
 }
 

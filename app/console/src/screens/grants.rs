@@ -11,8 +11,8 @@ use super::parts::list::height;
 use super::parts::tabs;
 use crate::model::{List, ListId, Model};
 use crate::operations::{Edit, Pair};
+use crate::rows::lists::services::grants::selected_pair;
 use crate::rows::lists::services::service;
-use crate::rows::selection::selected_pair;
 use crate::theme::sign;
 use crate::widgets::{
     Column, SafeText, Text, accent, bad, dim, extent, good, heading, names, plain, strong, table, warning,

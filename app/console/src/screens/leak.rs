@@ -8,7 +8,7 @@ use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
-use crate::rows::gather::has_secret;
+use crate::rows::lists::secrets::leak::has_secret;
 use crate::theme::sign;
 use crate::widgets::{Text, dim, extent, good, key, plain, warning, wrap};
 

@@ -9,7 +9,6 @@ mod leak;
 mod lesson;
 mod lock;
 mod logs;
-mod monitoring;
 mod nodes;
 mod operation;
 mod overlay;
@@ -25,14 +24,13 @@ mod why;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Position, Rect};
-use wardroom_view::due::Calendar;
-use wardroom_view::format;
 
 use crate::model::geometry::Geometry;
 use crate::model::size::{MIN_TERMINAL_SIZE, WIDEST, left_width};
 use crate::model::{Link, ListId, Model, Overlay, ScreenId};
+use crate::rows::lists;
 use crate::theme::{Theme, Tone, to_ascii};
-use crate::widgets::{self, Text, dim};
+use crate::widgets::{self, Text, below};
 pub use parts::frame::{key_at, tab_at};
 use parts::layout::columns;
 use parts::{frame, list};
@@ -112,22 +110,7 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ScreenId::Cluster => cluster::draw(canvas, area, model),
         ScreenId::Raft => raft::draw(canvas, area, model),
         ScreenId::Keys => keys::draw(canvas, area, model),
-        ScreenId::People => {
-            let remark = dim(format!("also admins: {}", wardroom_view::access::unnamed_admins(&model.cluster)));
-            list::draw_with_remarks(canvas, area, model, ListId::People, vec![remark]);
-        }
-        screen @ (ScreenId::Teams
-        | ScreenId::Checks
-        | ScreenId::Secrets
-        | ScreenId::Configs
-        | ScreenId::Environments
-        | ScreenId::Sources
-        | ScreenId::Services
-        | ScreenId::Stacks
-        | ScreenId::Nodes) => list::draw(canvas, area, model, screen.lists()[0], "", Text::default()),
-        ScreenId::Backups => monitoring::draw_backups(canvas, area, model),
-        ScreenId::Alerts => monitoring::draw_alerts(canvas, area, model),
-        ScreenId::Due => due(canvas, area, model),
+        ScreenId::Alerts => alerts(canvas, area, model),
         ScreenId::Leak { secret, version } => leak::draw(canvas, area, model, secret, *version),
         ScreenId::Join => nodes::draw_join(canvas, area, model),
         ScreenId::Secret(id) => secret::draw(canvas, area, model, id),
@@ -139,18 +122,21 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ScreenId::Audit(_) => audit::draw(canvas, area, model),
         ScreenId::Tasks => tasks::draw(canvas, area, model),
         ScreenId::Logs { .. } => logs::draw(canvas, area, model),
+        _ => list::draw_alone(canvas, area, model),
     }
     if let Some(room) = right.or_else(|| preview::room_below(canvas, area, model)) {
         preview::draw(canvas, room, model);
     }
 }
 
-fn due(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let Calendar { later, undated, .. } = model.gathered.calendar;
-    let later = (later > 0).then(|| format!("{} due later", format::count(later, "more secret")));
-    let undated = (undated > 0).then(|| format!("no date is known for {}", format::count(undated, "secret")));
-    let remark = dim(later.into_iter().chain(undated).collect::<Vec<_>>().join("; "));
-    list::draw_with_remarks(canvas, area, model, ListId::Due, vec![remark]);
+/// Without a receiver, shows what one would be told.
+fn alerts(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    list::draw_alone(canvas, area, model);
+    if model.selected(ListId::Alerts).is_none() {
+        let room = below(canvas.unused(area), 1);
+        let findings = lists::table(model, ListId::Attention);
+        list::draw_static(canvas, room, "What needs attention now", Text::default(), &findings);
+    }
 }
 
 /// Splits off the room for the selected row.

@@ -11,7 +11,6 @@ use super::{Canvas, tasks};
 use crate::model::{ListId, Model};
 use crate::rows::lists;
 use crate::rows::lists::cluster::nodes::{files_table, status_text};
-use crate::rows::selection;
 use crate::widgets::{Text, below, dim};
 use crate::widgets::{extent, key, plain, strong, warning};
 
@@ -43,8 +42,8 @@ pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 /// Draws what to do on a new machine, and the machines that have joined meanwhile.
 pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let is_swarm = keys::is_docker_swarm(&model.cluster);
-    let command =
-        selection::join_command(model).unwrap_or_else(|| "(the manager's address is not known yet)".to_owned());
+    let command = lists::cluster::nodes::join_command(model)
+        .unwrap_or_else(|| "(the manager's address is not known yet)".to_owned());
     let step = |number: &str, text: &str| key(number) + plain(format!("  {text}"));
     let mut steps = vec![
         step(

@@ -11,7 +11,7 @@ use crate::model::gathered::Stack;
 use crate::model::{ListId, Model, ScreenId, TABS};
 use crate::rows::lists;
 use crate::rows::lists::services::stacks;
-use crate::rows::{self, selection};
+use crate::rows::selection;
 use crate::widgets::{Text, below, dim};
 
 /// With fewer lines, a title would stand over almost nothing.
@@ -37,26 +37,26 @@ pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
         cluster::manager_diagram(canvas, managers, model);
         area = above;
     }
-    if let Some(details) = rows::details::selected(model) {
+    if let Some(details) = selection::details(model) {
         area = details::draw(canvas, area, &details);
     }
     if area.height < HEIGHT_MIN {
         return;
     }
-    if let Some(item) = selection::problem(model).filter(|item| !item.about.filter().is_empty()) {
+    if let Some(item) = selection::of(model).finding.filter(|item| !item.about.filter().is_empty()) {
         let screen = ScreenId::about(&item.about);
         return list::matching(canvas, area, model, screen.lists()[0], TABS[screen.tab()].name, item.about.filter());
     }
     if model.focused() == ListId::Configs {
         return config(canvas, area, model);
     }
-    if let Some((name, stack)) = selection::stack(model).and_then(|name| model.gathered.stacks.get_key_value(name)) {
+    if let Some((name, stack)) = selection::of(model).stack.and_then(|name| model.gathered.stacks.get_key_value(name)) {
         return self::stack_parts(canvas, area, model, name, stack);
     }
     let is_elsewhere = |screen: ScreenId| *model.screen() != screen;
     let secret = selection::secret(model).filter(|it| is_elsewhere(ScreenId::Secret(it.id.clone())));
     let service = || selection::service(model).filter(|it| is_elsewhere(ScreenId::Service(it.id.clone())));
-    let node = || selection::node(model).filter(|it| it.runs_tasks && is_elsewhere(ScreenId::Node(it.id.clone())));
+    let node = || selection::of(model).node.filter(|it| it.runs_tasks && is_elsewhere(ScreenId::Node(it.id.clone())));
     if let Some(secret) = secret {
         secret::draw_preview(canvas, area, model, secret);
     } else if let Some(service) = service() {
@@ -70,20 +70,20 @@ fn config(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(config) = selection::secret(model) else { return };
     let title = format!("{} v{}", shown(&config.name), config.current);
     let inner = canvas.section(area, title, dim("d shows all of it"), false);
-    canvas.lines(inner, rows::details::config_lines(model, usize::from(inner.height)));
+    canvas.lines(inner, lists::secrets::secret::config_lines(model, usize::from(inner.height)));
 }
 
 fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
     let services: Vec<String> = stacks::services(model, stack).iter().map(|service| service.id.clone()).collect();
     let note = dim(format::count(services.len(), "service"));
-    let area = list::draw_rows(canvas, area, name, note, &lists::of(model, ListId::Services), &services);
+    let area = list::draw_rows(canvas, area, name, note, &lists::table(model, ListId::Services), &services);
     if !stack.secrets.is_empty() {
         list::draw_rows(
             canvas,
             area,
             "Its secrets",
             Text::default(),
-            &lists::of(model, ListId::Secrets),
+            &lists::table(model, ListId::Secrets),
             &stack.secrets,
         );
     }

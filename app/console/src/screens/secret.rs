@@ -11,7 +11,7 @@ use super::parts::list::{self, height};
 use super::rotation::{self, Outcome};
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::readers;
-use crate::rows::lists::secrets::secret::{LIFE, copies_table, history_table, lifetime, versions_table};
+use crate::rows::lists::secrets::versions::{LIFE, copies_table, history_table, lifetime, versions_table};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, bad, below, dim, extent, good, plain, warning};
 

@@ -97,7 +97,7 @@ fn read_only_mode_can_be_turned_on_and_off() {
 
 #[test]
 fn the_menu_offers_no_change() {
-    for tab in crate::model::TABS.iter().chain(&crate::model::LIST_TABS) {
+    for tab in crate::rows::tabs::all() {
         let mut play = session(true, None);
         play.keys(&format!(":{}<enter>.", tab.name.to_lowercase()));
         let offers = crate::keymap::menu(&play.model);

@@ -105,7 +105,7 @@ impl Play {
     pub fn rows(&mut self) -> Vec<String> {
         self.buffer();
         let list = self.model.focused();
-        let table = crate::rows::lists::of(&self.model, list);
+        let table = crate::rows::lists::table(&self.model, list);
         self.model.list(list).unwrap().keys.iter().map(|key| table.text_of(key, 0)).collect()
     }
 }

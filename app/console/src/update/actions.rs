@@ -13,7 +13,7 @@ use crate::keymap::{self, Action, Context, Offer};
 use crate::model::{Access, AuditView, FOLD, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort};
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, OperationId};
-use crate::rows::{lists, selection};
+use crate::rows::{Destination, lists, selection};
 
 pub fn perform(model: &mut Model, action: Action) {
     let list = keymap::movement_list(model);
@@ -44,9 +44,9 @@ pub fn perform(model: &mut Model, action: Action) {
             sort(model, list, action);
         }
         Action::Columns => columns::open(model),
-        Action::Remedy => match selection::remedy(model) {
+        Action::Remedy => match selection::fix(model) {
             Some(line) => command::run(model, &line),
-            None if selection::problem(model).is_some() => open(model),
+            None if selection::of(model).finding.is_some() => open(model),
             None => model.show_message(Level::Info, "no command helps with this row; d says more about it"),
         },
         Action::QuitHint => model.show_message(Level::Info, ":q quits, or ctrl-c twice; esc goes back"),
@@ -157,14 +157,14 @@ fn history(model: &mut Model) {
     let Some(filter) = selection::history_filter(model) else {
         return model.show_message(Level::Info, "this row has no records of its own; 7 lists all");
     };
-    let has_receipts = selection::task(model).is_some() || selection::node(model).is_some();
+    let has_receipts = selection::of(model).task.is_some() || selection::of(model).node.is_some();
     let view = if has_receipts { AuditView::Everything } else { AuditView::People };
     navigation::filtered(model, ScreenId::Audit(view), &filter);
 }
 
 fn test(model: &mut Model) {
-    let source = selection::source(model).map(|source| format!("source test {}", quoted(source.name())));
-    let receiver = || selection::receiver(model).map(|receiver| format!("alert test {}", quoted(&receiver.name)));
+    let source = selection::of(model).source.map(|source| format!("source test {}", quoted(source.name())));
+    let receiver = || selection::of(model).receiver.map(|receiver| format!("alert test {}", quoted(&receiver.name)));
     if let Some(line) = source.or_else(receiver) {
         command::run(model, &line);
     }
@@ -178,7 +178,7 @@ fn who_can_read(model: &mut Model) {
 
 fn leak(model: &mut Model) {
     let Some(secret) = selection::secret(model) else { return };
-    match exposed_version(secret, selection::version(model).unwrap_or(0)) {
+    match exposed_version(secret, selection::of(model).version.unwrap_or(0)) {
         Ok(version) => navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: version.number }),
         Err(report) => model.show_message(Level::Warn, report.message),
     }
@@ -222,54 +222,20 @@ fn open(model: &mut Model) {
         model.needs(Rebuild::Rows);
         return;
     }
-    let key = model.selected(focused).unwrap_or_default().to_owned();
-    match focused {
-        ListId::Keys if key == "unlock-key" && !model.read_only() => return reveal::open(model, RevealKind::UnlockKey),
-        _ if key.is_empty() => return,
-        ListId::Stacks => return navigation::filtered(model, ScreenId::Services, &format!("stack=={key}")),
-        ListId::Teams => return navigation::filtered(model, ScreenId::People, &format!("team=={key}")),
-        ListId::Due if key.starts_with("operator/") => {
-            return navigation::selecting(model, ScreenId::People, key.trim_start_matches("operator/"));
-        }
-        ListId::Sources => {
-            let name = selection::name(model).unwrap_or_default();
-            return navigation::filtered(model, ScreenId::Secrets, &format!("source=={name}"));
-        }
-        _ => {}
+    if model.selected(focused).is_none() {
+        return;
     }
-    let secret = || selection::secret(model).map(|secret| ScreenId::Secret(secret.id.clone()));
-    let service = || selection::service(model).map(|service| ScreenId::Service(service.id.clone()));
-    let node = || selection::node(model).map(|node| ScreenId::Node(node.id.clone()));
-    let screen = match model.focused() {
-        ListId::Attention | ListId::Checks | ListId::Due => selection::about(model).map(ScreenId::about),
-        ListId::Rotations => model.selected(ListId::Rotations).map(|id| ScreenId::Rotation(id.to_owned())),
-        ListId::Secrets
-        | ListId::Configs
-        | ListId::Variables
-        | ListId::Memory
-        | ListId::NodeFiles
-        | ListId::ServiceGrants => secret(),
-        ListId::Services
-        | ListId::RotationTasks
-        | ListId::Tasks
-        | ListId::NodeTasks
-        | ListId::Readers
-        | ListId::Matrix
-        | ListId::MatrixSecrets => service(),
-        ListId::Nodes | ListId::Managers | ListId::Joined => node(),
-        ListId::Keys => secret().or_else(node),
-        _ => None,
-    };
-    let filter = selection::problem(model).map_or("", |item| item.about.filter());
-    match screen {
-        Some(screen) if filter.is_empty() => navigation::show(model, screen),
-        Some(screen) => navigation::filtered(model, screen, filter),
+    match selection::destination(model) {
+        Some(Destination::Screen(screen)) => navigation::show(model, screen),
+        Some(Destination::Filtered(screen, filter)) => navigation::filtered(model, screen, &filter),
+        Some(Destination::Row(screen, key)) => navigation::selecting(model, screen, &key),
+        Some(Destination::UnlockKey) => reveal::open(model, RevealKind::UnlockKey),
         None => text_pages::details(model),
     }
 }
 
 fn copy(model: &mut Model) {
-    let Some(name) = selection::remedy(model).or_else(|| selection::name(model)) else {
+    let Some(name) = selection::fix(model).or_else(|| selection::name(model)) else {
         model.show_message(Level::Info, "nothing is selected");
         return;
     };

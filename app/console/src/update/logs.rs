@@ -203,7 +203,7 @@ pub fn next_hit(model: &mut Model, older: bool) {
 
 /// Opens the output of the selected service or task.
 pub fn open(model: &mut Model) {
-    let task = selection::task(model).map(|task| (task.service_id.clone(), Some(task.id.clone())));
+    let task = selection::of(model).task.map(|task| (task.service_id.clone(), Some(task.id.clone())));
     let found = task.or_else(|| Some((selection::service(model)?.id.clone(), None)));
     match found {
         Some((service, task)) => super::navigation::show(model, ScreenId::Logs { service, task }),

@@ -3,9 +3,9 @@
 use wardroom_view::attention::{attention_with, summed};
 use wardroom_view::history;
 
+use crate::model::gathered::Gathered;
 use crate::model::{ListId, Model, Rebuild};
-use crate::rows::lists::secrets::rotation;
-use crate::rows::{filtering, gather};
+use crate::rows::{filtering, lists};
 
 /// More rows than a screen shows at once.
 const SHOWN_MAX: usize = 200;
@@ -22,19 +22,17 @@ pub fn rebuild_rows(model: &mut Model) {
         model.broken_record = history::chain(&model.cluster).err();
         model.activity.observe(&model.cluster, model.now_ms);
     }
-    model.gathered = gather::gather(model);
+    let mut gathered = Gathered::default();
+    for list in lists::shown(model) {
+        (list.gather)(model, &mut gathered);
+    }
+    model.gathered = gathered;
     for id in model.screen().lists() {
         let list = model.history.here_mut().lists.remove(id).unwrap_or_default();
         let was_first = list.position().is_none_or(|at| at == 0);
         let is_new = list.selected.is_none();
         let mut list = filtering::with_rows(model, *id, list, usize::MAX);
-        let first = match id {
-            _ if !is_new => None,
-            ListId::RotationTasks => rotation::changing_task(model),
-            ListId::Managers => model.cluster.leader().map(|leader| leader.node_id.clone()),
-            _ => None,
-        };
-        if let Some(first) = first {
+        if is_new && let Some(first) = (lists::of(*id).first_row)(model) {
             list.select(&first);
         }
         // The newest version stays selected. A list without the focus stays at its top.

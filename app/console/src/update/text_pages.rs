@@ -10,7 +10,7 @@ use crate::keymap::Action;
 use crate::model::overlay::{Link, Overlay, TextPage};
 use crate::model::{Level, ListId, Model, ScreenId};
 use crate::operations::Pair;
-use crate::rows::{details, lists, selection};
+use crate::rows::{lists, selection};
 use crate::widgets::{SafeText, Text, accent, dim, key as key_text, plain, strong, toned, wrap};
 
 /// The columns by which long lines scroll.
@@ -172,9 +172,13 @@ pub fn details(model: &mut Model) {
         return steps(model);
     }
     if model.focused() == ListId::Configs {
-        return show(model, selection::name(model).unwrap_or_default(), details::config_lines(model, usize::MAX));
+        return show(
+            model,
+            selection::name(model).unwrap_or_default(),
+            lists::secrets::secret::config_lines(model, usize::MAX),
+        );
     }
-    if let Some(details) = details::selected(model) {
+    if let Some(details) = selection::details(model) {
         let lines = details.lines(usize::from(model.size.width.saturating_sub(2)));
         return show(model, details.title, lines);
     }
@@ -185,7 +189,7 @@ pub fn details(model: &mut Model) {
     let leader = view.leader().map_or(String::new(), |leader| leader.node_id.clone());
     let value = rotation.or_else(|| selection::secret(model).map(inspect::secret));
     let value = value.or_else(|| selection::service(model).map(inspect::service::service));
-    match value.or_else(|| selection::node(model).map(|node| inspect::node(node, &leader))) {
+    match value.or_else(|| selection::of(model).node.map(|node| inspect::node(node, &leader))) {
         Some(value) => {
             let lines = wrapped(model, &inspect::readable(&value));
             show(model, title, lines);
@@ -210,7 +214,7 @@ pub fn why(model: &mut Model) {
         None => service.spec.iter().flat_map(|spec| &spec.grants).map(|grant| grant.secret_id.clone()).collect(),
     };
     let service = service.id.clone();
-    let task = selection::task(model).map(|task| task.id.clone());
+    let task = selection::of(model).task.map(|task| task.id.clone());
     let pairs = secrets.into_iter().map(|secret| Pair::new(&service, &secret)).collect();
     navigation::show(model, ScreenId::Why { pairs, task });
 }
@@ -220,7 +224,7 @@ fn steps(model: &mut Model) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
     let Some(chain) = lists::services::why::selected_chain(model) else { return };
     let Some(pair) = pairs.get(chain.pair) else { return };
-    let task = selection::task(model).map(|task| task.id.as_str());
+    let task = selection::of(model).task.map(|task| task.id.as_str());
     let why = wardroom_view::why::why(&model.cluster, &pair.service_id, &pair.secret_id, task);
     let lines = wrapped(model, &inspect::why::page(&why, model.now_ms));
     show(model, "Every step from the grant to the program", lines);

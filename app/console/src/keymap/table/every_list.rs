@@ -1,57 +1,50 @@
 //! Binds the keys that every list has.
 
-use super::{ENTER, ESC};
 use crate::input::{Code, char_key, ctrl, key};
-use crate::keymap::{Action, Binding, BindingScope};
-
-const ANY: BindingScope = BindingScope::Any;
+use crate::rows::binding::{Action, Binding, ENTER, ESC};
 
 pub static BINDINGS: &[Binding] = &[
-    Binding::new("open", ENTER, Action::Open, ANY).bar("open").help("more about the selected row"),
-    Binding::new("next", &[key(Code::Tab)], Action::Next, ANY).bar("next part").help("the next list of the screen"),
-    Binding::new("previous", &[key(Code::BackTab)], Action::Previous, ANY).help("the previous list"),
-    Binding::new("right", &[key(Code::Right)], Action::Right, ANY).help("the hidden columns, or the next list"),
-    Binding::new("left", &[key(Code::Left)], Action::Left, ANY).help("back, or the previous list"),
-    Binding::new("back", ESC, Action::Back, ANY).help("clear the filter, then go back"),
-    Binding::new("command", &[char_key(':')], Action::Command, ANY).help("a command as in a shell, or part of a name"),
-    Binding::new("filter", &[char_key('/')], Action::Filter, ANY)
-        .help("text, a|b, !without, state=running, label=value"),
-    Binding::new("logs", &[char_key('l')], Action::Logs, ANY).bar("logs").help("the output of its task or service"),
-    Binding::new("why", &[char_key('w')], Action::Why, ANY).bar("why").help("each step from the grant to the program"),
-    Binding::new("audit", &[char_key('h')], Action::AuditOf, ANY).bar("history").help("its audit records"),
-    Binding::new("details", &[char_key('d')], Action::Details, ANY).menu("details").help("all facts about it"),
-    Binding::new("copy", &[char_key('c')], Action::Copy, ANY)
-        .menu("copy")
-        .help("its name or command, to the clipboard"),
-    Binding::new("menu", &[char_key('.')], Action::Menu, ANY).bar("more").help("all that can be done with this row"),
-    Binding::new("help", &[char_key('?')], Action::Help, ANY).bar("help").help("every key of this screen"),
-    Binding::new("down", &[char_key('j'), key(Code::Down)], Action::Down, ANY).help("next row"),
-    Binding::new("up", &[char_key('k'), key(Code::Up)], Action::Up, ANY).help("previous row"),
-    Binding::new("top", &[char_key('g'), key(Code::Home)], Action::Top, ANY).help("first row"),
-    Binding::new("bottom", &[char_key('G'), key(Code::End)], Action::Bottom, ANY).help("last row"),
-    Binding::new("page-down", &[key(Code::PageDown), ctrl('f')], Action::PageDown, ANY).help("a page down"),
-    Binding::new("page-up", &[key(Code::PageUp), ctrl('u')], Action::PageUp, ANY).help("a page up"),
-    Binding::new("by-name", &[char_key('N')], Action::SortByName, ANY).help("sort by name; again: in reverse order"),
-    Binding::new("by-age", &[char_key('A')], Action::SortByAge, ANY).help("sort by age"),
-    Binding::new("by-column", &[char_key('o'), char_key('O')], Action::SortByColumn, ANY)
+    Binding::new("open", ENTER, Action::Open).bar("open").help("more about the selected row"),
+    Binding::new("next", &[key(Code::Tab)], Action::Next).bar("next part").help("the next list of the screen"),
+    Binding::new("previous", &[key(Code::BackTab)], Action::Previous).help("the previous list"),
+    Binding::new("right", &[key(Code::Right)], Action::Right).help("the hidden columns, or the next list"),
+    Binding::new("left", &[key(Code::Left)], Action::Left).help("back, or the previous list"),
+    Binding::new("back", ESC, Action::Back).help("clear the filter, then go back"),
+    Binding::new("command", &[char_key(':')], Action::Command).help("a command as in a shell, or part of a name"),
+    Binding::new("filter", &[char_key('/')], Action::Filter).help("text, a|b, !without, state=running, label=value"),
+    Binding::new("logs", &[char_key('l')], Action::Logs).bar("logs").help("the output of its task or service"),
+    Binding::new("why", &[char_key('w')], Action::Why).bar("why").help("each step from the grant to the program"),
+    Binding::new("audit", &[char_key('h')], Action::AuditOf).bar("history").help("its audit records"),
+    Binding::new("details", &[char_key('d')], Action::Details).menu("details").help("all facts about it"),
+    Binding::new("copy", &[char_key('c')], Action::Copy).menu("copy").help("its name or command, to the clipboard"),
+    Binding::new("menu", &[char_key('.')], Action::Menu).bar("more").help("all that can be done with this row"),
+    Binding::new("help", &[char_key('?')], Action::Help).bar("help").help("every key of this screen"),
+    Binding::new("down", &[char_key('j'), key(Code::Down)], Action::Down).help("next row"),
+    Binding::new("up", &[char_key('k'), key(Code::Up)], Action::Up).help("previous row"),
+    Binding::new("top", &[char_key('g'), key(Code::Home)], Action::Top).help("first row"),
+    Binding::new("bottom", &[char_key('G'), key(Code::End)], Action::Bottom).help("last row"),
+    Binding::new("page-down", &[key(Code::PageDown), ctrl('f')], Action::PageDown).help("a page down"),
+    Binding::new("page-up", &[key(Code::PageUp), ctrl('u')], Action::PageUp).help("a page up"),
+    Binding::new("by-name", &[char_key('N')], Action::SortByName).help("sort by name; again: in reverse order"),
+    Binding::new("by-age", &[char_key('A')], Action::SortByAge).help("sort by age"),
+    Binding::new("by-column", &[char_key('o'), char_key('O')], Action::SortByColumn)
         .menu("sort")
         .help("by the next column; or click on a heading"),
-    Binding::new("reverse", &[char_key('I')], Action::ReverseOrder, ANY).help("reverse the order"),
-    Binding::new("columns", &[char_key('C')], Action::Columns, ANY).help("choose the columns"),
-    Binding::new("problems", &[char_key('!')], Action::ProblemsOnly, ANY)
+    Binding::new("reverse", &[char_key('I')], Action::ReverseOrder).help("reverse the order"),
+    Binding::new("columns", &[char_key('C')], Action::Columns).help("choose the columns"),
+    Binding::new("problems", &[char_key('!')], Action::ProblemsOnly)
         .help("only what needs attention; again: everything"),
-    Binding::new("refresh", &[ctrl('r')], Action::Refresh, ANY).help("read the managers' status again"),
-    Binding::new("screen-1", &[char_key('1')], Action::Tab(0), ANY).help("an overview of the cluster"),
-    Binding::new("screen-2", &[char_key('2')], Action::Tab(1), ANY).help("Raft: the leader and the logs"),
-    Binding::new("screen-3", &[char_key('3')], Action::Tab(2), ANY).help("keys, people, backups"),
-    Binding::new("screen-4", &[char_key('4')], Action::Tab(3), ANY)
-        .help("secrets, configs, environments, sources, due"),
-    Binding::new("screen-5", &[char_key('5')], Action::Tab(4), ANY).help("services, stacks, access"),
-    Binding::new("screen-6", &[char_key('6')], Action::Tab(5), ANY).help("nodes, and how a machine joins"),
-    Binding::new("screen-7", &[char_key('7')], Action::Tab(6), ANY).help("the audit records"),
-    Binding::new("screen-8", &[char_key('8')], Action::Tab(7), ANY).help("rotations and tasks"),
-    Binding::new("redraw", &[ctrl('l')], Action::Redraw, ANY).help("redraw the screen"),
-    Binding::new("suspend", &[ctrl('z')], Action::Suspend, ANY).help("return to the shell; fg comes back"),
-    Binding::new("quit", &[ctrl('c')], Action::Quit, ANY).help("quit, pressed twice; or :q"),
-    Binding::new("how-to-quit", &[char_key('q')], Action::QuitHint, ANY).help("says how to quit"),
+    Binding::new("refresh", &[ctrl('r')], Action::Refresh).help("read the managers' status again"),
+    Binding::new("screen-1", &[char_key('1')], Action::Tab(0)).help("an overview of the cluster"),
+    Binding::new("screen-2", &[char_key('2')], Action::Tab(1)).help("Raft: the leader and the logs"),
+    Binding::new("screen-3", &[char_key('3')], Action::Tab(2)).help("keys, people, backups"),
+    Binding::new("screen-4", &[char_key('4')], Action::Tab(3)).help("secrets, configs, environments, sources, due"),
+    Binding::new("screen-5", &[char_key('5')], Action::Tab(4)).help("services, stacks, access"),
+    Binding::new("screen-6", &[char_key('6')], Action::Tab(5)).help("nodes, and how a machine joins"),
+    Binding::new("screen-7", &[char_key('7')], Action::Tab(6)).help("the audit records"),
+    Binding::new("screen-8", &[char_key('8')], Action::Tab(7)).help("rotations and tasks"),
+    Binding::new("redraw", &[ctrl('l')], Action::Redraw).help("redraw the screen"),
+    Binding::new("suspend", &[ctrl('z')], Action::Suspend).help("return to the shell; fg comes back"),
+    Binding::new("quit", &[ctrl('c')], Action::Quit).help("quit, pressed twice; or :q"),
+    Binding::new("how-to-quit", &[char_key('q')], Action::QuitHint).help("says how to quit"),
 ];

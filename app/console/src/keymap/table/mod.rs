@@ -1,30 +1,42 @@
-//! Lists every key binding with its name, keys, action, context and help. The last line of the screen and the help show
-//! them in this order.
+//! Finds the key bindings of each context. Those of a single list are in its description. The last line of the screen
+//! and the help show them in the order in which they are written.
 
-mod cluster;
 mod every_list;
-mod monitoring;
 mod pages;
-mod secrets;
-mod services;
 
-use super::Binding;
-use crate::input::{Code, Key, key};
+use super::{Binding, Context};
+use crate::rows::lists;
 
-/// For what is rare or grave. The menu offers it, and the settings can give it a key.
-const NO_KEY: &[Key] = &[];
-const ENTER: &[Key] = &[key(Code::Enter)];
-const ESC: &[Key] = &[key(Code::Esc)];
+pub const PAGES: [Context; 7] =
+    [Context::Change, Context::Text, Context::Menu, Context::Columns, Context::Shown, Context::Line, Context::Lock];
+
+/// The bindings that only this context has.
+pub fn own(context: Context) -> &'static [Binding] {
+    match context {
+        Context::List(list) => lists::of(list).actions,
+        Context::Change => pages::CHANGE,
+        Context::Text => pages::TEXT,
+        Context::Menu => pages::MENU,
+        Context::Columns => pages::COLUMNS,
+        Context::Shown => pages::SHOWN,
+        Context::Line => pages::LINE,
+        Context::Lock => pages::LOCK,
+    }
+}
+
+/// The bindings that it shares with others. Its own take precedence.
+pub fn inherited(context: Context) -> &'static [Binding] {
+    if matches!(context, Context::List(_)) { every_list::BINDINGS } else { &[] }
+}
+
+pub fn of(context: Context) -> impl Iterator<Item = &'static Binding> {
+    own(context).iter().chain(inherited(context))
+}
+
+pub fn in_lists() -> impl Iterator<Item = &'static Binding> {
+    lists::all().flat_map(|list| list.actions).chain(every_list::BINDINGS)
+}
 
 pub fn all() -> impl Iterator<Item = &'static Binding> {
-    [
-        secrets::BINDINGS,
-        services::BINDINGS,
-        cluster::BINDINGS,
-        monitoring::BINDINGS,
-        every_list::BINDINGS,
-        pages::BINDINGS,
-    ]
-    .into_iter()
-    .flatten()
+    in_lists().chain(PAGES.into_iter().flat_map(own))
 }

@@ -1,8 +1,14 @@
-//! Defines the table of each list: its columns, rows and cells. One file for each subject; [`of`] names them all.
+//! Registers the [`Description`] of every list. To add a list with a screen of its own:
+//!
+//! 1. describe it in a file of one of these folders; `access/teams.rs` is a short example
+//! 2. declare that file here, and add a line to the registry
+//! 3. in `model/navigation.rs`, add its `ListId`, its `ScreenId`, and their line in `ScreenId::lists`
 
+mod actions;
 pub mod access {
     pub mod keys;
     pub mod people;
+    pub mod teams;
 }
 pub mod cluster {
     pub mod nodes;
@@ -20,9 +26,11 @@ pub mod secrets {
     pub mod leak;
     pub mod readers;
     pub mod rotation;
+    pub mod search;
     pub mod secret;
     pub mod sources;
     pub mod variables;
+    pub mod versions;
 }
 pub mod services {
     pub mod grants;
@@ -33,78 +41,79 @@ pub mod services {
     pub mod why;
 }
 
-use super::Table;
-use crate::model::{ListId, Model, ScreenId};
-use crate::theme::Tone;
-use crate::widgets::{Text, toned};
+use super::{Description, Table};
+use crate::model::{ListId, Model};
 
-pub fn of(model: &Model, id: ListId) -> Table<'_> {
-    let shown = match model.screen() {
-        ScreenId::Secret(id) | ScreenId::Service(id) | ScreenId::Node(id) => id.as_str(),
-        _ => "",
+/// With a `match`, so that a list without a description does not compile.
+macro_rules! registry {
+    ($($id:ident => $description:path,)*) => {
+        pub const IDS: &[ListId] = &[$(ListId::$id),*];
+
+        pub fn of(id: ListId) -> &'static Description {
+            match id {
+                $(ListId::$id => &$description,)*
+            }
+        }
     };
-    match id {
-        ListId::Attention => cluster::overview::attention_table(model),
-        ListId::Memory => cluster::overview::memory_table(model),
-        ListId::Managers => cluster::raft::managers_table(model),
-        ListId::Changes => cluster::raft::changes_table(model),
-        ListId::Keys => access::keys::tree_table(model),
-        ListId::Certificates => access::keys::certificates_table(model),
-        ListId::Tokens => access::keys::tokens_table(model),
-        ListId::KeyChanges => access::keys::changes_table(model),
-        ListId::Secrets => secrets::secret::table(model),
-        ListId::People => access::people::table(model),
-        ListId::Teams => access::people::teams(model),
-        ListId::Backups => monitoring::backups::table(model),
-        ListId::Checks => monitoring::checks::table(model),
-        ListId::Alerts => monitoring::alerts::table(model),
-        ListId::Configs => secrets::secret::configs_table(model),
-        ListId::Variables => secrets::variables::table(model),
-        ListId::Sources => secrets::sources::table(model),
-        ListId::Due => secrets::due::table(model),
-        ListId::LeakSteps => secrets::leak::steps_table(model),
-        ListId::LeakHolders => secrets::leak::holders_table(model),
-        ListId::Stacks => services::stacks::table(model),
-        ListId::Joined => cluster::nodes::joined_table(model),
-        ListId::Versions => secrets::secret::versions_table(model, shown),
-        ListId::Readers => secrets::readers::table(model, shown),
-        ListId::Services => services::service::table(model),
-        ListId::ServiceTasks => services::tasks::table(model, move |task| task.service_id == shown),
-        ListId::NodeTasks => services::tasks::table(model, move |task| task.node_id == shown),
-        ListId::Tasks => services::tasks::table(model, |_| true),
-        ListId::ServiceGrants => services::service::grants_table(model, shown),
-        ListId::Matrix => services::grants::services_table(model),
-        ListId::MatrixSecrets => services::grants::secrets_table(model),
-        ListId::Nodes => cluster::nodes::table(model),
-        ListId::NodeFiles => cluster::nodes::files_table(model, shown),
-        ListId::Audit => monitoring::audit::table(model),
-        ListId::Rotations => services::tasks::rotations_table(model),
-        ListId::RotationTasks => secrets::rotation::table(model),
-        ListId::Logs => services::logs::table(model),
-        ListId::Why => services::why::table(model),
-    }
+}
+
+// A digit goes through its tabs in this order.
+registry! {
+    Attention => cluster::overview::ATTENTION,
+    Memory => cluster::overview::MEMORY,
+    Managers => cluster::raft::MANAGERS,
+    Changes => cluster::raft::CHANGES,
+    Keys => access::keys::KEYS,
+    Certificates => access::keys::CERTIFICATES,
+    Tokens => access::keys::TOKENS,
+    KeyChanges => access::keys::CHANGES,
+    People => access::people::PEOPLE,
+    Teams => access::teams::TEAMS,
+    Backups => monitoring::backups::BACKUPS,
+    Secrets => secrets::secret::SECRETS,
+    Configs => secrets::secret::CONFIGS,
+    Variables => secrets::variables::VARIABLES,
+    Sources => secrets::sources::SOURCES,
+    Due => secrets::due::DUE,
+    Versions => secrets::versions::VERSIONS,
+    Readers => secrets::readers::READERS,
+    LeakSteps => secrets::leak::STEPS,
+    LeakHolders => secrets::leak::HOLDERS,
+    RotationTasks => secrets::rotation::TASKS,
+    Services => services::service::SERVICES,
+    ServiceTasks => services::service::TASKS,
+    ServiceGrants => services::service::GRANTS,
+    Stacks => services::stacks::STACKS,
+    Matrix => services::grants::SERVICES,
+    MatrixSecrets => services::grants::SECRETS,
+    Why => services::why::WHY,
+    Logs => services::logs::LOGS,
+    Nodes => cluster::nodes::NODES,
+    NodeFiles => cluster::nodes::FILES,
+    NodeTasks => cluster::nodes::TASKS,
+    Joined => cluster::nodes::JOINED,
+    Audit => monitoring::audit::AUDIT,
+    Checks => monitoring::checks::CHECKS,
+    Alerts => monitoring::alerts::ALERTS,
+    Rotations => services::tasks::ROTATIONS,
+    Tasks => services::tasks::TASKS,
+}
+
+pub fn all() -> impl Iterator<Item = &'static Description> {
+    IDS.iter().copied().map(of)
+}
+
+/// The lists of the current screen.
+pub fn shown(model: &Model) -> impl Iterator<Item = &'static Description> {
+    model.screen().lists().iter().copied().map(of)
+}
+
+pub fn table(model: &Model, id: ListId) -> Table<'_> {
+    (of(id).table)(model)
 }
 
 /// The titles of a list's columns, without the columns that have none.
 pub fn titles(model: &Model, id: ListId) -> Vec<String> {
-    let columns = of(model, id).columns.into_iter();
+    let columns = table(model, id).columns.into_iter();
     columns.map(|column| column.title).filter(|title| !title.is_empty()).collect()
-}
-
-/// The state of an object: a coloured glyph, and the word that means the same.
-#[derive(Clone, Copy, Debug)]
-pub struct Status {
-    glyph: &'static str,
-    pub tone: Tone,
-    pub word: &'static str,
-}
-
-impl Status {
-    pub fn new(glyph: &'static str, tone: Tone, word: &'static str) -> Self {
-        Self { glyph, tone, word }
-    }
-
-    pub fn text(self) -> Text {
-        toned(format!("{} ", self.glyph), self.tone) + self.word.into()
-    }
 }

@@ -7,7 +7,7 @@ use super::tabs;
 use crate::model::geometry::NO_ROW;
 use crate::model::{FOLD, Filter, Folded, List, ListId, Model, Sort, SortOrder};
 use crate::rows::lists;
-use crate::rows::lists::secrets::secret;
+use crate::rows::lists::secrets::search;
 use crate::rows::{Fold, Row, Table};
 use crate::screens::Canvas;
 use crate::theme::sign;
@@ -53,7 +53,7 @@ pub fn condition(list: &List, columns: &[Column]) -> Text {
 /// room for a row would say nothing.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text) {
     let Some(list) = model.list(id).filter(|_| area.height > 1) else { return };
-    let table = lists::of(model, id);
+    let table = lists::table(model, id);
     let condition = condition(list, &table.columns);
     let head = u16::from(table.is_headed());
     // Headings without a row would say nothing either.
@@ -62,7 +62,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, titl
     }
     let is_longer = !title.is_empty() && list.keys.len() + usize::from(1 + head) > usize::from(area.height);
     // Those that the first summary leaves out are on their way.
-    let is_partial = model.cluster.left_out.all > 0 && secret::in_order(model, id).is_some();
+    let is_partial = model.cluster.left_out.all > 0 && search::in_order(model, id).is_some();
     let note = match () {
         () if id == ListId::Secrets && is_partial => {
             let read = model.secrets.all.len();
@@ -86,7 +86,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, titl
 /// Draws the headings of the columns, and the visible rows.
 pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId, table: &Table<'_>) {
     let Some(list) = model.list(id) else { return };
-    let is_partial = model.cluster.left_out.all > 0 && secret::in_order(model, id).is_some();
+    let is_partial = model.cluster.left_out.all > 0 && search::in_order(model, id).is_some();
     if list.keys.is_empty() {
         let text = if is_partial {
             "the secrets are being read"
@@ -229,12 +229,12 @@ pub fn draw_rows(
 
 /// Draws the first rows with a problem that pass the filter.
 pub fn matching(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, filter: &str) {
-    let table = lists::of(model, id);
+    let table = lists::table(model, id);
     let filter = Filter::new(filter);
     let inner = canvas.section(area, title, dim("enter lists them"), false);
     let shown = usize::from(inner.height.saturating_sub(1));
     let keys: Vec<String> = if id == ListId::Secrets {
-        secret::search(model, &table, &filter, |_| true).take(shown).map(|(id, _)| id.clone()).collect()
+        search::search(model, &table, &filter, |_| true).take(shown).map(|(id, _)| id.clone()).collect()
     } else {
         let has = |row: &Row<'_>| {
             let text = table.text(row);
@@ -255,8 +255,11 @@ pub fn select(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List, focu
     canvas.select(Rect { y, height: 1, ..area });
 }
 
-/// Draws the only list of a screen, and some lines below it.
-pub fn draw_with_remarks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, remarks: Vec<Text>) {
+/// Draws the only list of a screen, and its remarks below it.
+pub fn draw_alone(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let id = model.focused();
+    let Some(remarks) = lists::of(id).remarks else { return draw(canvas, area, model, id, "", Text::default()) };
+    let remarks = remarks(model, area.width.saturating_sub(2).into());
     let height = height(model, id).saturating_add(3).min(area.height.saturating_sub(extent(remarks.len())));
     draw(canvas, Rect { height, ..area }, model, id, "", Text::default());
     let rest = canvas.unused(area);

@@ -8,7 +8,7 @@ use wardroom_view::{format, secrets};
 
 use super::list;
 use crate::model::{List, ListId, Model};
-use crate::rows::lists::secrets::secret::TABLE_MAX;
+use crate::rows::lists::secrets::search::TABLE_MAX;
 use crate::screens::Canvas;
 use crate::theme::sign;
 use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, heading, names, warning};

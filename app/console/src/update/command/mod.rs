@@ -15,11 +15,11 @@ use crate::effect::Effect;
 use crate::input::{Key, LineInput};
 use crate::keymap::Action;
 use crate::model::overlay::{Command, Overlay};
-use crate::model::{AuditView, Filter, LIST_TABS, Level, ListId, Model, Rebuild, RevealKind, ScreenId, TABS};
+use crate::model::{Filter, Level, ListId, Model, Rebuild, RevealKind, ScreenId};
 use crate::operations::Operation;
 use crate::operations::catalog::typed;
 use crate::operations::{LookupError, OperationError, OperationId, Pair, lookup};
-use crate::rows::{lists, selection};
+use crate::rows::{lists, selection, tabs};
 use suggestions::{names, nearest, suggest};
 
 /// Opens the command line, with every command above it.
@@ -135,25 +135,7 @@ pub fn tab(words: &[&str]) -> Option<ScreenId> {
     if COMMANDS.iter().any(|command| words.starts_with(&[command.noun, command.verb])) {
         return None;
     }
-    // Also the short names that users of k9s type.
-    let name = match *words.first()? {
-        "status" | "pulse" | "pulses" => "cluster",
-        "sec" => "secrets",
-        "svc" | "deploy" | "dp" => "services",
-        "no" => "nodes",
-        "po" | "pod" | "pods" => "tasks",
-        "ev" | "events" => "audit",
-        "grants" | "matrix" => "access",
-        "cm" => "configs",
-        "env" | "envs" if words.len() == 1 => "environments",
-        "operator" | "operators" if words.len() == 1 => "people",
-        word => word,
-    };
-    let is_named = |screen: &str| {
-        let singular = screen.strip_suffix('s').filter(|_| words.len() == 1);
-        screen.eq_ignore_ascii_case(name) || singular.is_some_and(|it| it.eq_ignore_ascii_case(name))
-    };
-    TABS.iter().chain(&LIST_TABS).find(|tab| is_named(tab.name)).map(|tab| tab.screen.clone())
+    tabs::named(words.first()?, words.len() == 1)
 }
 
 fn switch(model: &mut Model, name: &str) {
@@ -277,21 +259,15 @@ fn open_page(model: &mut Model, line: &[String]) {
 fn open_reading_command(model: &mut Model, parts: &[&str]) -> bool {
     // How a shell prints it does not matter here.
     let parts: Vec<&str> = parts.iter().copied().filter(|part| !matches!(*part, "--pretty" | "--no-trunc")).collect();
+    if let [noun, "ls" | "list"] = parts.as_slice()
+        && let Some(screen) = tabs::of_noun(noun)
+    {
+        navigation::show(model, screen);
+        return true;
+    }
     match parts.as_slice() {
-        ["secret", "ls" | "list"] => navigation::show(model, ScreenId::Secrets),
-        ["service", "ls" | "list"] => navigation::show(model, ScreenId::Services),
-        ["node", "ls" | "list"] => navigation::show(model, ScreenId::Nodes),
         ["raft", "status"] => navigation::show(model, ScreenId::Raft),
-        ["audit", "ls" | "list"] => navigation::show(model, ScreenId::Audit(AuditView::People)),
         ["rotation", "ls" | "list"] => navigation::show(model, ScreenId::Tasks),
-        ["operator", "ls" | "list"] => navigation::show(model, ScreenId::People),
-        ["team", "ls" | "list"] => navigation::show(model, ScreenId::Teams),
-        ["config", "ls" | "list"] => navigation::show(model, ScreenId::Configs),
-        ["env", "ls" | "list"] => navigation::show(model, ScreenId::Environments),
-        ["source", "ls" | "list"] => navigation::show(model, ScreenId::Sources),
-        ["backup", "ls" | "list"] => navigation::show(model, ScreenId::Backups),
-        ["alert", "ls" | "list"] => navigation::show(model, ScreenId::Alerts),
-        ["stack", "ls" | "list"] => navigation::show(model, ScreenId::Stacks),
         ["stack", "services", name] => navigation::filtered(model, ScreenId::Services, &format!("stack=={name}")),
         ["swarm", "ca" | "dek"] => navigation::show(model, ScreenId::Keys),
         ["swarm", "unlock-key"] => reveal::open(model, RevealKind::UnlockKey),

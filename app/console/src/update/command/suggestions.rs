@@ -12,10 +12,10 @@ use wardroom_view::format;
 use wardroom_view::sources;
 
 use super::tab;
-use crate::model::LIST_TABS;
 use crate::model::navigation::Tab;
 use crate::model::overlay::{Command, Suggestion};
 use crate::model::{Model, ScreenId, TABS};
+use crate::rows::tabs;
 
 const SUGGESTIONS_MAX: usize = 8;
 /// The most secrets that are compared with each other to find the best suggestions.
@@ -106,7 +106,7 @@ pub fn suggest(model: &Model, open: &mut Command) {
         let commands = commands.into_iter().map(|command| suggestion(command.path(), command.help));
         // A digit leads to the first list of each screen.
         let has_digit = |list: &&Tab| TABS[list.screen.tab()].screen == list.screen;
-        let lists = LIST_TABS.iter().filter(|list| !has_digit(list) && list.screen.exists_on(&model.cluster));
+        let lists = tabs::of_lists().filter(|list| !has_digit(list) && list.screen.exists_on(&model.cluster));
         let lists = lists.filter(|list| !matches!(list.screen, ScreenId::Audit(_)));
         let lists = lists.map(|list| suggestion(list.name.to_lowercase(), "screen"));
         open.suggestions = lists.chain(commands).chain(console_commands).collect();
@@ -139,7 +139,7 @@ pub fn suggest(model: &Model, open: &mut Command) {
     }
     found.extend(names(model).filter(|(_, kind)| fits(kind)).map(|(name, kind)| (name.into(), kind)));
     if command.is_none() {
-        let screens = TABS.iter().chain(&LIST_TABS).filter(|tab| tab.screen.exists_on(&model.cluster));
+        let screens = tabs::all().filter(|tab| tab.screen.exists_on(&model.cluster));
         let screens: BTreeSet<String> = screens.map(|tab| tab.name.to_lowercase()).collect();
         found.extend(screens.into_iter().map(|name| (name.into(), "screen")));
         found.extend(CONSOLE_COMMANDS.iter().map(|command| (command.name.into(), command.help)));
@@ -183,7 +183,7 @@ fn shortened(line: &str) -> Option<(&'static command::Command, &str)> {
 
 /// The screen, command or object whose name is most like the word.
 pub fn nearest(model: &Model, word: &str) -> Option<String> {
-    let screens = TABS.iter().chain(&LIST_TABS).map(|tab| tab.name.to_lowercase());
+    let screens = tabs::all().map(|tab| tab.name.to_lowercase());
     let verbs = COMMANDS.iter().map(|command| command.verb);
     let secrets = model.cluster.secrets.values().take(FEW).map(|secret| secret.name.as_str());
     let others = names(model).map(|(name, _)| name).chain(secrets).chain(verbs);

@@ -11,8 +11,9 @@ use super::config_text;
 use super::operation::{edit, grants};
 use super::{lock, logs, reveal};
 use crate::effect::Ticket;
-use crate::model::{Dirty, Level, Link, ListId, Model};
+use crate::model::{Dirty, Level, Link, Model};
 use crate::operations::{Call, Response};
+use crate::rows::lists;
 
 /// How long after an election the console hears about it at most.
 const ELECTION_MS: i64 = 2000;
@@ -60,10 +61,7 @@ pub fn apply(model: &mut Model, event: FeedEvent) {
 /// Whether the message may change the rows of the current screen. Audit records come with every change, but most
 /// screens list none.
 fn touches(model: &Model, message: &WatchMessage) -> bool {
-    let lists = model.screen().lists();
-    let records = [ListId::Audit, ListId::Changes, ListId::Attention, ListId::People, ListId::Alerts]
-        .iter()
-        .any(|list| lists.contains(list));
+    let records = lists::shown(model).any(|list| list.follows_records);
     let is_record = |change: &Change| match &change.action {
         Some(change::Action::Put(object)) => matches!(object.kind, Some(object::Kind::Audit(_))),
         Some(change::Action::Removed(key)) => key.kind() == Kind::Audit,

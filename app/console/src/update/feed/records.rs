@@ -6,8 +6,9 @@ use wardroom_api::{CallError, ClusterObject};
 use super::error_with_hint;
 use crate::effect::Ticket;
 use crate::model::records::{OlderRecords, ReadRecords};
-use crate::model::{Link, Model, Rebuild, ScreenId};
+use crate::model::{Link, Model, Rebuild};
 use crate::operations::{Call, Response};
+use crate::rows::lists;
 
 /// From this number of records on, the stream's older ones are dropped, so that a console can stay open for weeks.
 const STREAMED_MAX: usize = 10_000;
@@ -20,8 +21,7 @@ pub fn sync(model: &mut Model) {
         }
         model.older_records = OlderRecords::NotRead;
     }
-    let is_needed =
-        matches!(model.screen(), ScreenId::Audit(_) | ScreenId::People | ScreenId::Secret(_) | ScreenId::Leak { .. });
+    let is_needed = lists::shown(model).any(|list| list.needs_older_records);
     match model.older_records {
         // The next screen that needs them tries again.
         OlderRecords::Failed(_) if !is_needed || model.link != Link::Live => {

@@ -6,10 +6,10 @@ use crate::model::ListId;
 use crate::model::{Level, Model};
 use crate::operations::catalog::grant_secret;
 use crate::operations::{Edit, Pair};
-use crate::rows::selection;
+use crate::rows::lists;
 
 fn selected(model: &Model) -> Option<Pair> {
-    let (service, secret) = selection::selected_pair(model)?;
+    let (service, secret) = lists::services::grants::selected_pair(model)?;
     Some(Pair::new(&service.id, &secret.id))
 }
 

@@ -1,18 +1,92 @@
-//! Builds the rows of the key hierarchy, the certificates, the join tokens and the key changes.
+//! Describes the lists of the key hierarchy, the certificates, the join tokens and the key changes.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{JoinTokenFacts, Role};
 use wardroom_view::attention::certificates;
-use wardroom_view::key_changes::{KeyChange, key_changes};
+use wardroom_view::key_changes::{self, KeyChange, key_changes};
 use wardroom_view::keys::{self, ManagerKeyInfo};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, members, time};
 
-use crate::model::ListId;
-use crate::model::Model;
-use crate::rows::{Row, Table, cells};
+use crate::input::char_key;
+use crate::model::{ListId, Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, ENTER, NO_KEY};
+use crate::rows::details::Details;
+use crate::rows::lists::access::people;
+use crate::rows::lists::actions;
+use crate::rows::lists::cluster::{nodes, raft};
+use crate::rows::{Description, Destination, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, line, plain, strong, toned, warning};
+
+pub static KEYS: Description = Description {
+    tabs: &[Tab::new(3, "Keys", ScreenId::Keys)],
+    gather: |model, gathered| {
+        gathered.data_keys = keys::data_keys(&model.cluster);
+        gathered.current_secrets = model.cluster.current_secret_count();
+    },
+    select: select_key,
+    details: |model, row| raft::manager_details(model, row).or_else(|| explanation(row.key)),
+    open: open_key,
+    actions: &[
+        actions::OPEN,
+        ROTATE_KEY,
+        SHOW_UNLOCK_KEY,
+        AUTOLOCK,
+        LOCK,
+        ROTATE_DISK_KEYS,
+        ROTATE_ROOT,
+        actions::SHOW_JOIN_TOKEN,
+    ],
+    ..Description::new(tree_table)
+};
+
+pub static CERTIFICATES: Description = Description {
+    select: |model, row| {
+        row.node = model.cluster.nodes.get(row.key);
+        row.operator = model.cluster.operators.get(row.key);
+    },
+    details: |model, row| raft::manager_details(model, row).or_else(|| people::details(model, row)),
+    actions: &[ROTATE_ROOT, actions::RENEW_OPERATOR, actions::REMOVE_OPERATOR],
+    ..Description::new(certificates_table)
+};
+
+pub static TOKENS: Description = Description {
+    select: |_, row| row.token_role = Some(if row.key == "manager" { Role::Manager } else { Role::Worker }),
+    details: |_, row| explanation(row.key),
+    fix: |model, _| if *model.screen() == ScreenId::Join { nodes::join_command(model) } else { None },
+    actions: &[
+        Binding::new("open", ENTER, Action::ShowToken).bar("show the token").help("for 30 seconds"),
+        Binding::change("new", &[char_key('r'), char_key('n')], OperationId::RotateJoinToken)
+            .bar("rotate")
+            .help("a new token; the old one is refused at once"),
+    ],
+    ..Description::new(tokens_table)
+};
+
+pub static CHANGES: Description = Description {
+    details: change_details,
+    actions: &[ROTATE_KEY, SHOW_UNLOCK_KEY, AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_ROOT, actions::SHOW_JOIN_TOKEN],
+    ..Description::new(changes_table)
+};
+
+const ROTATE_KEY: Binding = Binding::change("unlock-key", &[char_key('r')], OperationId::RotateUnlockKey)
+    .bar("rotate")
+    .help("the selected disk key or secret; else the unlock key");
+const SHOW_UNLOCK_KEY: Binding =
+    Binding::new("show-unlock-key", NO_KEY, Action::ShowUnlockKey).menu("show the unlock key").help("for 30 seconds");
+const AUTOLOCK: Binding = Binding::change("autolock", NO_KEY, OperationId::ToggleAutolock)
+    .menu("autolock")
+    .help("require the unlock key at every start, or not");
+const LOCK: Binding =
+    Binding::change("lock", NO_KEY, OperationId::Lock).menu("lock").help("lock the managers on the connected machine");
+const ROTATE_DISK_KEYS: Binding = Binding::change("disk-keys", NO_KEY, OperationId::RotateDiskKeys)
+    .menu("new disk keys")
+    .help("every manager encrypts its disk with a new key");
+const ROTATE_ROOT: Binding = Binding::change("root", NO_KEY, OperationId::RotateRoot)
+    .menu("new root")
+    .help("a new root certificate; nobody is disconnected");
 
 /// The lines of the screen that the secrets below the master key leave to everything else.
 const OTHER_LINES: u16 = 31;
@@ -268,4 +342,47 @@ pub fn changes_table(model: &Model) -> Table<'_> {
         Column::new("STILL TO COME").optional(1),
     ];
     Table::of(columns, key_changes(&model.cluster), row, cells).or_empty("none recently")
+}
+
+fn select_key<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    match row.key.split_once('/') {
+        Some(("secret", id)) => row.secret = model.cluster.secrets.get(id),
+        Some(("disk", id)) => row.node = model.cluster.nodes.get(id),
+        _ => {}
+    }
+}
+
+fn open_key(model: &Model, row: &Selection<'_>) -> Option<Destination> {
+    if row.key == "unlock-key" && !model.read_only() {
+        return Some(Destination::UnlockKey);
+    }
+    Destination::secret(model, row).or_else(|| Destination::node(model, row))
+}
+
+fn change_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let change = key_changes::with_key(&model.cluster, row.key)?;
+    let part = |part: &key_changes::NodeProgress| {
+        let text = format!("{}: {}", part.name, part.words);
+        ("", if part.is_done() { plain(text) } else { warning(text) })
+    };
+    Some(Details::new(&change.what, change.parts.iter().map(part).collect()))
+}
+
+fn explanation(key: &str) -> Option<Details> {
+    let explain = |title: &str, text: &str| Details::new(title, vec![("", plain(text))]);
+    Some(match key {
+        "unlock-key" => explain(
+            "Unlock key",
+            "It opens the disk key of every manager, and no disk contains it: with autolock, a manager that restarts \
+             waits until somebody enters it, or enough shares of it.",
+        ),
+        "master" => explain("Master key of all values", "It encrypts one data key for each version of a secret."),
+        "worker" => {
+            explain("Join token for workers", "Its holder can add machines that run tasks and get their secrets.")
+        }
+        "manager" => {
+            explain("Join token for managers", "Its holder can add machines that store every secret, encrypted.")
+        }
+        _ => return None,
+    })
 }

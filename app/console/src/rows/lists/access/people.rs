@@ -1,18 +1,53 @@
-//! Builds the rows of the people and runners that may use the cluster, and of their teams.
+//! Describes the list of the people and runners that may use the cluster.
 
 use wardroom_api::FormerAccess;
-use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Team};
+use wardroom_api::v1::{AuditRecord, Operator, OperatorRole};
 use wardroom_view::attention::certificates::is_expiring;
 use wardroom_view::attention::{Attention, Check, Checked};
 use wardroom_view::due::Renewal;
 use wardroom_view::order::natural_order;
-use wardroom_view::{access, format, members, time};
+use wardroom_view::{access, format, history, members, time};
 
-use crate::model::Model;
+use crate::input::char_key;
+use crate::model::{Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::Binding;
+use crate::rows::details::{Details, labelled};
+use crate::rows::lists::access::teams;
+use crate::rows::lists::actions;
+use crate::rows::lists::monitoring::{audit, checks};
 use crate::rows::lists::secrets::due::is_soon;
-use crate::rows::{Row, Table, cells};
+use crate::rows::{Description, Row, Selection, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, plain, warning};
+
+pub static PEOPLE: Description = Description {
+    tabs: &[Tab::new(3, "People", ScreenId::People).noun("operator").not_on_docker_swarm()],
+    gather: |model, gathered| {
+        checks::gather(model, gathered);
+        audit::gather(model, gathered);
+    },
+    follows_records: true,
+    needs_older_records: true,
+    remarks: Some(|model, _| vec![dim(format!("also admins: {}", access::unnamed_admins(&model.cluster)))]),
+    select: |model, row| {
+        row.operator = model.cluster.operators.get(row.key);
+        row.finding = checks::of_key(model, row.key).and_then(Checked::finding);
+    },
+    details,
+    actions: &[
+        Binding::change("new", &[char_key('n')], OperationId::AddOperator).bar("new").help("a person, or a CI runner"),
+        Binding::change("edit", &[char_key('e')], OperationId::EditOperator).bar("edit").help("the role and the team"),
+        actions::RENEW_OPERATOR,
+        actions::REMOVE_OPERATOR,
+        actions::FIX,
+        actions::MUTE,
+    ],
+    ..Description::new(table)
+};
+
+/// How many of an operator's records its details show.
+const LATEST: usize = 5;
 
 /// The name of the operator in audit records.
 pub fn actor(operator: &Operator) -> String {
@@ -94,34 +129,63 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     Table::new(columns, rows, cells).or_empty("nobody has a role yet: n adds a person or a runner")
 }
 
-pub fn team<'a>(model: &'a Model, name: &str) -> Option<&'a Team> {
-    access::teams(&model.cluster).iter().find(|team| team.name == name)
+/// What the role allows, and what it does not.
+fn reach(model: &Model, operator: &Operator) -> (String, &'static str) {
+    let secrets = format::count(model.cluster.secret_count(), "secret");
+    let services = format::count(model.cluster.services.len(), "service");
+    let team = &operator.team;
+    match operator.role() {
+        OperatorRole::Runner if !team.is_empty() => (
+            format!("get those values of team {team} that match {}", operator.secrets.join(", ")),
+            "see or change anything else",
+        ),
+        OperatorRole::Operator if !team.is_empty() => (
+            format!("change what team {team} owns, and so read the values of its services"),
+            "change or read what others own; change nodes, keys, people or sources",
+        ),
+        OperatorRole::Viewer if !team.is_empty() => (
+            format!("see names, states and audit records, and the configs and variables of team {team}"),
+            "change anything, or read values or the output of tasks",
+        ),
+        OperatorRole::Runner => (
+            format!("get the values of {}, for a program that it runs", operator.secrets.join(", ")),
+            "see or change anything else",
+        ),
+        OperatorRole::Operator => (
+            format!("change {secrets} and {services}, and so read any value through a service"),
+            "change nodes, keys, people or sources, or make a backup",
+        ),
+        OperatorRole::Admin => ("change everything, and read any value through a service or a backup".to_owned(), ""),
+        OperatorRole::Viewer | OperatorRole::Unspecified => (
+            "see names, states, configs and audit records".to_owned(),
+            "change anything, or read values or the output of tasks",
+        ),
+    }
 }
 
-pub fn teams(model: &Model) -> Table<'_> {
-    let view = &model.cluster;
-    let rows = || access::teams(view).iter().map(|team| Row::new(&team.name, &team.name)).collect();
-    let cells = |name: &str| {
-        let team = team(model, name)?;
-        let secrets = model.gathered.secrets_of_team.get(name).copied().unwrap_or(0);
-        let services = access::services(view, team).len();
-        let or_dash = |names: Vec<&str>| if names.is_empty() { dim("-") } else { plain(names.join(", ")) };
-        Some(cells![
-            plain(&team.name),
-            plain(team.patterns.join(" ")),
-            or_dash(access::members(view, team)),
-            plain(format::number(secrets)).by_number(secrets),
-            plain(services.to_string()).by_number(services),
-            or_dash(access::nodes(view, team)),
-        ])
+pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let Some(operator) = row.operator else { return checks::finding_details(model, row) };
+    let (can, cannot) = reach(model, operator);
+    let added =
+        format!("{} by {}", time::date(operator.created_at_ms), history::who(&model.cluster, &operator.created_by));
+    let claims = operator.identity.iter().flat_map(|identity| &identity.claims);
+    let team = access::team_of(&model.cluster, operator).filter(|_| operator.role() == OperatorRole::Operator);
+    let mut facts = vec![("can", plain(can))];
+    facts.extend(labelled("reaches", team.map(|team| teams::tree(&model.cluster, team)).unwrap_or_default()));
+    facts.extend([
+        ("cannot", plain(cannot)),
+        ("comes with", plain(members::comes_in_with(operator))),
+        ("claims", plain(claims.map(|(name, pattern)| format!("{name}={pattern}")).collect::<Vec<_>>().join(" "))),
+        (if since_ms(model, operator) < operator.created_at_ms { "renewed" } else { "added" }, plain(added)),
+        ("access ends", access_ends(model, operator)),
+    ]);
+    let actor = actor(operator);
+    let since_ms = since_ms(model, operator);
+    let own = model.records().rev().take_while(|record| record.at_ms >= since_ms);
+    let line = |record: &AuditRecord| {
+        dim(format!("{}  ", time::day_and_minute(record.at_ms))) + audit::sentence(model, record)
     };
-    let columns = [
-        Column::new("TEAM"),
-        Column::new("OWNS THE NAMES"),
-        Column::new("MEMBERS"),
-        Column::new("SECRETS"),
-        Column::new("SERVICES").optional(1),
-        Column::new("OWN NODES").optional(2),
-    ];
-    Table::new(columns, rows, cells).by_name().or_empty("every operator can read every value: n creates a team")
+    facts.extend(labelled("latest", own.filter(|record| record.actor == actor).take(LATEST).map(line)));
+    facts.push(("sha256", dim(&operator.certificate_fingerprint)));
+    Some(Details::new(format!("{}, {}", operator.name, members::operator_role(operator)), facts))
 }

@@ -1,16 +1,78 @@
-//! Builds the rows of the nodes, and of the files in one node's memory.
+//! Describes the lists of the nodes, of one node's files and tasks, and of the nodes that have just joined.
 
 use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Reading};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, members, secrets, time};
+use wardroom_view::{format, keys, members, secrets, time};
 
-use crate::model::Model;
+use crate::input::{char_key, ctrl};
 use crate::model::activity::Event;
-use crate::rows::lists::Status;
+use crate::model::{Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, NO_KEY};
+use crate::rows::lists::actions;
+use crate::rows::lists::cluster::raft;
 use crate::rows::lists::services::tasks;
-use crate::rows::{Cell, Fold, Row, Table, cells};
+use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, bad, dim, good, plain, strong, warning};
+
+pub static NODES: Description = Description {
+    tabs: &[Tab::new(6, "Nodes", ScreenId::Nodes).noun("node").aliases(&["no"])],
+    select: |model, row| row.node = model.cluster.nodes.get(row.key),
+    details: raft::manager_details,
+    open: Destination::node,
+    actions: &[
+        actions::MARK,
+        actions::MARK_ALL,
+        actions::OPEN,
+        Binding::new("join", &[char_key('n')], Action::Join).writing().bar("new").help("how a machine joins"),
+        Binding::change("labels", &[char_key('e')], OperationId::EditLabels)
+            .bar("edit")
+            .help("the labels that constraints use"),
+        Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveNode)
+            .bar("remove")
+            .help("remove it; it has to join again to come back"),
+        SET_AVAILABILITY,
+        PROMOTE_OR_DEMOTE,
+        actions::SHOW_JOIN_TOKEN,
+        actions::BREAK_NODE,
+    ],
+    ..Description::new(table)
+};
+
+pub static FILES: Description = Description {
+    select: |model, row| {
+        let view = &model.cluster;
+        row.secret = view.holdings.get(row.key).and_then(|held| view.secrets.get(&held.secret_id));
+    },
+    open: Destination::secret,
+    actions: &[SET_AVAILABILITY, PROMOTE_OR_DEMOTE, actions::BREAK_NODE],
+    ..Description::new(|model| files_table(model, model.screen().object_id()))
+};
+
+pub static TASKS: Description = Description {
+    select: tasks::select,
+    details: tasks::details,
+    open: Destination::service,
+    actions: &[SET_AVAILABILITY, PROMOTE_OR_DEMOTE, actions::BREAK_NODE],
+    ..Description::new(|model| tasks::table(model, |task| task.node_id == model.screen().object_id()))
+};
+
+pub static JOINED: Description = Description {
+    tabs: &[Tab::new(6, "Join", ScreenId::Join)],
+    select: |model, row| row.node = model.cluster.nodes.get(row.key),
+    open: Destination::node,
+    fix: |model, _| join_command(model),
+    actions: &[actions::SHOW_JOIN_TOKEN],
+    ..Description::new(joined_table)
+};
+
+const SET_AVAILABILITY: Binding = Binding::change("availability", NO_KEY, OperationId::SetAvailability)
+    .menu("drain")
+    .help("or pause it, or let it take tasks again");
+const PROMOTE_OR_DEMOTE: Binding = Binding::change("role", NO_KEY, OperationId::PromoteOrDemoteNode)
+    .menu("promote or demote")
+    .help("make it a manager, or a worker");
 
 pub fn status_text(model: &Model, node: &Node) -> Text {
     let status = match (node.state(), node.availability()) {
@@ -172,4 +234,14 @@ pub fn joined_table<'a>(model: &'a Model) -> Table<'a> {
     };
     Table::of(vec![Column::untitled(); 3], joined.collect(), row, cells)
         .or_empty("waiting: a machine appears here as soon as it has joined")
+}
+
+/// What a new machine runs to join. wardroom's command then asks for the token.
+pub fn join_command(model: &Model) -> Option<String> {
+    let address = &model.cluster.nodes.get(model.attached.as_ref()?)?.address;
+    Some(if keys::is_docker_swarm(&model.cluster) {
+        format!("docker swarm join --token TOKEN {address}")
+    } else {
+        format!("sudo wardroom swarm join {address}")
+    })
 }

@@ -1,15 +1,76 @@
-//! Builds the rows of the overview: problems, and which worker has which secret in memory.
+//! Describes the lists of the overview: problems, and which worker has which secret in memory.
 
 use wardroom_api::v1::{Node, NodeState};
 use wardroom_view::attention::{Attention, Severity};
 use wardroom_view::order::Natural;
 use wardroom_view::states::FileCounts;
 
+use crate::input::char_key;
 use crate::model::Model;
 use crate::model::size::left_width;
-use crate::rows::{Row, Table, cells};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, NO_KEY};
+use crate::rows::lists::actions;
+use crate::rows::lists::monitoring::checks;
+use crate::rows::lists::secrets::{search, secret};
+use crate::rows::{Description, Destination, Row, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
+
+pub static ATTENTION: Description = Description {
+    follows_records: true,
+    select: |model, row| row.set_finding(&model.cluster, model.problems.iter().find(|it| it.name == row.key)),
+    details: checks::finding_details,
+    open: Destination::finding,
+    actions: &[
+        TRY_DEMO,
+        LESSONS,
+        actions::FIX,
+        actions::CREATE_SECRET,
+        Binding::change("backup", NO_KEY, OperationId::BackUp)
+            .menu("back up")
+            .help("save the cluster in an encrypted file"),
+        actions::BREAK_NODE,
+        actions::MUTE,
+        ALL_CHECKS,
+    ],
+    ..Description::new(attention_table)
+};
+
+pub static MEMORY: Description = Description {
+    set_rows: search::set_rows,
+    select: secret::select,
+    open: Destination::secret,
+    actions: &[
+        actions::OPEN,
+        actions::CREATE_SECRET,
+        actions::ROTATE_SECRET,
+        actions::GRANT_TO_SERVICE,
+        actions::ROLL_BACK_SECRET,
+        actions::REVOKE_SECRET,
+        actions::EDIT_SECRET,
+        actions::SHOW_LEAK,
+        actions::FIND_LEAK,
+        actions::PRUNE_SECRET,
+        actions::WRITE_OFF_COPIES,
+        actions::REMOVE_SECRET,
+        actions::USED_BY,
+        TRY_DEMO,
+        LESSONS,
+        actions::BREAK_NODE,
+        ALL_CHECKS,
+    ],
+    ..Description::new(memory_table)
+};
+
+const TRY_DEMO: Binding = Binding::new("try-demo", &[char_key('T')], Action::Start("demo"))
+    .bar("try the demo")
+    .help("a temporary cluster with samples");
+const LESSONS: Binding = Binding::new("lessons", &[char_key('L')], Action::Start("learn"))
+    .bar("lessons")
+    .help("thirteen lessons on a temporary cluster");
+const ALL_CHECKS: Binding =
+    Binding::new("checks", NO_KEY, Action::Checks).menu("all checks").help("also what is met, or muted");
 
 /// Up to this number, each file is one dot. More files are shown as a number.
 const DOTS: usize = 4;

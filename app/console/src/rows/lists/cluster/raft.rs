@@ -1,14 +1,41 @@
-//! Builds the rows of the managers, and of the latest changes in their logs.
+//! Describes the lists of the managers, and of the latest changes in their logs.
 
 use wardroom_api::v1::AuditRecord;
 use wardroom_view::managers::{LAG_NOTED, Manager, managers};
-use wardroom_view::{format, history, time};
+use wardroom_view::{format, history, keys, members, time};
 
 use crate::model::Model;
+use crate::operations::OperationId;
+use crate::rows::binding::{Binding, NO_KEY};
+use crate::rows::details::{Details, Facts};
+use crate::rows::lists::actions;
 use crate::rows::lists::monitoring::audit;
-use crate::rows::{Row, Table, cells};
+use crate::rows::{Description, Destination, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
+
+pub static MANAGERS: Description = Description {
+    first_row: |model| Some(model.cluster.leader()?.node_id.clone()),
+    select: |model, row| row.node = model.cluster.nodes.get(row.key),
+    details: manager_details,
+    open: Destination::node,
+    actions: &[
+        Binding::change("step-down", NO_KEY, OperationId::StepDown)
+            .menu("step down")
+            .help("let the selected manager lead, or the best one"),
+        actions::NEXT_ACROSS,
+        actions::PREVIOUS_ACROSS,
+        actions::BREAK_NODE,
+    ],
+    ..Description::new(managers_table)
+};
+
+pub static CHANGES: Description = Description {
+    follows_records: true,
+    select: audit::select,
+    details: audit::details,
+    ..Description::new(changes_table)
+};
 
 pub fn name(manager: &Manager<'_>) -> Text {
     let name = &manager.node.hostname;
@@ -133,4 +160,44 @@ pub fn changes_table(model: &Model) -> Table<'_> {
         cells,
     )
     .or_empty("nothing has been changed yet")
+}
+
+/// `None` unless the node of the row is a manager.
+pub fn manager_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let node = row.node?;
+    let manager = managers(&model.cluster).into_iter().find(|manager| manager.node.id == node.id)?;
+    Some(Details::new(&node.hostname, manager_facts(model, &manager)))
+}
+
+fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
+    let view = &model.cluster;
+    let node = manager.node;
+    let left = time::long_left(model.now_ms, node.certificate_not_after_ms);
+    let mut facts = vec![
+        ("state", state_text(manager)),
+        ("why", manager.lost.map_or_else(Text::default, bad)),
+        ("address", plain(&node.address)),
+        ("version", plain(&node.version)),
+        ("certificate", if keys::is_docker_swarm(view) { Text::default() } else { plain(format!("{left} left")) }),
+        (
+            "root",
+            warning(if members::is_under_older_root(view, &node.certificate_issuer) { "an older one" } else { "" }),
+        ),
+    ];
+    if let Some((status, log)) = manager.status.and_then(|status| Some((status, status.log.as_ref()?))) {
+        let ms = |us: u64| format!("{}.{} ms", (us + 50) / 1000, (us + 50) % 1000 / 100);
+        facts.extend([
+            (
+                "log",
+                plain(format!("changes {} to {}, {}", status.first_index, status.last_index, format::size(log.bytes))),
+            ),
+            ("a write", plain(format!("takes {}, and 1 of 100 over {}", ms(log.fsync_p50_us), ms(log.fsync_p99_us)))),
+            ("snapshot", plain(format!("of change {}", status.snapshot_index))),
+        ]);
+    }
+    if let Some(found) = keys::of_manager(view, &node.id).filter(|_| !keys::is_docker_swarm(view)) {
+        let since = time::clock_or_day(model.now_ms, found.dek_since_ms());
+        facts.push(("disk key", plain(format!("number {} since {since}", found.dek_epoch()))));
+    }
+    facts
 }

@@ -1,24 +1,63 @@
-//! Builds the rows of the receivers of alerts, and of the forwarders of audit records.
+//! Describes the list of the receivers of alerts, and of the forwarders of audit records.
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Forwarder, Receiver};
-use wardroom_view::alerts;
+use wardroom_spec::duration;
 use wardroom_view::attention::Check;
 use wardroom_view::order::natural_order;
+use wardroom_view::{alerts, format};
 
-use crate::model::Model;
-use crate::rows::{Row, Table, cells};
+use crate::input::{char_key, ctrl};
+use crate::model::{Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, NO_KEY};
+use crate::rows::details::{Details, when};
+use crate::rows::{Description, Row, Selection, Table, cells};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, good, plain, warning};
+use crate::widgets::{Column, Text, dim, good, plain, warning, wrap};
+
+pub static ALERTS: Description = Description {
+    tabs: &[Tab::new(7, "Alerts", ScreenId::Alerts).noun("alert").not_on_docker_swarm()],
+    follows_records: true,
+    remarks: Some(remarks),
+    select: |model, row| {
+        row.receiver = receiver(model, row.key);
+        row.forwarder = forwarder(model, row.key);
+        row.name = row.receiver.map(|receiver| receiver.name.as_str());
+    },
+    details,
+    actions: &[
+        Binding::change("new", &[char_key('n')], OperationId::AddReceiver)
+            .bar("new")
+            .help("a chat, a webhook, Alertmanager or a hook"),
+        Binding::new("test", &[char_key('t')], Action::Test)
+            .bar("test")
+            .help("have the leader send a message now")
+            .only_if(|_, row| row.receiver.is_some()),
+        Binding::change("edit", &[char_key('e')], OperationId::ReplaceReceiver)
+            .bar("edit")
+            .help("a new address or heartbeat")
+            .only_if(|_, row| row.receiver.is_some()),
+        Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveReceiver)
+            .bar("remove")
+            .help("send it nothing more"),
+        Binding::change("alert-settings", NO_KEY, OperationId::EditAlertSettings)
+            .menu("settings")
+            .help("the delay, and when and where people work"),
+    ],
+    ..Description::new(table)
+};
+
+const MUTES_SHOWN: usize = 3;
 
 /// No receiver has a slash in its name.
 const FORWARDER: &str = "forwarder/";
 
-pub fn receiver<'a>(model: &'a Model, key: &str) -> Option<&'a Receiver> {
+fn receiver<'a>(model: &'a Model, key: &str) -> Option<&'a Receiver> {
     model.cluster.monitoring.as_ref()?.receivers.iter().find(|receiver| receiver.name == key)
 }
 
-pub fn forwarder<'a>(model: &'a Model, key: &str) -> Option<&'a Forwarder> {
+fn forwarder<'a>(model: &'a Model, key: &str) -> Option<&'a Forwarder> {
     let name = key.strip_prefix(FORWARDER)?;
     model.cluster.monitoring.as_ref()?.forwarders.iter().find(|forwarder| forwarder.name == name)
 }
@@ -32,7 +71,7 @@ fn state(is_failing: bool, text: &str) -> Text {
     if is_failing { warning(format!("{} {text}", sign::WARNING)) } else { good(sign::GOOD) + plain(format!(" {text}")) }
 }
 
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
+fn table<'a>(model: &'a Model) -> Table<'a> {
     let rows = || {
         let Some(monitoring) = &model.cluster.monitoring else { return Vec::new() };
         let receiver = |it: &'a Receiver| Row::new(&it.name, &it.name).problem(!it.error.is_empty());
@@ -61,4 +100,54 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new("HEARTBEAT").optional(2),
     ];
     Table::new(columns, rows, cells).or_empty("nobody gets alerts: n adds Slack, a webhook, Alertmanager or a hook")
+}
+
+/// The settings of alerts, and what is muted.
+fn remarks(model: &Model, width: usize) -> Vec<Text> {
+    let Some(known) = &model.cluster.monitoring else {
+        return vec![warning("alerts work once all managers are upgraded")];
+    };
+    let mut lines = vec![format!("A finding is sent once it has lasted {}.", duration::short(known.delay_ms))];
+    if !known.hours.is_empty() {
+        lines.push(format!("A call outside {} is a finding.", known.hours));
+    }
+    if !known.networks.is_empty() {
+        lines.push(format!("A call from outside {} is a finding.", known.networks.join(", ")));
+    }
+    if !model.read_only() {
+        lines.push("The menu under . sets the delay, and the usual hours and networks.".to_owned());
+    }
+    for mute in known.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MUTES_SHOWN) {
+        lines.push(format!("Muted: {}, {}", mute.name, alerts::mute(&model.cluster, mute)));
+    }
+    lines.iter().flat_map(|line| wrap(line, width)).map(dim).collect()
+}
+
+fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    if let Some(forwarder) = row.forwarder {
+        let facts = vec![
+            ("state", plain(alerts::progress(&model.cluster, forwarder))),
+            ("last sent", plain(format!("record {}", format::number(forwarder.sequence)))),
+            ("reported", when(model, forwarder.at_ms)),
+            (
+                "to do",
+                plain("start `wardroom audit forward` again if it has stopped; remove it here if it is gone for good"),
+            ),
+        ];
+        return Some(Details::new(&forwarder.name, facts));
+    }
+    let receiver = row.receiver?;
+    let count = |messages: u64| if messages == 0 { String::new() } else { format::count(messages, "message") };
+    let facts = vec![
+        ("error", warning(&receiver.error)),
+        ("fails since", when(model, receiver.failing_since_ms)),
+        ("waiting", plain(count(receiver.waiting.into()))),
+        ("dropped", warning(count(receiver.dropped))),
+        ("last delivered", plain(&receiver.delivered)),
+        ("delivered at", when(model, receiver.delivered_at_ms)),
+        ("goes to", plain(format!("{} {}", receiver.kind().word(), receiver.target))),
+        ("heartbeat", plain(alerts::heartbeat(receiver))),
+        ("signed", plain(if receiver.signs { "yes, as Standard Webhooks defines it" } else { "" })),
+    ];
+    Some(Details::new(&receiver.name, facts))
 }

@@ -1,4 +1,4 @@
-//! Builds the rows of the audit records and of the backups, newest first.
+//! Describes the list of the audit records, newest first.
 
 use std::net::SocketAddr;
 
@@ -7,11 +7,44 @@ use wardroom_commands::requests::audit::{TermError, Terms};
 use wardroom_view::history::{self, index};
 use wardroom_view::{format, time};
 
+use crate::input::{Code, char_key, key};
+use crate::model::gathered::Gathered;
 use crate::model::size::WIDE;
-use crate::model::{AuditView, Fields, Filter, List, Model, ScreenId};
-use crate::rows::{Row, Table};
+use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab};
+use crate::rows::binding::{Action, Binding};
+use crate::rows::details::{Details, Facts, labelled};
+use crate::rows::{Description, Row, Selection, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, bad, dim, good, plain, strong, warning};
+
+pub static AUDIT: Description = Description {
+    tabs: &[
+        Tab::new(7, "People", ScreenId::Audit(AuditView::People)).noun("audit"),
+        Tab::new(7, "Everything", ScreenId::Audit(AuditView::Everything)),
+        Tab::new(7, "Refused", ScreenId::Audit(AuditView::Refused)).not_on_docker_swarm(),
+    ],
+    gather,
+    follows_records: true,
+    needs_older_records: true,
+    set_rows,
+    select,
+    details,
+    actions: &[
+        Binding::new("filter", &[char_key('/')], Action::Filter)
+            .bar("who=ben since=2d")
+            .help("also object=NAME, yesterday, refused, or words"),
+        Binding::new("refused", &[char_key('n')], Action::NextRefused)
+            .bar("next refusal")
+            .help("the next older record of a refused call"),
+        Binding::new("left", &[key(Code::Left)], Action::Left).help("the day before"),
+        Binding::new("right", &[key(Code::Right)], Action::Right).help("the day after"),
+    ],
+    ..Description::new(table)
+};
+
+pub fn gather(model: &Model, gathered: &mut Gathered) {
+    gathered.audit = index::AuditIndex::of(model.records());
+}
 
 pub fn row(record: &AuditRecord) -> Row<'_> {
     Row::new(record.sequence.to_string(), &record.object).at(record.at_ms).problem(record.outcome != "ok")
@@ -64,7 +97,7 @@ impl Search {
 }
 
 /// Sets the rows of the screen's records that pass the filter, but no more than `most`.
-pub fn set_rows(model: &Model, list: &mut List, most: usize) {
+fn set_rows(model: &Model, _: ListId, list: &mut List, most: usize) {
     let is_listed = |record: &&AuditRecord| match model.screen() {
         _ if model.problems_only => record.outcome != "ok",
         ScreenId::Audit(AuditView::People) => !index::is_routine(record),
@@ -117,4 +150,50 @@ pub fn table(model: &Model) -> Table<'_> {
     Table::new(columns, Vec::new, cells)
         .grouped(|key| Some(time::day_name(model.now_ms, model.record_of(key)?.at_ms)))
         .or_empty(empty)
+}
+
+pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    row.record = model.record_of(row.key);
+}
+
+pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let record = row.record?;
+    Some(Details::new(format!("Record {}", format::number(record.sequence)), record_facts(model, record)))
+}
+
+/// What a change has changed stands before its other facts, as it was before and after.
+fn record_facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
+    let named = |text: &str| plain(format::with_hostnames(&model.cluster, text));
+    let before = record.sequence.checked_sub(1).and_then(|before| model.record(before));
+    let chained = match before {
+        Some(before) if before.hash == record.previous => good("matches the previous record"),
+        Some(_) => bad("does NOT match the previous record"),
+        None => dim("the previous record is not stored here"),
+    };
+    let from = if record.from.is_empty() { String::new() } else { format!(" from {}", record.from) };
+    let mut facts = vec![
+        ("who", named(&format!("{}{from}", record.actor))),
+        ("time", plain(time::date(record.at_ms))),
+        ("what", named(&format!("{} {}: {}", record.action, record.object, record.outcome))),
+    ];
+    for (before, after) in wardroom_api::audit::transitions(&record.detail) {
+        facts.extend([("before", named(before)), ("after", named(after))]);
+    }
+    facts.push(("detail", named(&record.detail)));
+    facts.extend(effects(model, record));
+    facts.extend([("chain", chained), ("hash", dim(&record.hash)), ("change", dim(record.index.to_string()))]);
+    facts
+}
+
+/// The first receipts that a change has caused.
+fn effects(model: &Model, cause: &AuditRecord) -> Facts<'static> {
+    const SHOWN: usize = 20;
+    let all = model.gathered.audit.effects.get(&cause.sequence).map_or(&[][..], |effects| &effects.records);
+    let line = |record: &AuditRecord| {
+        let who = history::who(&model.cluster, &record.actor);
+        dim(time::clock(record.at_ms)) + plain(format!("  {who} ")) + sentence(model, record)
+    };
+    let lines = all.iter().take(SHOWN).filter_map(|sequence| model.record(*sequence)).map(line);
+    let more = (all.len() > SHOWN).then(|| dim(format!("and {} more", format::number(all.len() - SHOWN))));
+    labelled("then", lines.chain(more))
 }

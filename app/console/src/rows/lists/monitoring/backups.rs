@@ -1,12 +1,45 @@
-//! Builds the rows of the backups that are on record, newest first.
+//! Describes the list of the backups that are on record, newest first.
 
 use wardroom_api::v1::BackupRecord;
-use wardroom_view::{backups, format, history, time};
+use wardroom_view::{backups, due, format, history, time};
 
-use crate::model::Model;
-use crate::rows::{Row, Table, cells};
+use crate::input::char_key;
+use crate::model::{Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, NO_KEY};
+use crate::rows::details::{Details, when};
+use crate::rows::{Description, Row, Table, cells};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, good, plain};
+use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
+
+pub static BACKUPS: Description = Description {
+    tabs: &[Tab::new(3, "Backups", ScreenId::Backups).noun("backup").not_on_docker_swarm()],
+    remarks: Some(remarks),
+    select: |model, row| {
+        row.backup = of_key(model, row.key);
+        row.name = row.backup.map(|backup| backup.file.as_str());
+    },
+    details: |model, row| Some(details(model, row.backup?)),
+    audit_name: |_, _| None,
+    actions: &[
+        Binding::change("backup", &[char_key('n')], OperationId::BackUp)
+            .bar("new")
+            .help("save the cluster in an encrypted file"),
+        Binding::new("verify", &[char_key('v')], Action::Change(OperationId::VerifyBackup))
+            .bar("verify")
+            .help("check that a file opens, and what it contains"),
+        Binding::change("edit", &[char_key('e')], OperationId::ScheduleBackups)
+            .bar("edit the schedule")
+            .help("let the leader write backups"),
+        Binding::change("schedule-off", NO_KEY, OperationId::EndBackupSchedule)
+            .menu("end the schedule")
+            .help("the files stay"),
+        Binding::change("export", NO_KEY, OperationId::ExportBackup)
+            .menu("export")
+            .help("write its values as plain files"),
+    ],
+    ..Description::new(table)
+};
 
 /// A scheduled backup and an admin's may be of the same state.
 fn key(backup: &BackupRecord) -> String {
@@ -17,22 +50,22 @@ fn all(model: &Model) -> impl Iterator<Item = &BackupRecord> {
     model.cluster.monitoring.iter().flat_map(|monitoring| monitoring.backups.iter().rev())
 }
 
-pub fn of_key<'a>(model: &'a Model, wanted: &str) -> Option<&'a BackupRecord> {
+fn of_key<'a>(model: &'a Model, wanted: &str) -> Option<&'a BackupRecord> {
     all(model).find(|backup| key(backup) == wanted)
 }
 
-pub fn by(model: &Model, backup: &BackupRecord) -> String {
+fn by(model: &Model, backup: &BackupRecord) -> String {
     if backup.scheduled { "the schedule".to_owned() } else { history::who(&model.cluster, &backup.by).to_owned() }
 }
 
-pub fn verified(model: &Model, backup: &BackupRecord) -> Text {
+fn verified(model: &Model, backup: &BackupRecord) -> Text {
     match backup.verified_at_ms {
         0 => dim("not yet"),
         at_ms => good(sign::GOOD) + plain(format!(" {}", time::clock_or_day(model.now_ms, at_ms))),
     }
 }
 
-pub fn table(model: &Model) -> Table<'_> {
+fn table(model: &Model) -> Table<'_> {
     let rows = || all(model).map(|backup| Row::new(key(backup), &backup.file).at(backup.at_ms)).collect();
     let cells = |key: &str| {
         let backup = of_key(model, key)?;
@@ -55,4 +88,33 @@ pub fn table(model: &Model) -> Table<'_> {
     ];
     Table::new(columns, rows, cells)
         .or_empty("no backup is on record; without one, a lost cluster is gone: n makes one")
+}
+
+/// The schedule.
+fn remarks(model: &Model, width: usize) -> Vec<Text> {
+    let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
+    let mut remarks: Vec<Text> = vec![match schedule {
+        Some(schedule) => accent(sign::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
+        None => dim("no backup is written by itself: e sets a schedule"),
+    }];
+    if let Some(due) = due::of_backups(&model.cluster).filter(|due| due.at_ms > model.now_ms) {
+        remarks.push(dim(format!("  the next one is due {}", time::relative(model.now_ms, due.at_ms))));
+    }
+    if let Some(schedule) = schedule.filter(|schedule| !schedule.error.is_empty()) {
+        let text = format!("{} the last one has failed: {}", sign::WARNING, schedule.error);
+        remarks.extend(wrap(&text, width).into_iter().map(warning));
+    }
+    remarks
+}
+
+fn details(model: &Model, backup: &BackupRecord) -> Details {
+    let unverified = if backup.verified_at_ms == 0 { "; v opens it with its key" } else { "" };
+    let facts = vec![
+        ("file", plain(backups::place(backup))),
+        ("made", when(model, backup.at_ms) + plain(format!(", by {}", by(model, backup)))),
+        ("size", plain(format::size(backup.bytes))),
+        ("verified", verified(model, backup) + dim(unverified)),
+        ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),
+    ];
+    Details::new(format!("Backup of {}", time::day_and_minute(backup.at_ms)), facts)
 }

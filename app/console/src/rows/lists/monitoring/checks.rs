@@ -1,13 +1,30 @@
-//! Builds the rows of the checklist: the findings, then the checks that are met.
+//! Describes the checklist: the findings, then the checks that are met.
 
-use wardroom_view::attention::{Checked, Severity};
-use wardroom_view::time;
+use wardroom_view::attention::{Checked, Severity, checklist, findings};
+use wardroom_view::{alerts, time};
 
-use crate::model::Model;
+use crate::model::gathered::Gathered;
+use crate::model::{Model, ScreenId, Tab};
+use crate::rows::details::{Details, remedy, when};
+use crate::rows::lists::actions;
 use crate::rows::lists::cluster::overview::mark;
-use crate::rows::{Fold, Row, Table, cells};
+use crate::rows::{Description, Destination, Fold, Row, Selection, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain};
+
+pub static CHECKS: Description = Description {
+    tabs: &[Tab::new(7, "Checks", ScreenId::Checks)],
+    gather,
+    select: |model, row| row.set_finding(&model.cluster, of_key(model, row.key).and_then(Checked::finding)),
+    details,
+    open: Destination::finding,
+    actions: &[actions::OPEN, actions::FIX, actions::MUTE],
+    ..Description::new(table)
+};
+
+pub fn gather(model: &Model, gathered: &mut Gathered) {
+    gathered.checklist = checklist(&model.cluster, findings(&model.cluster, &model.states, model.now_ms));
+}
 
 pub fn name(line: &Checked) -> &str {
     match line {
@@ -57,4 +74,24 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     };
     let columns = [Column::new("CHECK"), Column::new("SINCE").optional(1), Column::new("NAME").optional(2)];
     Table::new(columns, rows, cells).grouped(heading).folded(Fold { noun: "passed check", is_past: false })
+}
+
+fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    match of_key(model, row.key)? {
+        Checked::Found(_) => finding_details(model, row),
+        Checked::Met(check) => Some(Details::new(check.name(), vec![("passed", plain(check.goal()))])),
+    }
+}
+
+pub fn finding_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let finding = row.finding?;
+    let facts = vec![
+        ("what", plain(&finding.what)),
+        ("why", plain(&finding.why)),
+        ("remedy", remedy(&finding.command)),
+        ("since", when(model, finding.since_ms)),
+        ("muted", plain(finding.mute.as_ref().map(|mute| alerts::mute(&model.cluster, mute)).unwrap_or_default())),
+        ("name", dim(format!("{}, {}", finding.name, finding.severity.word()))),
+    ];
+    Some(Details::new("Why this needs attention", facts))
 }

@@ -1,12 +1,47 @@
-//! Builds the rows of what is due, each with its dates on a time line.
+//! Describes the list of what is due, each with its dates on a time line.
 
-use wardroom_view::due::{Due, Renewal, SOON_MS};
+use wardroom_api::v1::Secret;
+use wardroom_view::attention::About;
+use wardroom_view::due::{Calendar, Due, Renewal, SOON_MS, calendar};
+use wardroom_view::format;
 use wardroom_view::time::{self, DAY};
 
-use crate::model::Model;
-use crate::rows::{Row, Table, cells};
+use crate::input::char_key;
+use crate::model::{Model, ScreenId, Tab};
+use crate::rows::binding::{Action, Binding};
+use crate::rows::details::Details;
+use crate::rows::lists::actions;
+use crate::rows::lists::monitoring::checks;
+use crate::rows::{Description, Destination, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, dim, line, plain, toned};
+use crate::widgets::{self, Column, Text, dim, line, plain, toned};
+
+pub static DUE: Description = Description {
+    tabs: &[Tab::new(4, "Due", ScreenId::Due).not_on_docker_swarm()],
+    gather: |model, gathered| {
+        checks::gather(model, gathered);
+        gathered.calendar = calendar(&model.cluster);
+    },
+    remarks: Some(remarks),
+    select,
+    details: |model, row| Some(details(model, row.due?, row.secret)),
+    open,
+    fix: |_, row| Some(row.due?.command.clone()),
+    actions: &[
+        actions::OPEN,
+        Binding::new("remedy", &[char_key('r'), char_key('f')], Action::Remedy)
+            .writing()
+            .bar("renew")
+            .help("a new value, certificate, token or backup"),
+        Binding::new("edit", &[char_key('e')], Action::EditSecret)
+            .writing()
+            .bar("edit")
+            .help("its end, maximum age and labels")
+            .only_if(|_, row| row.secret.is_some()),
+        actions::MUTE,
+    ],
+    ..Description::new(table)
+};
 
 const WEEK: i64 = 7;
 /// What needs a person after this time is listed apart.
@@ -21,7 +56,7 @@ pub fn is_soon(model: &Model, at_ms: i64, renewal: Renewal) -> bool {
     renewal == Renewal::ByPerson && at_ms.saturating_sub(model.now_ms) < SOON_MS
 }
 
-pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Due> {
+fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Due> {
     model.gathered.calendar.items.iter().find(|due| due.key == key)
 }
 
@@ -78,4 +113,49 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     };
     let columns = [Column::new("WHAT"), Column::new(axis(model)), Column::new("WHEN")];
     Table::new(columns, rows, cells).grouped(heading).or_empty("nothing has a date")
+}
+
+fn remarks(model: &Model, _width: usize) -> Vec<Text> {
+    let Calendar { later, undated, .. } = model.gathered.calendar;
+    let mut parts = Vec::new();
+    if later > 0 {
+        parts.push(format!("{} due later", format::count(later, "more secret")));
+    }
+    if undated > 0 {
+        parts.push(format!("no date is known for {}", format::count(undated, "secret")));
+    }
+    vec![dim(parts.join("; "))]
+}
+
+fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    row.due = of_key(model, row.key);
+    if let Some(Due { about: About::Secret(id), .. }) = row.due {
+        row.secret = model.cluster.secrets.get(id);
+    }
+    row.operator = row.key.strip_prefix("operator/").and_then(|id| model.cluster.operators.get(id));
+}
+
+fn open(_: &Model, row: &Selection<'_>) -> Option<Destination> {
+    Some(match row.operator {
+        Some(operator) => Destination::Row(ScreenId::People, operator.id.clone()),
+        None => Destination::Screen(ScreenId::about(&row.due?.about)),
+    })
+}
+
+fn details(model: &Model, due: &Due, secret: Option<&Secret>) -> Details {
+    let when = format!("{} UTC, {}", time::date(due.at_ms), time::relative(model.now_ms, due.at_ms));
+    let readers = if let About::Secret(id) = &due.about { model.states.readers(id) } else { String::new() };
+    let version = secret.and_then(Secret::current_version);
+    let renewal = if due.command.is_empty() {
+        plain("nothing to do")
+    } else {
+        widgets::key("r") + dim("  $ ") + plain(&due.command)
+    };
+    let facts = vec![
+        ("when", plain(when)),
+        (if due.renewal == Renewal::ByPerson { "to do" } else { "renew now" }, renewal),
+        ("used by", plain(readers)),
+        ("valid for", plain(version.map(|version| version.certificate_names.join(", ")).unwrap_or_default())),
+    ];
+    Details::new(format!("{}: {}", due.name, due.what), facts)
 }

@@ -1,14 +1,39 @@
-//! Defines the list of services and tasks that read a secret, with file, worker and proof.
+//! Describes the list of services and tasks that read a secret, with file, worker and proof.
 
 use wardroom_api::v1::{Grant, HoldingState, Reading, Service, Task};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
 
+use crate::input::char_key;
 use crate::model::Model;
-use crate::rows::lists::services::service;
-use crate::rows::{Cell, Row, Table, cells};
+use crate::operations::OperationId;
+use crate::rows::binding::Binding;
+use crate::rows::lists::actions;
+use crate::rows::lists::services::{service, tasks};
+use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
+
+pub static READERS: Description = Description {
+    select,
+    details: tasks::details,
+    open: Destination::service,
+    actions: &[
+        actions::ROTATE_SECRET,
+        actions::GRANT_TO_SERVICE,
+        actions::ROLL_BACK_SECRET,
+        Binding::change("withdraw", &[char_key('x')], OperationId::WithdrawSecret)
+            .bar("remove access")
+            .help("stop this service from reading it"),
+        actions::EDIT_SECRET,
+        actions::SHOW_LEAK,
+        actions::WRITE_OFF_COPIES,
+        actions::USED_BY,
+        actions::PAUSE_ROTATION,
+        actions::CANCEL_ROTATION,
+    ],
+    ..Description::new(|model| table(model, model.screen().object_id()))
+};
 
 /// One file in one task, or a file of a service without tasks.
 #[derive(Clone, Copy)]
@@ -48,11 +73,6 @@ fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
         }
     }
     found
-}
-
-/// Returns the task of a row in this list.
-pub fn task_of(key: &str) -> Option<&str> {
-    key.split('/').nth(1).filter(|task| !task.is_empty())
 }
 
 fn heading(all: &[Reader<'_>]) -> &'static str {
@@ -148,4 +168,11 @@ fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
         Some((Reading::Watched, _)) => dim("not yet").into(),
         _ => dim("-").into(),
     }
+}
+
+/// Reads what [`Reader::key`] has written.
+fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    let mut ids = row.key.split('/');
+    row.service = ids.next().and_then(|id| model.cluster.services.get(id));
+    row.task = ids.next().and_then(|id| model.cluster.tasks.get(id));
 }

@@ -1,4 +1,4 @@
-//! Builds the rows of the tasks that one rotation changes.
+//! Describes the list of the tasks that one rotation changes.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,26 @@ use wardroom_view::order::Natural;
 use wardroom_view::{format, secrets};
 
 use crate::model::{Model, ScreenId};
-use crate::rows::{Row, Table};
+use crate::rows::lists::actions;
+use crate::rows::lists::services::tasks;
+use crate::rows::{Description, Destination, Row, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain};
+
+pub static TASKS: Description = Description {
+    first_row: changing_task,
+    select: tasks::select,
+    details: tasks::details,
+    open: Destination::service,
+    actions: &[
+        actions::OPEN,
+        actions::PAUSE_ROTATION,
+        actions::ROLL_BACK_ROTATION,
+        actions::NEXT_ACROSS,
+        actions::PREVIOUS_ACROSS,
+    ],
+    ..Description::new(table)
+};
 
 /// How far a task is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +136,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
 }
 
 /// The id of the task that the shown rotation changes now.
-pub fn changing_task(model: &Model) -> Option<String> {
+fn changing_task(model: &Model) -> Option<String> {
     let found = signs(model, shown(model)?);
     found.into_iter().find(|(_, sign)| *sign == Sign::Changing).map(|(task, _)| task.id.clone())
 }

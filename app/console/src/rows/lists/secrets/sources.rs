@@ -1,20 +1,64 @@
-//! Builds the rows of the sources.
+//! Describes the list of the sources.
 
-use wardroom_view::sources::Source;
-use wardroom_view::{format, secrets, time};
+use wardroom_api::v1::{Secret, SourceCheck};
+use wardroom_view::order::Natural;
+use wardroom_view::sources::{self, Source};
+use wardroom_view::{format, history, secrets, time};
 
-use crate::model::Model;
+use crate::input::{char_key, ctrl};
+use crate::model::gathered::Gathered;
+use crate::model::{Model, ScreenId, Tab};
+use crate::operations::OperationId;
 use crate::operations::catalog::sources::kind_name;
-use crate::rows::{Row, Table, cells};
+use crate::rows::binding::{Action, Binding, ENTER};
+use crate::rows::details::{Details, labelled};
+use crate::rows::{Description, Destination, Row, Table, cells};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, good, plain, warning};
+use crate::widgets::{Column, Text, accent, dim, good, line, plain, warning};
+
+pub static SOURCES: Description = Description {
+    tabs: &[Tab::new(4, "Sources", ScreenId::Sources).noun("source").not_on_docker_swarm()],
+    gather,
+    select: |model, row| {
+        row.source = model.cluster.sources.get(row.key).map(|login| Source::new(&model.cluster, login));
+        row.name = row.source.as_ref().map(Source::name);
+    },
+    details: |model, row| Some(details(model, row.source.as_ref()?)),
+    open: |_, row| Some(Destination::Filtered(ScreenId::Secrets, format!("source=={}", row.name?))),
+    audit_name: |_, row| Some(row.source.as_ref()?.login.name.clone()),
+    actions: &[
+        Binding::new("open", ENTER, Action::Open).bar("its secrets").help("the secrets that follow it"),
+        Binding::change("new", &[char_key('n')], OperationId::AddSource).bar("new").help("a new source"),
+        Binding::new("test", &[char_key('t')], Action::Test).bar("test").help("have a manager try its login now"),
+        Binding::change("import", &[char_key('i')], OperationId::ImportFromSource)
+            .bar("import")
+            .help("a secret for each value below a path"),
+        Binding::change("edit", &[char_key('e')], OperationId::ReplaceLogin).bar("edit").help("a new login or address"),
+        Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveSource)
+            .bar("remove")
+            .help("remove a source that no secret follows"),
+    ],
+    ..Description::new(table)
+};
+
+const CHECKS_SHOWN: usize = 36;
+const FOLLOWERS_SHOWN: usize = 20;
+/// A version that is created so soon after a check has come with it.
+const SAME_CHECK_MS: i64 = 60_000;
+
+fn gather(model: &Model, gathered: &mut Gathered) {
+    for secret in model.cluster.secrets.values() {
+        let Some(source) = sources::source_of(secret) else { continue };
+        gathered.followers.entry(source.to_lowercase()).or_default().push(secret.id.clone());
+    }
+}
 
 /// The ids of the secrets that follow the source.
-pub fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
+fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
     model.gathered.followers.get(&source.name().to_lowercase()).map_or(&[], Vec::as_slice)
 }
 
-pub fn state(model: &Model, source: &Source<'_>) -> Text {
+fn state(model: &Model, source: &Source<'_>) -> Text {
     let failed = |text: String| warning(format!("{} {text}", sign::WARNING));
     match (source.error(), source.failing_since_ms(), source.checks.last()) {
         (Some(_), Some(since_ms), _) => failed(format!("fails since {}", time::clock_or_day(model.now_ms, since_ms))),
@@ -30,7 +74,7 @@ pub fn state(model: &Model, source: &Source<'_>) -> Text {
     }
 }
 
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
+fn table<'a>(model: &'a Model) -> Table<'a> {
     let row = |source: &Source<'a>| {
         Row::new(&source.login.id, source.name()).at(source.login.created_at_ms).problem(source.error().is_some())
     };
@@ -63,4 +107,64 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     ];
     Table::of(columns, Source::all(&model.cluster), row, cells)
         .or_empty("there is no source yet: n adds Vault, AWS, Azure, a database or a CA")
+}
+
+/// One sign for each check, oldest first.
+fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
+    let shown = &source.checks[source.checks.len().saturating_sub(CHECKS_SHOWN)..];
+    let Some(first) = shown.first() else {
+        return dim("none since it was stored or the managers started; t tests it now");
+    };
+    let [low, .., middle, _, _, _, high] = sign::LEVELS.map(String::from);
+    let brought_value = |check: &SourceCheck| {
+        let mut versions = followers.iter().flat_map(|secret| &secret.versions);
+        versions.any(|version| (0..SAME_CHECK_MS).contains(&(version.created_at_ms - check.at_ms)))
+    };
+    let sign = |check: &&SourceCheck| match () {
+        () if !check.error.is_empty() => warning(&middle),
+        () if brought_value(check) => accent(&high),
+        () => good(&low),
+    };
+    let since = dim(format!("  since {}   ", time::clock_or_day(model.now_ms, first.at_ms)));
+    let legend = accent(&high) + dim(" a new value  ") + warning(&middle) + dim(" failed");
+    shown.iter().map(sign).fold(Text::default(), |all, sign| all + sign) + since + legend
+}
+
+/// `kv/shop#stripe -> stripe_key v2 -> api`.
+fn way(model: &Model, secret: &Secret) -> Text {
+    let path = sources::followed(secret).and_then(|follow| follow.from.split_once(':')).map_or("", |(_, path)| path);
+    let arrow = || line(format!(" {} ", sign::TO));
+    let readers = model.states.readers(&secret.id);
+    let end = match secret.schedule_error.as_str() {
+        "" => dim(format!("   changed {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret)))),
+        _ => warning(format!("   {} keeps its last value", sign::WARNING)),
+    };
+    let readers = if readers.is_empty() { dim("nobody") } else { plain(readers) };
+    plain(path) + arrow() + plain(format!("{} v{}", secret.name, secret.current)) + arrow() + readers + end
+}
+
+fn details(model: &Model, source: &Source<'_>) -> Details {
+    let all = followers(model, source);
+    let shown = all.iter().take(FOLLOWERS_SHOWN).filter_map(|id| model.cluster.secrets.get(id));
+    let mut shown: Vec<&Secret> = shown.collect();
+    shown.sort_by_key(|secret| Natural(&secret.name));
+    let of_secret = || shown.iter().map(|secret| secret.schedule_error.as_str()).find(|error| !error.is_empty());
+    let stored = source.login.current_version().map_or_else(String::new, |version| {
+        format!(
+            "stored on {} by {}",
+            time::date(version.created_at_ms),
+            history::who(&model.cluster, &version.created_by)
+        )
+    });
+    let mut facts = vec![
+        ("state", state(model, source)),
+        ("cause", warning(source.error().or_else(of_secret).unwrap_or_default())),
+        ("checks", checks(model, source, &shown)),
+        ("address", plain(source.address())),
+        (if source.has_login() { "login" } else { "settings" }, plain(stored)),
+    ];
+    let none = all.is_empty().then(|| dim("none yet: i imports some, and a new secret can have its value from here"));
+    let more = (all.len() > shown.len()).then(|| dim(format!("and {} more", format::number(all.len() - shown.len()))));
+    facts.extend(labelled("secrets", shown.iter().map(|secret| way(model, secret)).chain(more).chain(none)));
+    Details::new(source.name(), facts)
 }

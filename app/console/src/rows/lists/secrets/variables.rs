@@ -1,15 +1,63 @@
-//! Builds the rows of the environments: a row for each variable, and a column for each environment.
+//! Describes the list of the environments: a row for each variable, and a column for each environment.
 
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::Check;
-use wardroom_view::{environments, secrets, time};
+use wardroom_view::environments::{self, Variable};
+use wardroom_view::{format, history, secrets, time};
 
-use crate::model::Model;
-use crate::rows::{Cell, Row, Table};
+use crate::input::{Code, char_key, key};
+use crate::model::gathered::Gathered;
+use crate::model::{ListId, Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, ENTER};
+use crate::rows::details::{Details, Facts};
+use crate::rows::{Cell, Description, Destination, Row, Selection, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, warning};
+
+pub static VARIABLES: Description = Description {
+    tabs: &[Tab::new(4, "Environments", ScreenId::Environments).noun("env")],
+    gather,
+    select,
+    details: |model, row| Some(Details::new(row.key, variable_facts(model, row.key)?)),
+    open: Destination::secret,
+    fix: create_missing,
+    audit_name: |_, row| Some(row.secret?.name.clone()),
+    actions: &[
+        Binding::new("right", &[key(Code::Right)], Action::Right).bar("environment").help("the next one"),
+        Binding::new("open", ENTER, Action::Open)
+            .bar("open")
+            .help("the secret of the selected cell")
+            .only_if(|_, row| row.secret.is_some()),
+        Binding::change("rotate", &[char_key('r')], OperationId::RotateSecret)
+            .bar("rotate")
+            .help("a new value in this environment only")
+            .only_if(|_, row| row.secret.is_some()),
+        Binding::new("remedy", &[char_key('f')], Action::Remedy)
+            .writing()
+            .bar("remedy")
+            .help("give the missing variable a value"),
+        Binding::new("edit", &[char_key('e')], Action::EditSecret)
+            .writing()
+            .menu("edit")
+            .help("its settings and labels")
+            .only_if(|_, row| row.secret.is_some()),
+        Binding::change("import", &[char_key('i'), char_key('n')], OperationId::ImportEnvironment)
+            .bar("import")
+            .help("a .env file, as an environment"),
+    ],
+    ..Description::new(table)
+};
+
+fn gather(model: &Model, gathered: &mut Gathered) {
+    for secret in model.cluster.secrets.values() {
+        let Some(Variable { environment, name }) = environments::variable(secret) else { continue };
+        gathered.environments.insert(environment.to_owned());
+        gathered.variables.entry(name.to_owned()).or_default().insert(environment.to_owned(), secret.id.clone());
+    }
+}
 
 /// Names the other environments in which the leader has found the same value.
 fn same_as(model: &Model, secret: &Secret) -> Text {
@@ -55,4 +103,46 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     Table::new(columns.collect::<Vec<_>>(), rows, cells)
         .by_name()
         .or_empty("there is no environment yet: i imports a .env file")
+}
+
+/// The environment of the selected cell.
+fn environment(model: &Model) -> Option<&String> {
+    let environments = &model.gathered.environments;
+    environments.iter().nth(model.list(ListId::Variables)?.cell).or(environments.last())
+}
+
+fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    let Some((name, in_each)) = model.gathered.variables.get_key_value(row.key) else { return };
+    row.name = Some(name);
+    row.secret = environment(model).and_then(|environment| model.cluster.secrets.get(in_each.get(environment)?));
+}
+
+fn create_missing(model: &Model, row: &Selection<'_>) -> Option<String> {
+    if row.secret.is_some() {
+        return None;
+    }
+    Some(format!("wardroom secret create {}.{}", environment(model)?, row.name?))
+}
+
+/// The secret of the variable in each environment.
+fn variable_facts<'a>(model: &'a Model, name: &str) -> Option<Facts<'a>> {
+    let in_each = model.gathered.variables.get(name)?;
+    let fact = |environment: &'a String| {
+        let Some(secret) = in_each.get(environment).and_then(|id| model.cluster.secrets.get(id)) else {
+            return (environment.as_str(), warning("missing"));
+        };
+        let value = secret.current_version().map_or_else(
+            || "revoked".to_owned(),
+            |it| {
+                // Docker does not tell the size.
+                let size = if it.size == 0 { String::new() } else { format!("{}, ", format::count(it.size, "byte")) };
+                let by = history::by(&model.cluster, &it.created_by);
+                format!("v{}, {size}set {}{by}", it.number, time::day_and_minute(it.created_at_ms))
+            },
+        );
+        let readers = Some(model.states.readers(&secret.id)).filter(|readers| !readers.is_empty());
+        let readers = readers.map_or_else(String::new, |readers| format!(", used by {readers}"));
+        (environment.as_str(), plain(value) + dim(readers))
+    };
+    Some(model.gathered.environments.iter().map(fact).collect())
 }

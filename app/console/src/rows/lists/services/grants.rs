@@ -1,14 +1,57 @@
-//! Builds the two axes of the matrix: services down, secrets across.
+//! Describes the two axes of the matrix: services down, secrets across.
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::Service;
+use wardroom_api::v1::{Secret, Service};
 use wardroom_view::{format, secrets};
 
-use crate::model::{Fields, Filter};
-use crate::model::{List, ListId, Model};
-use crate::rows::{Row, Table};
+use crate::input::{Code, char_key, key};
+use crate::model::{Fields, Filter, List, ListId, Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, NO_KEY};
+use crate::rows::lists::secrets::search;
+use crate::rows::{Description, Destination, Row, Selection, Table};
 use crate::widgets::{Column, plain};
+
+pub static SERVICES: Description = Description {
+    tabs: &[Tab::new(5, "Access", ScreenId::Grants).aliases(&["grants", "matrix"])],
+    select,
+    open: Destination::service,
+    actions: ACTIONS,
+    ..Description::new(services_table)
+};
+
+pub static SECRETS: Description = Description {
+    set_rows: search::set_rows,
+    select,
+    open: Destination::service,
+    actions: ACTIONS,
+    ..Description::new(secrets_table)
+};
+
+const ACTIONS: &[Binding] = &[
+    Binding::new("toggle", &[char_key(' ')], Action::Toggle)
+        .writing()
+        .bar("give or take")
+        .help("mark this access to be given or removed; again: no mark"),
+    Binding::new("mark-all", &[char_key('*')], Action::ToggleColumn)
+        .writing()
+        .bar("whole column")
+        .help("the same for every service that is shown"),
+    Binding::new("plan", &[char_key('y')], Action::Plan)
+        .writing()
+        .bar("send the marks")
+        .help("their plan, as one change"),
+    Binding::change("grant", &[char_key('a'), char_key('e')], OperationId::GrantSecret)
+        .bar("access")
+        .help("with file, mode, owner and rotation"),
+    Binding::new("filter", &[char_key('/')], Action::Filter)
+        .bar("filter")
+        .help("by the name of a service or of a secret"),
+    Binding::new("undo", NO_KEY, Action::Undo).menu("remove the mark").help("of this pair"),
+    Binding::new("right", &[key(Code::Right)], Action::Right).help("next secret"),
+    Binding::new("left", &[key(Code::Left)], Action::Left).help("previous secret"),
+];
 
 pub fn services_table<'a>(model: &'a Model) -> Table<'a> {
     let rows = || {
@@ -64,4 +107,17 @@ pub fn secrets_table(model: &Model) -> Table<'_> {
         Some(vec![plain(&secret.name), plain(model.states.readers(id))])
     };
     Table::new(vec![Column::new("SECRET"), Column::new("SERVICE")], rows, cells).by_name()
+}
+
+/// Both axes select the cell in which they meet.
+fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    row.service = model.selected(ListId::Matrix).and_then(|id| model.cluster.services.get(id));
+    row.secret = model.selected(ListId::MatrixSecrets).and_then(|id| model.cluster.secrets.get(id));
+}
+
+/// The service and the secret that the keys act on.
+pub fn selected_pair(model: &Model) -> Option<(&Service, &Secret)> {
+    let mut row = Selection::default();
+    select(model, &mut row);
+    row.service.zip(row.secret)
 }

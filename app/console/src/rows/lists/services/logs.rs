@@ -1,8 +1,33 @@
-//! Builds the rows of the output of tasks.
+//! Describes the list of the output of tasks.
 
+use wardroom_view::time;
+
+use crate::input::{Code, char_key, key};
 use crate::model::Model;
-use crate::rows::{Row, Table};
+use crate::model::logs::Line;
+use crate::rows::binding::{Action, Binding};
+use crate::rows::details::Details;
+use crate::rows::{Description, Row, Selection, Table};
 use crate::widgets::{Column, plain};
+
+pub static LOGS: Description = Description {
+    select: |model, row| row.name = line_of(model, row.key).map(|line| line.text.as_str()),
+    details,
+    audit_name: |_, _| None,
+    actions: &[
+        Binding::new("hold", &[char_key(' ')], Action::Hold).bar("stop scrolling").help("again: show the new lines"),
+        Binding::new("wrap", &[char_key('W')], Action::Wrap).bar("wrap").help("break long lines; again: cut them"),
+        Binding::new("right", &[key(Code::Right)], Action::Right).help("scroll long lines to the right"),
+        Binding::new("left", &[key(Code::Left)], Action::Left).help("scroll back to the left"),
+        Binding::new("filter", &[char_key('/')], Action::Filter).bar("find").help("mark every line that has the text"),
+        Binding::new("next-hit", &[char_key('n')], Action::NextHit)
+            .bar("next hit")
+            .help("the next older line that has the text"),
+        Binding::new("previous-hit", &[char_key('N')], Action::PreviousHit)
+            .help("the next newer line that has the text"),
+    ],
+    ..Description::new(table)
+};
 
 /// The lines, oldest first.
 pub fn table(model: &Model) -> Table<'_> {
@@ -11,6 +36,17 @@ pub fn table(model: &Model) -> Table<'_> {
         let row = |number: u64| Row::new(number.to_string(), "");
         numbers.map(row).collect()
     };
-    let cells = |key: &str| Some(vec![plain(&model.logs.as_ref()?.get(key.parse().ok()?)?.text)]);
+    let cells = |key: &str| Some(vec![plain(&line_of(model, key)?.text)]);
     Table::new(vec![Column::new("TEXT")], rows, cells)
+}
+
+fn line_of<'a>(model: &'a Model, key: &str) -> Option<&'a Line> {
+    model.logs.as_ref()?.get(key.parse().ok()?)
+}
+
+fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let line = line_of(model, row.key)?;
+    let facts =
+        vec![("task", plain(&line.task)), ("time", plain(time::clock(line.at_ms))), ("text", plain(&line.text))];
+    Some(Details::new("One line", facts))
 }

@@ -1,4 +1,4 @@
-//! Builds the rows of the services, and of one service's grants.
+//! Describes the lists of the services, and of one service's tasks and grants.
 
 use std::cell::OnceCell;
 
@@ -9,13 +9,75 @@ use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, grants, members, rotations, secrets, time};
 
+use crate::input::{char_key, ctrl};
 use crate::model::activity::Event;
-use crate::model::{Model, ScreenId};
-use crate::rows::lists::Status;
+use crate::model::{Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding};
+use crate::rows::lists::actions;
 use crate::rows::lists::services::tasks;
-use crate::rows::{Cell, Fold, Row, Table, cells};
+use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, bar, dim, good, plain, strong, warning};
+
+pub static SERVICES: Description = Description {
+    tabs: &[Tab::new(5, "Services", ScreenId::Services).noun("service").aliases(&["svc", "deploy", "dp"])],
+    select: |model, row| row.service = model.cluster.services.get(row.key),
+    open: Destination::service,
+    actions: &[
+        actions::OPEN,
+        Binding::change("new", &[char_key('n')], OperationId::CreateService).bar("new").help("a new service"),
+        actions::SERVICE_LOGS,
+        actions::SCALE_SERVICE,
+        actions::EDIT_SERVICE,
+        actions::RESTART_SERVICE,
+        actions::GRANT_A_SECRET,
+        actions::ROLL_BACK_SERVICE,
+        Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveService)
+            .bar("remove")
+            .help("stop its tasks, and erase their files"),
+        Binding::new("matrix", &[char_key('m')], Action::Matrix)
+            .menu("matrix of access")
+            .help("which service may read which secret"),
+        actions::MARK,
+        actions::MARK_ALL,
+        actions::BREAK_NODE,
+    ],
+    ..Description::new(table)
+};
+
+pub static TASKS: Description = Description {
+    select: |model, row| row.task = model.cluster.tasks.get(row.key),
+    details: tasks::details,
+    actions: &[
+        actions::SERVICE_LOGS,
+        actions::SCALE_SERVICE,
+        actions::EDIT_SERVICE,
+        actions::RESTART_SERVICE,
+        actions::GRANT_A_SECRET,
+        actions::ROLL_BACK_SERVICE,
+    ],
+    ..Description::new(|model| tasks::table(model, |task| task.service_id == model.screen().object_id()))
+};
+
+pub static GRANTS: Description = Description {
+    select: |model, row| {
+        row.secret = grant_of(model, row.key).and_then(|(_, grant)| model.cluster.secrets.get(&grant.secret_id));
+    },
+    open: Destination::secret,
+    actions: &[
+        actions::SERVICE_LOGS,
+        actions::SCALE_SERVICE,
+        actions::EDIT_SERVICE,
+        actions::ROTATE_SECRET,
+        actions::GRANT_A_SECRET,
+        Binding::change("withdraw", &[char_key('x'), ctrl('d')], OperationId::WithdrawSecret)
+            .bar("remove access")
+            .help("stop the service from reading this secret"),
+        actions::ROLL_BACK_SERVICE,
+    ],
+    ..Description::new(|model| grants_table(model, model.screen().object_id()))
+};
 
 /// From this number on, the overview folds the services that run as they should.
 const LISTED: usize = 12;
@@ -120,7 +182,7 @@ fn rotating(model: &Model, id: &str, verdict: &ServiceStatus) -> Option<Text> {
 }
 
 /// Returns the service and the grant of a row, from its key `service/target`.
-pub fn grant_of<'a>(model: &'a Model, key: &str) -> Option<(&'a Service, &'a Grant)> {
+fn grant_of<'a>(model: &'a Model, key: &str) -> Option<(&'a Service, &'a Grant)> {
     let (service, target) = key.split_once('/')?;
     let service = model.cluster.services.get(service)?;
     let mut granted = service.spec.as_ref()?.grants.iter();

@@ -1,15 +1,53 @@
-//! Builds the rows of the stacks.
+//! Describes the list of the stacks.
 
 use wardroom_api::v1::Service;
+use wardroom_spec::compose::NAMESPACE;
 use wardroom_view::format;
 use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 
-use crate::model::Model;
-use crate::model::gathered::Stack;
+use crate::input::{char_key, ctrl};
+use crate::model::gathered::{Gathered, Stack};
+use crate::model::{ListId, Model, ScreenId, Tab};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, ENTER};
 use crate::rows::lists::services::service::status_text;
-use crate::rows::{Row, Table, cells};
+use crate::rows::{Description, Destination, Row, Table, cells};
 use crate::widgets::{Column, dim, plain};
+
+pub static STACKS: Description = Description {
+    tabs: &[Tab::new(5, "Stacks", ScreenId::Stacks).noun("stack")],
+    gather,
+    select: |model, row| {
+        row.stack = model.selected(ListId::Stacks);
+        row.name = row.stack;
+    },
+    open: |_, row| Some(Destination::Filtered(ScreenId::Services, format!("stack=={}", row.key))),
+    actions: &[
+        Binding::new("open", ENTER, Action::Open).bar("its services").help("the services of the stack"),
+        Binding::change("new", &[char_key('n')], OperationId::DeployStack)
+            .bar("new")
+            .help("deploy a stack file, after its plan"),
+        Binding::change("edit", &[char_key('e')], OperationId::UpdateStack)
+            .bar("edit")
+            .help("deploy a changed file for this stack"),
+        Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveStack)
+            .bar("remove")
+            .help("remove its services, secrets and configs"),
+    ],
+    ..Description::new(table)
+};
+
+fn gather(model: &Model, gathered: &mut Gathered) {
+    for service in model.cluster.services.values() {
+        let Some(stack) = service.spec.as_ref().and_then(|spec| spec.labels.get(NAMESPACE)) else { continue };
+        gathered.stacks.entry(stack.clone()).or_default().services.push(service.id.clone());
+    }
+    for secret in model.cluster.secrets.values() {
+        let Some(stack) = secret.labels.get(NAMESPACE) else { continue };
+        gathered.stacks.entry(stack.clone()).or_default().secrets.push(secret.id.clone());
+    }
+}
 
 pub fn services<'a>(model: &'a Model, stack: &Stack) -> Vec<&'a Service> {
     let mut services: Vec<&Service> = stack.services.iter().filter_map(|id| model.cluster.services.get(id)).collect();

@@ -1,4 +1,4 @@
-//! Builds the rows of the tasks and of the rotations.
+//! Describes the lists of the tasks and of the rotations.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,26 @@ use wardroom_api::v1::{Rotation, RotationPhase, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
-use crate::model::Model;
 use crate::model::activity::Event;
-use crate::rows::lists::Status;
-use crate::rows::{Cell, Fold, Row, Table, cells};
+use crate::model::{Model, ScreenId};
+use crate::rows::details::{Details, Facts};
+use crate::rows::lists::actions;
+use crate::rows::{Cell, Description, Destination, Fold, Row, Selection, Status, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, bar, dim, good, plain, spark, strong, warning};
+
+pub static TASKS: Description =
+    Description { select, details, open: Destination::service, ..Description::new(|model| table(model, |_| true)) };
+
+pub static ROTATIONS: Description = Description {
+    select: |model, row| {
+        let view = &model.cluster;
+        row.secret = view.rotations.get(row.key).and_then(|rotation| view.secrets.get(&rotation.secret_id));
+    },
+    open: |_, row| Some(Destination::Screen(ScreenId::Rotation(row.key.to_owned()))),
+    actions: &[actions::OPEN, actions::PAUSE_ROTATION, actions::ROLL_BACK_ROTATION],
+    ..Description::new(rotations_table)
+};
 
 const BAR: usize = 16;
 
@@ -158,4 +172,35 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
     )
     .or_empty("no recent rotations")
     .folded(Fold { noun: "earlier rotation", is_past: true })
+}
+
+/// For a row whose key is the id of a task.
+pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    row.task = model.cluster.tasks.get(row.key);
+    row.service = row.task.and_then(|task| model.cluster.services.get(&task.service_id));
+}
+
+pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let task = row.task?;
+    Some(Details::new(format::with_hostnames(&model.cluster, &task.name), task_facts(model, task)))
+}
+
+fn task_facts(model: &Model, task: &Task) -> Facts<'static> {
+    let view = &model.cluster;
+    let state = task.state().word();
+    let pid = if task.pid == 0 { String::new() } else { format!(", process {}", task.pid) };
+    let mut facts = vec![
+        ("state", plain(format!("{state} since {}", time::date(task.state_since_ms)))),
+        ("why", format::task_problem(task).map_or_else(|| plain(&task.message), warning)),
+        ("worker", plain(format!("{}{pid}", view.hostname(&task.node_id)))),
+        ("health", plain(&task.health)),
+        ("id", plain(&task.id)),
+    ];
+    facts.extend(task.files.iter().map(|file| {
+        let word = if secrets::is_proved(view, task, file) { secrets::proved(view) } else { secrets::not_proved(view) };
+        ("file", plain(format!("{} v{} as {}: {word}", file.secret_name, file.version, file.target)))
+    }));
+    facts.extend(secrets::service_path(view, task).map(|path| ("path", plain(path))));
+    facts.push(("folder", plain(&task.secrets_dir)));
+    facts
 }

@@ -1,13 +1,32 @@
-//! Builds the chains from the grants to the programs. A chain ends where it breaks.
+//! Describes the list of the chains from the grants to the programs. A chain ends where it breaks.
 
 use wardroom_view::format;
 use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
 
+use crate::input::char_key;
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::Pair;
-use crate::rows::{Row, Table};
+use crate::rows::binding::{Action, Binding};
+use crate::rows::lists::actions;
+use crate::rows::lists::services::tasks;
+use crate::rows::{Description, Row, Selection, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, bad, dim, good, plain, warning};
+
+pub static WHY: Description = Description {
+    select,
+    details: tasks::details,
+    fix: |model, _| selected_chain(model)?.remedy(),
+    actions: &[
+        actions::OPEN,
+        Binding::new("remedy", &[char_key('f')], Action::Remedy)
+            .writing()
+            .bar("remedy")
+            .help("the page of the command that helps"),
+        Binding::new("copy", &[char_key('c')], Action::Copy).bar("copy").help("the command that helps"),
+    ],
+    ..Description::new(table)
+};
 
 /// One row: a file of one task, or a service without tasks for it.
 pub struct Chain {
@@ -118,4 +137,14 @@ fn short(chain: &Chain) -> Vec<Text> {
         }
     }
     shown
+}
+
+/// The key of a row is the number of its pair, the id of its task, and its file.
+fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    let ScreenId::Why { pairs, .. } = model.screen() else { return };
+    let mut parts = row.key.split('/');
+    let Some(pair) = parts.next().and_then(|number| pairs.get(number.parse::<usize>().ok()?)) else { return };
+    row.service = model.cluster.services.get(&pair.service_id);
+    row.secret = model.cluster.secrets.get(&pair.secret_id);
+    row.task = parts.next().and_then(|id| model.cluster.tasks.get(id));
 }

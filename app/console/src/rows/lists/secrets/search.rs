@@ -1,0 +1,111 @@
+//! Filters and sorts the lists of all secrets. They may have 100,000 rows, so no cell is built unless it is needed.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use crate::model::secret_order::Entry;
+use crate::model::{Filter, List, ListId, Model, Sort, SortOrder};
+use crate::rows::lists::secrets::secret::{self, SecretColumn};
+use crate::rows::lists::services::grants;
+use crate::rows::{Table, filtering, lists};
+
+/// With more secrets than this, the overview shows each as one sign instead of a row in a table.
+pub const TABLE_MAX: usize = 60;
+
+/// The secrets of a list, by name, unless it shows only those of some services.
+pub fn in_order(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
+    // Of many secrets, the overview shows only those in memory.
+    let only_held = id == ListId::Memory && model.cluster.secret_count() > TABLE_MAX;
+    let is_listed = match id {
+        ListId::Secrets | ListId::Configs | ListId::Memory => true,
+        ListId::MatrixSecrets => grants::filtered_services(model).is_none(),
+        _ => false,
+    };
+    is_listed.then_some(if only_held { &model.secrets.held } else { &model.secrets.all })
+}
+
+/// Returns the wanted secrets that pass the filter, by name. A word is searched in what an operator has named, and in
+/// the state. The other columns are only searched if the filter names them.
+pub fn search<'a>(
+    model: &'a Model,
+    table: &'a Table<'_>,
+    filter: &'a Filter,
+    wanted: impl Fn(&Entry) -> bool + 'a,
+) -> Box<dyn DoubleEndedIterator<Item = (&'a String, &'a Entry)> + 'a> {
+    let granted = |word: &str| {
+        let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
+        let specs = specs.filter(|spec| spec.name.to_lowercase().contains(word));
+        specs.flat_map(|spec| &spec.grants).map(|grant| grant.secret_id.as_str()).collect::<BTreeSet<_>>()
+    };
+    // Few services have the word in their names. They are searched once, and not for each secret.
+    let granted: BTreeMap<_, _> = filter.words().map(|(_, word)| (word, granted(word))).collect();
+    let passes = move |(id, entry): &(&String, &Entry)| {
+        #[cfg(test)]
+        crate::model::count_visits(1);
+        filter.passes(|name, word| {
+            let is_searched = |column| name.is_none_or(|name| name == column);
+            entry.text.has(name, word)
+                || is_searched("state") && secret::status_of(entry.state).word.contains(word)
+                || is_searched("used") && granted[word].contains(id.as_str())
+                || name.is_some_and(|name| !["name", "state", "used"].contains(&name) && table.has(id, name, word))
+        })
+    };
+    Box::new(model.secrets.iter().filter(move |(_, entry)| wanted(entry)).filter(passes))
+}
+
+/// Sets the rows of a list of all secrets, which are in the order of their names already.
+pub fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
+    let Some(all) = in_order(model, id) else { return filtering::set_rows(model, id, list, most) };
+    let table = &lists::table(model, id);
+    list.searched.clear();
+    list.marked.retain(|id| model.cluster.secrets.contains_key(id));
+    let is_age = |column: usize| id == ListId::Secrets && SecretColumn::ALL.get(column) == Some(&SecretColumn::Age);
+    let order = list.sort.unwrap_or(SortOrder::by(Sort::Name));
+    let is_reversed = order.is_reversed;
+    let by = match order.by {
+        // The entries have these times, so no cell has to be built.
+        Sort::Column(at) if is_age(at) => Sort::Age,
+        by => by,
+    };
+    let is_plain = by == Sort::Name && !is_reversed && list.filter.is_empty();
+    // Secrets and configs have a list each. Other lists have both.
+    let configs = match id {
+        ListId::Configs => Some(true),
+        ListId::Secrets if model.secrets.has_configs() => Some(false),
+        _ => None,
+    };
+    if is_plain && configs.is_none() && !model.problems_only {
+        return list.set_keys(all.clone(), all.len());
+    }
+    let only_held = Rc::ptr_eq(all, &model.secrets.held);
+    let wanted = |entry: &Entry| {
+        configs.is_none_or(|configs| entry.is_config == configs)
+            && (entry.is_held || !only_held)
+            && (!model.problems_only || entry.state.is_problem())
+    };
+    let total = model.secrets.iter().filter(|(_, entry)| wanted(entry)).count();
+    let found = search(model, table, &list.filter, wanted);
+    // The map of the overview shows all at once.
+    let most = if id == ListId::Memory || by != Sort::Name { usize::MAX } else { most };
+    let mut found: Vec<(&String, &Entry)> =
+        if is_reversed && by == Sort::Name { found.rev().take(most).collect() } else { found.take(most).collect() };
+    match by {
+        Sort::Name => {}
+        Sort::Age => found.sort_by_key(|(_, entry)| Reverse(entry.at_ms)),
+        Sort::Column(column) => {
+            // Objects are found much faster in the order of their ids.
+            let mut by_id: Vec<usize> = (0..found.len()).collect();
+            by_id.sort_unstable_by_key(|at| found[*at].0);
+            let mut keys: Vec<_> = by_id.into_iter().map(|at| (table.sort_key(found[at].0, column), at)).collect();
+            keys.sort_unstable();
+            found = keys.into_iter().map(|(_, at)| found[at]).collect();
+        }
+    }
+    if is_reversed && by != Sort::Name {
+        found.reverse();
+    }
+    list.has_more = found.len() == most;
+    let keys: Vec<String> = found.into_iter().map(|(id, _)| id.clone()).collect();
+    list.set_keys(keys, total);
+}

@@ -1,0 +1,257 @@
+//! Describes the list of one secret's versions, and builds the tables of its open copies and its history.
+
+use std::ops::Range;
+
+use wardroom_api::audit::Event;
+use wardroom_api::v1::{AuditRecord, Secret, Version, VersionState};
+use wardroom_view::copies::{self, Erasure};
+use wardroom_view::secrets::{self, SecretState};
+use wardroom_view::{format, history, keys, rotations, time};
+
+use crate::input::char_key;
+use crate::model::Model;
+use crate::operations::OperationId;
+use crate::operations::catalog::revoke;
+use crate::rows::binding::Binding;
+use crate::rows::details::{Details, Facts};
+use crate::rows::lists::actions;
+use crate::rows::lists::monitoring::audit;
+use crate::rows::{Description, Row, Selection, Status, Table};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Column, Text, accent, bad, dim, plain, span, warning};
+
+pub static VERSIONS: Description = Description {
+    needs_older_records: true,
+    select: |_, row| row.version = row.key.parse().ok(),
+    details,
+    actions: &[
+        actions::ROTATE_SECRET,
+        actions::GRANT_TO_SERVICE,
+        actions::ROLL_BACK_SECRET,
+        Binding::change("revoke", &[char_key('x')], OperationId::RevokeSecret)
+            .bar("revoke")
+            .help("destroy this version, or the whole secret")
+            .only_if(can_be_revoked),
+        actions::EDIT_SECRET,
+        actions::SHOW_LEAK,
+        actions::WRITE_OFF_COPIES,
+        actions::USED_BY,
+        actions::PAUSE_ROTATION,
+        actions::CANCEL_ROTATION,
+        actions::WHO_CAN_READ,
+    ],
+    ..Description::new(|model| versions_table(model, model.screen().object_id()))
+};
+
+pub const LIFE: usize = 26;
+
+/// The most records that the history of a secret shows.
+const HISTORY: usize = 20;
+
+pub fn versions_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
+    let secret = model.cluster.secrets.get(id).into_iter();
+    let versions = secret.flat_map(|secret| secret.versions.iter().rev().map(move |version| (secret, version)));
+    let row = |(_, version): &(&Secret, &'a Version)| {
+        Row::new(version.number.to_string(), &version.name).at(version.created_at_ms)
+    };
+    let cells = |(secret, version): &(&Secret, &Version)| version_cells(model, secret, version);
+    Table::of(
+        vec![Column::untitled(), Column::untitled(), Column::untitled().optional(1), Column::untitled()],
+        versions.collect(),
+        row,
+        cells,
+    )
+}
+
+/// The time from the creation of the first version until now.
+pub fn lifetime(model: &Model, secret: &Secret) -> Range<i64> {
+    let first = secret.versions.first().map_or(model.now_ms, |version| version.created_at_ms);
+    first..model.now_ms.max(first + 1)
+}
+
+/// What a version's row says about it.
+#[derive(Clone, Copy)]
+enum VersionPhase {
+    ToBeErased,
+    Arriving,
+    Unused,
+    InUse,
+    Failed,
+    NotErased,
+    Revoked,
+    Erased,
+    Kept,
+}
+
+impl VersionPhase {
+    fn status(self) -> Status {
+        match self {
+            Self::ToBeErased => Status::new(sign::BAD, Tone::Bad, "to be erased"),
+            Self::Arriving => Status::new(sign::UNDER_WAY, Tone::Accent, "arriving"),
+            Self::Unused => Status::new(sign::WAITING, Tone::Dim, "unused"),
+            Self::InUse => Status::new(sign::GOOD, Tone::Good, "in use"),
+            Self::Failed => Status::new(sign::BAD, Tone::Bad, "failed"),
+            Self::NotErased => Status::new(sign::BAD, Tone::Bad, "not erased"),
+            Self::Revoked => Status::new(sign::NOTHING, Tone::Dim, "revoked"),
+            Self::Erased => Status::new(sign::NOTHING, Tone::Dim, "erased"),
+            Self::Kept => Status::new(sign::WAITING, Tone::Dim, "kept"),
+        }
+    }
+}
+
+fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text> {
+    let view = &model.cluster;
+    let running = view.rotation_of_secret(&secret.id).filter(|it| rotations::is_running(it));
+    let arrives = running.is_some_and(|it| it.to == version.number);
+    let leaves = running.is_some_and(|it| it.from == version.number);
+    let owed = model.states.pending_erasures(view, &secret.id).filter(|it| it.version == version.number).count();
+    let left = Erasure::after_revoke(view, &secret.id, version.number);
+    let is_current = version.state() == VersionState::Current;
+    let is_unused = matches!(model.states.state(secret, model.now_ms), SecretState::Unused);
+    // Tasks that were replaced still owe the erasure of a version that others use.
+    let phase = match version.state() {
+        _ if owed > 0 && !arrives && !leaves && !is_current => VersionPhase::ToBeErased,
+        _ if arrives => VersionPhase::Arriving,
+        _ if is_current && is_unused => VersionPhase::Unused,
+        _ if is_current || leaves => VersionPhase::InUse,
+        VersionState::Failed => VersionPhase::Failed,
+        VersionState::Revoked | VersionState::Destroyed if !left.is_complete() => VersionPhase::NotErased,
+        VersionState::Revoked => VersionPhase::Revoked,
+        VersionState::Destroyed => VersionPhase::Erased,
+        _ => VersionPhase::Kept,
+    };
+    let status = phase.status();
+    let day = |at_ms| time::clock_or_day(model.now_ms, at_ms);
+    let from = version.created_at_ms;
+    let until = version.state_since_ms;
+    let lives = is_current || leaves;
+    let life = span(lifetime(model, secret), from, (!lives).then_some(until), LIFE, status.tone);
+    let who = history::who(view, &version.created_by);
+    // Docker does not report the size.
+    let size = match version.size {
+        0 => String::new(),
+        size => format!(", {}", format::size(size.into())),
+    };
+    let note = match phase {
+        VersionPhase::ToBeErased if keys::is_docker_swarm(view) => {
+            bad(format!("still in {}", format::count(owed, "file")))
+        }
+        VersionPhase::ToBeErased => bad(format!("{} of erasure missing", format::count(owed, "proof"))),
+        VersionPhase::NotErased if !left.stored.is_empty() => {
+            bad(format!("its value stays in {}", secrets::version_names(left.stored)))
+        }
+        VersionPhase::NotErased if left.lost.is_empty() => {
+            bad(format!("{} of erasure missing", format::count(left.pending.len(), "proof")))
+        }
+        VersionPhase::NotErased => bad(format!("{} never confirmed", format::count(left.lost.len(), "erasure"))),
+        VersionPhase::InUse if leaves => {
+            let next = running.map_or(0, |it| it.to);
+            plain(format!("since {}, until v{next} is {}", day(from), secrets::proved(view)))
+        }
+        VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused if who.is_empty() => {
+            plain(format!("since {}{size}", day(from)))
+        }
+        VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused => {
+            plain(format!("since {}, by {who}{size}", day(from)))
+        }
+        VersionPhase::Revoked if secrets::is_sealed(view, &secret.id, version.number) => {
+            warning("still stored by Docker")
+        }
+        // Docker does not record when a version has ended.
+        _ if keys::is_docker_swarm(view) => dim(format!("made {}", day(from))),
+        VersionPhase::Kept if model.read_only() => dim(format!("{} to {}", day(from), day(until))),
+        VersionPhase::Kept => dim(format!("{} to {}; b rolls back", day(from), day(until))),
+        _ => dim(format!("{} to {}", day(from), day(until))),
+    };
+    let note = if version.same_as == 0 { note } else { plain(format!("as v{}; ", version.same_as)) + note };
+    let number = format!("v{}", version.number);
+    vec![if status.tone == Tone::Accent { accent(number) } else { plain(number) }, status.text(), life, note]
+}
+
+pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
+    let view = &model.cluster;
+    let since = |at_ms| dim(time::clock_or_day(model.now_ms, at_ms));
+    let mut rows = Vec::new();
+    for copy in view.open_copies.of(id) {
+        let place = copies::place(view, copy);
+        let place = if copies::is_rendered(copy) { plain(place) } else { bad(place) };
+        rows.push((copy.id(), vec![plain(format!("v{}", copy.version)), since(copy.since_ms), place]));
+    }
+    for machine in copies::Copies::of(view, id, 0).machines {
+        rows.push((machine.node_id.clone(), vec![plain("any"), since(machine.since_ms), bad(&machine.place)]));
+    }
+    Table::of(vec![Column::untitled(); 3], rows, |(key, _)| Row::new(key.clone(), ""), |(_, cells)| cells.clone())
+}
+
+fn is_receipt(record: &AuditRecord) -> bool {
+    matches!(record.event(), Some(Event::Receipt(_) | Event::CopyErased { .. }))
+}
+
+/// The changes of the secret, newest first. Deliveries, reads and erasures are shown in the parts above.
+pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
+    let name = secret.name.clone();
+    let rows = move || {
+        let of_it = model.records().rev().filter(|record| record.object_name() == name && !is_receipt(record));
+        of_it.take(HISTORY).map(audit::row).collect()
+    };
+    let cells = move |key: &str| {
+        let record = model.record_of(key)?;
+        Some(vec![
+            dim(time::clock_or_day(model.now_ms, record.at_ms)),
+            plain(history::who(&model.cluster, &record.actor)),
+            audit::sentence(model, record),
+            dim(format!("record {}", record.sequence)),
+        ])
+    };
+    Table::new(
+        vec![Column::untitled(), Column::untitled().optional(1), Column::untitled(), Column::untitled().optional(2)],
+        rows,
+        cells,
+    )
+    .or_empty(if keys::is_docker_swarm(&model.cluster) {
+        "no change with wardroom is on record"
+    } else if model.has_all_records() {
+        "no record is left"
+    } else {
+        "none among the newest records; h shows all"
+    })
+}
+
+fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
+    row.secret.is_some_and(|secret| !revoke::is_gone(&model.cluster, secret, row.version.unwrap_or(0)))
+}
+
+fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let secret = row.secret?;
+    let version = secret.versions.iter().find(|version| Some(version.number) == row.version)?;
+    Some(Details::new(format!("{} v{}", secret.name, version.number), version_facts(model, &secret.id, version)))
+}
+
+fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'static> {
+    let view = &model.cluster;
+    let held = view.holdings_of_secret(secret_id).filter(|it| it.version == version.number);
+    let holders = held.filter(|it| secrets::is_in_memory(it)).map(|it| format::with_hostnames(view, &it.task_name));
+    let is_sealed = secrets::is_sealed(view, secret_id, version.number);
+    let sealed = match (is_sealed, keys::is_docker_swarm(view)) {
+        (true, true) if version.state() == VersionState::Revoked => "still stored by Docker",
+        (true, true) => "stored by Docker",
+        (true, false) => "stored on every manager, encrypted",
+        (false, _) => "deleted",
+    };
+    vec![
+        ("made", plain(format!("{}{}", time::date(version.created_at_ms), history::by(view, &version.created_by)))),
+        ("value", plain(sealed)),
+        (
+            "ends",
+            plain(if version.ends_at_ms == 0 {
+                String::new()
+            } else {
+                format!("{} UTC", time::date(version.ends_at_ms))
+            }),
+        ),
+        ("valid for", plain(version.certificate_names.join(", "))),
+        ("in memory", plain(holders.collect::<Vec<_>>().join(", "))),
+        ("name", dim(&version.name)),
+        ("key check", dim(&version.key_check)),
+    ]
+}

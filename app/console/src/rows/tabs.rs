@@ -1,0 +1,56 @@
+//! Finds screens by their digits and names. The tabs come from the descriptions of the lists.
+
+use wardroom_api::ClusterView;
+use wardroom_view::keys;
+
+use super::lists;
+use crate::model::{ScreenId, TABS, Tab};
+
+/// The tabs of the lists, in the order in which a digit goes through them.
+pub fn of_lists() -> impl Iterator<Item = &'static Tab> {
+    lists::all().flat_map(|list| list.tabs)
+}
+
+/// The tab bar, then the tabs of the lists.
+pub fn all() -> impl Iterator<Item = &'static Tab> {
+    TABS.iter().chain(of_lists())
+}
+
+/// The screen with this name. The singular and the noun only count if the word is alone, because they begin commands.
+pub fn named(word: &str, is_alone: bool) -> Option<ScreenId> {
+    let is_named = |tab: &&Tab| {
+        let is_singular = tab.name.strip_suffix('s').is_some_and(|singular| singular.eq_ignore_ascii_case(word));
+        let is_noun = tab.noun == Some(word.strip_suffix('s').unwrap_or(word));
+        tab.name.eq_ignore_ascii_case(word) || tab.aliases.contains(&word) || (is_alone && (is_singular || is_noun))
+    };
+    Some(all().find(is_named)?.screen.clone())
+}
+
+/// The screen that shows what `NOUN ls` prints.
+pub fn of_noun(noun: &str) -> Option<ScreenId> {
+    Some(of_lists().find(|tab| tab.noun == Some(noun))?.screen.clone())
+}
+
+impl ScreenId {
+    /// The index of its digit in the tab bar.
+    pub fn tab(&self) -> usize {
+        let listed = match self {
+            Self::Secret(_) | Self::Leak { .. } | Self::Rotation(_) => &Self::Secrets,
+            Self::Service(_) | Self::Why { .. } | Self::Logs { .. } => &Self::Services,
+            Self::Node(_) => &Self::Nodes,
+            other => other,
+        };
+        all().find(|tab| tab.screen == *listed).map_or(0, |tab| tab.digit - 1)
+    }
+
+    /// Whether this kind of cluster has what the screen shows.
+    pub fn exists_on(&self, view: &ClusterView) -> bool {
+        !keys::is_docker_swarm(view) || of_lists().all(|tab| tab.screen != *self || tab.is_on_docker_swarm)
+    }
+
+    /// This screen and the other lists of its digit. Empty for a screen that is no such list.
+    pub fn list_tabs(&self, view: &ClusterView) -> Vec<&'static Tab> {
+        let Some(own) = of_lists().find(|tab| tab.screen == *self) else { return Vec::new() };
+        of_lists().filter(|tab| tab.digit == own.digit && tab.screen.exists_on(view)).collect()
+    }
+}
