@@ -21,19 +21,32 @@ pub fn role_words(node: &Node, arrow: &str) -> String {
     if is_changing(node) { format!("{role} {arrow} {}", node.desired_role().word()) } else { role.to_owned() }
 }
 
-/// The node's status among the managers; `-` if it is not one.
-pub fn manager_status(view: &ClusterView, node: &Node) -> &'static str {
+/// A node's status among the managers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RaftStatus {
+    /// It is no manager, and is not becoming one.
+    Worker,
+    Leader,
+    Voter,
+    Learner,
+    /// It is becoming a manager, and is no learner yet.
+    Waiting,
+    Unreachable,
+    Unknown,
+}
+
+pub fn manager_status(view: &ClusterView, node: &Node) -> RaftStatus {
     let status = view.managers.get(&node.id);
     let silent = view.lost_managers.contains_key(&node.id);
     let is_manager = node.role() == Role::Manager;
     match status {
-        _ if !is_manager && node.desired_role() != Role::Manager => "-",
-        _ if silent && is_manager => "Unreachable !",
-        Some(status) if status.role == "learner" && !silent => "learner",
-        Some(status) if status.role == "leader" && is_manager && !view.has_lost_quorum() => "Leader",
-        Some(_) if is_manager => "Reachable",
-        None if is_manager && !managers::learns(view, node) => "unknown",
-        _ => "waiting",
+        _ if !is_manager && node.desired_role() != Role::Manager => RaftStatus::Worker,
+        _ if silent && is_manager => RaftStatus::Unreachable,
+        Some(status) if status.role == "learner" && !silent => RaftStatus::Learner,
+        Some(status) if status.role == "leader" && is_manager && !view.has_lost_quorum() => RaftStatus::Leader,
+        Some(_) if is_manager => RaftStatus::Voter,
+        None if is_manager && !managers::learns(view, node) => RaftStatus::Unknown,
+        _ => RaftStatus::Waiting,
     }
 }
 
@@ -137,16 +150,16 @@ mod tests {
     fn the_manager_status_follows_the_managers_reports() {
         let manager = node(Role::Manager, Role::Manager);
         let promoted = node(Role::Worker, Role::Manager);
-        assert_eq!(manager_status(&heard("leader"), &manager), "Leader");
-        assert_eq!(manager_status(&heard("follower"), &manager), "Reachable");
-        assert_eq!(manager_status(&heard("learner"), &manager), "learner");
-        assert_eq!(manager_status(&ClusterView::default(), &manager), "unknown");
-        assert_eq!(manager_status(&heard("learner"), &promoted), "learner");
-        assert_eq!(manager_status(&ClusterView::default(), &promoted), "waiting");
-        assert_eq!(manager_status(&heard("leader"), &node(Role::Worker, Role::Worker)), "-");
+        assert_eq!(manager_status(&heard("leader"), &manager), RaftStatus::Leader);
+        assert_eq!(manager_status(&heard("follower"), &manager), RaftStatus::Voter);
+        assert_eq!(manager_status(&heard("learner"), &manager), RaftStatus::Learner);
+        assert_eq!(manager_status(&ClusterView::default(), &manager), RaftStatus::Unknown);
+        assert_eq!(manager_status(&heard("learner"), &promoted), RaftStatus::Learner);
+        assert_eq!(manager_status(&ClusterView::default(), &promoted), RaftStatus::Waiting);
+        assert_eq!(manager_status(&heard("leader"), &node(Role::Worker, Role::Worker)), RaftStatus::Worker);
         let mut silent = heard("follower");
         silent.lost_managers.insert("n".into(), "no answer".into());
-        assert_eq!(manager_status(&silent, &manager), "Unreachable !");
+        assert_eq!(manager_status(&silent, &manager), RaftStatus::Unreachable);
     }
 
     #[test]

@@ -237,7 +237,7 @@ fn node(view: &ClusterView, id: &str) -> Progress {
     let files = secrets::holdings_on(view, id).filter(|it| secrets::is_in_memory(it)).count();
     let manager_status = members::manager_status(view, node);
     match (node.desired_role(), node.availability()) {
-        (Role::Manager, _) if !matches!(manager_status, "Leader" | "Reachable") => {
+        (Role::Manager, _) if !matches!(manager_status, members::RaftStatus::Leader | members::RaftStatus::Voter) => {
             Progress::under_way(format!("{name} is becoming a manager: it copies the log"))
         }
         (Role::Worker, _) if members::is_changing(node) => Progress::under_way(format!("{name} is becoming a worker")),

@@ -1,6 +1,7 @@
 //! Describes the lists of the nodes, of one node's files and tasks, and of the nodes that have just joined.
 
 use wardroom_api::v1::{Availability, Holding, HoldingState, Node, NodeState, Reading};
+use wardroom_view::members::RaftStatus;
 use wardroom_view::order::Natural;
 use wardroom_view::{format, keys, members, secrets, time};
 
@@ -88,14 +89,14 @@ pub fn status_text(model: &Model, node: &Node) -> Text {
     status.text()
 }
 
-fn rank(manager_status: &str) -> Text {
-    match manager_status {
-        "Leader" => strong("leads"),
-        "Reachable" => plain("votes"),
-        "learner" | "waiting" => warning("copies the log"),
-        "Unreachable !" => bad("no answer"),
-        "unknown" => dim("no status yet"),
-        other => dim(other),
+fn raft_text(status: RaftStatus) -> Text {
+    match status {
+        RaftStatus::Leader => strong("leads"),
+        RaftStatus::Voter => plain("votes"),
+        RaftStatus::Learner | RaftStatus::Waiting => warning("copies the log"),
+        RaftStatus::Unreachable => bad("no answer"),
+        RaftStatus::Unknown => dim("no status yet"),
+        RaftStatus::Worker => dim("-"),
     }
 }
 
@@ -126,7 +127,7 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             plain(&node.hostname),
             plain(members::role_words(node, "becomes")),
             status_text(model, node),
-            rank(members::manager_status(view, node)),
+            raft_text(members::manager_status(view, node)),
             if node.runs_tasks { plain(tasks.to_string()).by_number(tasks) } else { dim("-").into() },
             memory.by_number(held.sum()),
             tasks::last_hour(model, id, Event::Restart),
