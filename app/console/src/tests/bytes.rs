@@ -12,7 +12,8 @@ use tokio::sync::mpsc;
 use wardroom_api::Client;
 
 use super::play::{Play, play};
-use crate::model::{Dirty, Model};
+use super::steps::on;
+use crate::model::{Dirty, Model, ScreenId};
 use crate::operations::Response;
 use crate::options::TuiOptions;
 use crate::runtime::effects::EffectExecutor;
@@ -69,7 +70,7 @@ impl Line {
 #[test]
 fn frames_stay_within_their_budgets() {
     for is_ascii in [true, false] {
-        let mut play = play("4");
+        let mut play = on(ScreenId::Secrets);
         play.theme.is_ascii = is_ascii;
         let mut line = Line::of(&play);
         let full = line.frame(&mut play).len();
@@ -139,7 +140,8 @@ fn names_cannot_send_terminal_sequences() {
 
 #[test]
 fn a_hidden_token_is_overwritten_and_never_sent_again() {
-    let mut play = play("6{show a join token}y");
+    let mut play = on(ScreenId::Nodes);
+    play.act("show a join token").keys("y");
     let token = wardroom_api::v1::Confidential::new(b"SWMTKN-1-c4n4ry".to_vec());
     play.respond(Ok(Response::JoinToken(wardroom_api::v1::JoinTokenResponse {
         token: Some(token),
@@ -150,7 +152,7 @@ fn a_hidden_token_is_overwritten_and_never_sent_again() {
     assert!(sent(&line.frame(&mut play)));
     let counted = line.frame(&mut play);
     assert!(!sent(&counted) && counted.len() <= 96, "a second costs {} bytes", counted.len());
-    play.keys("<esc>");
+    play.back();
     assert!(!sent(&line.frame(&mut play)));
     line.screen.forget().unwrap();
     assert!(!sent(&line.frame(&mut play)), "a full repaint does not contain it either");
@@ -158,7 +160,8 @@ fn a_hidden_token_is_overwritten_and_never_sent_again() {
 
 #[test]
 fn an_unchanged_model_requests_no_frame() {
-    let mut play = play("4j");
+    let mut play = on(ScreenId::Secrets);
+    play.down();
     let mut line = Line::of(&play);
     line.frame(&mut play);
     play.model.dirty = Dirty::No;

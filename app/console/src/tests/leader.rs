@@ -4,8 +4,9 @@ use wardroom_api::v1::{Change, Changes, Election, ManagerLost, Snapshot, change,
 use wardroom_api::{CallError, ClusterView, FeedEvent};
 
 use super::fixture::cluster;
-use super::play::{Play, play};
-use crate::model::Link;
+use super::play::Play;
+use super::steps::on;
+use crate::model::{Link, ScreenId};
 use crate::msg::Msg;
 
 fn lose(play: &mut Play, node_id: &str) {
@@ -36,7 +37,7 @@ fn body(play: &mut Play) -> String {
 
 #[test]
 fn without_a_leader_the_screen_keeps_the_facts_with_their_index_and_age() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     // The first message names the leader.
     elect(&mut play, "id-mgr-2", 41, 0);
     let before = body(&mut play);
@@ -62,7 +63,7 @@ fn without_a_leader_the_screen_keeps_the_facts_with_their_index_and_age() {
 
 #[test]
 fn a_leader_change_within_one_frame_is_only_a_message() {
-    let mut play = play("1");
+    let mut play = on(ScreenId::Cluster);
     elect(&mut play, "id-mgr-2", 41, 0);
     let mut old = play.model.cluster.managers["id-mgr-2"].clone();
     old.role = "follower".into();
@@ -76,7 +77,7 @@ fn a_leader_change_within_one_frame_is_only_a_message() {
 
 #[test]
 fn the_problem_list_distinguishes_no_leader_from_no_quorum() {
-    let mut play = play("1");
+    let mut play = on(ScreenId::Cluster);
     lose(&mut play, "id-mgr-2");
     play.shows("no leader: 2 of 3 managers answer and elect one");
     lose(&mut play, "id-mgr-1");
@@ -85,7 +86,7 @@ fn the_problem_list_distinguishes_no_leader_from_no_quorum() {
 
 #[test]
 fn a_manager_without_a_quorum_does_not_lead() {
-    let mut play = play("1");
+    let mut play = on(ScreenId::Cluster);
     elect(&mut play, "id-mgr-2", 41, 0);
     lose(&mut play, "id-mgr-1");
     play.shows("leads");
@@ -112,7 +113,7 @@ fn earlier() -> ClusterView {
 
 #[test]
 fn old_data_of_a_manager_that_is_behind_is_not_shown() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     reconnect(&mut play);
     play.feed(snapshot(&earlier()), 18_800);
     play.shows("smtp_key");
@@ -134,7 +135,7 @@ fn old_data_of_a_manager_that_is_behind_is_not_shown() {
 
 #[test]
 fn a_restored_cluster_is_shown_after_a_while_with_a_message() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     reconnect(&mut play);
     play.feed(snapshot(&earlier()), 18_800);
     assert_eq!(play.model.lagging.as_ref().unwrap().until_ms - play.now_ms, 3000);
@@ -153,7 +154,7 @@ fn a_restored_cluster_is_shown_after_a_while_with_a_message() {
 
 #[test]
 fn another_cluster_at_the_same_address_is_shown_at_once() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     reconnect(&mut play);
     let mut view = earlier();
     if let Some(cluster) = &mut view.cluster {

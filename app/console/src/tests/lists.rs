@@ -6,8 +6,9 @@ use wardroom_api::v1::Secret;
 
 use super::fixture::cluster;
 use super::play::{Play, play, sized};
+use super::steps::{on, on_sized};
 use crate::effect::Effect;
-use crate::model::{ListId, Overlay, ScreenId};
+use crate::model::{AuditView, ListId, Overlay, ScreenId};
 use crate::msg::{Mouse, Msg};
 
 fn last_line(play: &mut Play) -> String {
@@ -25,7 +26,8 @@ fn a_text_field_offers_no_letter_as_a_command() {
             assert!(word.len() > 1, "{keys}: {line}");
         }
     }
-    let mut play = play("4r<right><tab>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate").keys("<right><tab>");
     assert!(last_line(&mut play).contains("enter go on"));
     play.keys("y");
     play.shows("(1 byte, hidden)");
@@ -44,14 +46,14 @@ fn the_command_line_lists_commands_and_opens_the_marked_match() {
     play.shows("messages");
     play.keys("<enter>");
     assert!(matches!(&play.model.overlay, Some(Overlay::Page(page)) if page.title == "Messages"));
-    play.keys("<esc>:q<enter>");
+    play.back().command("q");
     assert!(matches!(play.effects.last(), Some(Effect::Quit)), "a known word is run as it was typed");
 }
 
 #[test]
 fn a_chosen_command_asks_for_its_object() {
     let mut play = play(":secret rot<enter>");
-    play.keys("<esc>:rotate<enter>");
+    play.back().command("rotate");
     play.shows(":secret rotate");
     play.shows("db_password");
     play.keys("session_seed<enter>");
@@ -60,14 +62,16 @@ fn a_chosen_command_asks_for_its_object() {
 
 #[test]
 fn q_says_how_to_quit() {
-    let mut play = play("4q");
+    let mut play = on(ScreenId::Secrets);
+    play.keys("q");
     play.shows(":q quits");
     assert!(play.effects.is_empty());
 }
 
 #[test]
 fn marks_that_a_filter_hides_are_not_changed() {
-    let mut play = play("4  /session<enter>");
+    let mut play = on(ScreenId::Secrets);
+    play.keys("  /session<enter>");
     play.shows("2 marked, 0 of them shown");
     play.keys("r");
     play.shows("no marked row is shown");
@@ -79,7 +83,7 @@ fn marks_that_a_filter_hides_are_not_changed() {
 #[test]
 fn lists_are_sorted_by_any_column() {
     let order = |play: &Play| play.model.list(ListId::Secrets).unwrap().keys.join(" ").replace("s-", "");
-    let mut play = sized((120, 40), "4");
+    let mut play = on_sized((120, 40), ScreenId::Secrets);
     play.screen();
     // By the columns from left to right.
     play.keys("OOOOOOOO");
@@ -109,7 +113,7 @@ fn with_secrets(names: &[&str]) -> Play {
 #[test]
 fn numbers_in_names_are_sorted_by_value() {
     let mut play = with_secrets(&["key_9", "key_10"]);
-    play.keys("4").screen();
+    play.open(ScreenId::Secrets).screen();
     play.keys("O").shows("by secret");
     let keys = play.model.list(ListId::Secrets).unwrap().keys.join(" ");
     assert!(keys.contains("key_9 key_10"), "{keys}");
@@ -117,7 +121,7 @@ fn numbers_in_names_are_sorted_by_value() {
 
 #[test]
 fn a_filter_searches_all_secrets_after_the_list_had_only_problems() {
-    play("4!/s<enter>!/e").shows(" of 6 have 'e'");
+    on(ScreenId::Secrets).keys("!/s<enter>!/e").shows(" of 6 have 'e'");
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn a_secret_is_suggested_before_a_node_that_fits_as_well() {
 
 #[test]
 fn columns_are_hidden_and_scrolled() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     play.hides("LABELS");
     play.keys("<right><right><right><right>");
     play.shows("SECRET");
@@ -144,7 +148,7 @@ fn columns_are_hidden_and_scrolled() {
 
 #[test]
 fn a_click_on_the_last_line_presses_the_key() {
-    let mut play = sized((120, 40), "4");
+    let mut play = on_sized((120, 40), ScreenId::Secrets);
     let click = |play: &mut Play, word: &str| {
         let line = last_line(play);
         let x = u16::try_from(line.find(word).unwrap_or_else(|| panic!("{line}"))).unwrap();
@@ -164,7 +168,8 @@ fn a_click_on_the_last_line_presses_the_key() {
 
 #[test]
 fn the_help_and_the_manual_are_searched() {
-    let mut play = play("4?");
+    let mut play = on(ScreenId::Secrets);
+    play.act("help");
     play.shows("Change the cluster");
     play.keys("/columns");
     play.shows("choose the columns");
@@ -174,24 +179,26 @@ fn the_help_and_the_manual_are_searched() {
     play.shows("enter opens start");
     play.keys("<tab><enter>");
     assert!(matches!(&play.model.overlay, Some(Overlay::Page(page)) if page.title == "secrets"));
-    play.keys("<esc><esc>");
+    play.back().back();
     assert!(play.model.overlay.is_none());
 }
 
 #[test]
 fn the_command_of_a_plan_is_copied() {
-    let play = play("4jrc");
+    let mut play = on(ScreenId::Secrets);
+    play.down().act("rotate").keys("c");
     let line = "wardroom secret rotate pay_tls_cert --generate 32 --erase-old";
     assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == line), "{:?}", play.effects.last());
 }
 
 #[test]
 fn a_broken_chain_leads_to_its_remedy() {
-    let mut play = play("5j<enter>w");
+    let mut play = on(ScreenId::Services);
+    play.down().enter().act("why");
     play.shows("From the grant to the program");
     play.keys("<enter>");
     play.shows("assignment");
-    play.keys("<esc>");
+    play.back();
     play.model.cluster.nodes.get_mut("id-wrk-2").unwrap().state = wardroom_api::v1::NodeState::Down.into();
     play.recount();
     play.shows("batch.1 breaks at the assignment");
@@ -211,7 +218,8 @@ fn every_command_of_a_remedy_opens_its_screen_or_page() {
     ] {
         assert_eq!(*play(&format!(":{line}<enter>")).model.screen(), screen, "{line}");
     }
-    let mut play = play("5j<enter>w");
+    let mut play = on(ScreenId::Services);
+    play.down().enter().act("why");
     let secret = play.model.cluster.secrets.get_mut("s-db_password").unwrap();
     secret.current = 0;
     play.recount();
@@ -222,7 +230,8 @@ fn every_command_of_a_remedy_opens_its_screen_or_page() {
 
 #[test]
 fn a_record_shows_what_was_before_and_after() {
-    let mut play = play("7j");
+    let mut play = on(ScreenId::Audit(AuditView::People));
+    play.down();
     play.shows("scaled api 1 -> 3");
     play.keys("<enter>");
     play.shows("before   1 replica");
@@ -237,7 +246,7 @@ fn the_keys_and_words_of_another_program_are_understood() {
     for keys in ["5h", "4h"] {
         assert!(matches!(play(keys).model.screen(), ScreenId::Audit(_)), "{keys}");
     }
-    let mut services = play("5");
+    let mut services = on(ScreenId::Services);
     let line = last_line(&mut services);
     for word in ["l logs", "s scale", "e edit", ". more"] {
         assert!(line.contains(word), "{word}: {line}");
@@ -245,18 +254,19 @@ fn the_keys_and_words_of_another_program_are_understood() {
     for (word, command) in [("delete", "service rm"), ("describe", "node inspect"), ("edit", "service update")] {
         play(&format!(":{word}")).shows(command);
     }
-    play("5:sort<enter>").shows("Columns of this list");
+    on(ScreenId::Services).command("sort").shows("Columns of this list");
 }
 
 #[test]
 fn a_key_without_a_meaning_says_where_it_has_one() {
-    let mut play = play("4s");
+    let mut play = on(ScreenId::Secrets);
+    play.keys("s");
     play.shows("s does nothing here; . lists what you can do");
-    play.keys("3L");
+    play.open(ScreenId::Keys).keys("L");
     play.shows("L does nothing here; use the menu under . for \"lock\"");
-    play.keys("5S");
+    play.open(ScreenId::Services).keys("S");
     play.shows("by state");
-    play.keys("4y");
+    play.open(ScreenId::Secrets).keys("y");
     play.shows("y does nothing here; use d for \"details\"");
     play.keys("d");
     play.shows("  Name: db_password");
@@ -284,7 +294,7 @@ fn many_equal_problems_are_one_line_that_opens_their_list() {
     play.show(view);
     play.keys("G<enter>");
     play.shows("6 of 11 have 'state=unused'");
-    play.keys("<esc>");
+    play.back();
     assert_eq!(*play.model.screen(), ScreenId::Cluster);
 }
 
@@ -308,7 +318,8 @@ fn many_services_that_run_well_are_one_line() {
 
 #[test]
 fn the_details_of_an_object_are_yaml() {
-    let mut play = play("4d");
+    let mut play = on(ScreenId::Secrets);
+    play.act("details");
     play.shows("Spec:");
     play.shows("  Name: db_password");
 }

@@ -9,7 +9,7 @@ use wardroom_api::v1::{
 use super::fixture::{MINUTE, NOW, cluster};
 use super::play::{Play, sized};
 use crate::effect::Effect;
-use crate::model::Link;
+use crate::model::{AuditView, Link, ListId, ScreenId};
 use crate::msg::Msg;
 
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
@@ -28,43 +28,38 @@ fn looks(name: &str, view: &ClusterView, act: impl Fn(&mut Play)) {
 
 #[test]
 fn people_and_teams_show_what_they_reach() {
-    looks("member", &super::teams::with_teams(), |play| _ = play.keys("33"));
-    looks("teams", &super::teams::with_teams(), |play| _ = play.keys("333"));
+    looks("member", &super::teams::with_teams(), |play| _ = play.open(ScreenId::People));
+    looks("teams", &super::teams::with_teams(), |play| _ = play.open(ScreenId::Teams));
 }
 
 #[test]
 fn every_screen_has_its_look() {
-    for (name, keys) in [
-        ("cluster", "1"),
-        ("raft", "2"),
-        ("keys", "3"),
-        ("secrets", "4"),
-        ("secret", "4<enter>"),
-        ("services", "5"),
-        ("service", "5<enter>"),
-        ("matrix", "5m"),
-        ("nodes", "6"),
-        ("node", "6G<enter>"),
-        ("audit", "7"),
-        ("tasks", "8<tab>"),
-        ("why", "4<enter>w"),
-        ("people", "33"),
-        ("due", ":due<enter>"),
-        ("join", "66"),
-        ("menu", "4."),
-        ("leak", "4{it leaked}"),
-        ("rotate", "4jr"),
-        ("value", "4r<right><tab>secret"),
-        ("columns", "4C"),
-        ("command", ":"),
-        ("search", ":pay"),
-        ("help", "4?"),
-        ("manual", ":manual secrets<enter>"),
-    ] {
-        looks(name, &cluster(), |play| {
-            play.keys(keys);
-        });
-    }
+    let look = |name, steps: fn(&mut Play) -> &mut Play| looks(name, &cluster(), |play| _ = steps(play));
+    look("cluster", |play| play.open(ScreenId::Cluster));
+    look("raft", |play| play.open(ScreenId::Raft));
+    look("keys", |play| play.open(ScreenId::Keys));
+    look("secrets", |play| play.open(ScreenId::Secrets));
+    look("secret", |play| play.open(ScreenId::Secrets).enter());
+    look("services", |play| play.open(ScreenId::Services));
+    look("service", |play| play.open(ScreenId::Services).enter());
+    look("matrix", |play| play.open(ScreenId::Services).act("matrix of access"));
+    look("nodes", |play| play.open(ScreenId::Nodes));
+    look("node", |play| play.open(ScreenId::Nodes).last_row().enter());
+    look("audit", |play| play.open(ScreenId::Audit(AuditView::People)));
+    look("tasks", |play| play.open(ScreenId::Tasks).focus(ListId::Tasks));
+    look("why", |play| play.open(ScreenId::Secrets).enter().act("why"));
+    look("people", |play| play.open(ScreenId::People));
+    look("due", |play| play.command("due"));
+    look("join", |play| play.open(ScreenId::Join));
+    look("menu", |play| play.open(ScreenId::Secrets).act("more"));
+    look("leak", |play| play.open(ScreenId::Secrets).act("it leaked"));
+    look("rotate", |play| play.open(ScreenId::Secrets).down().act("rotate"));
+    look("value", |play| play.open(ScreenId::Secrets).act("rotate").keys("<right><tab>secret"));
+    look("columns", |play| play.open(ScreenId::Secrets).keys("C"));
+    look("command", |play| play.keys(":"));
+    look("search", |play| play.keys(":pay"));
+    look("help", |play| play.open(ScreenId::Secrets).act("help"));
+    look("manual", |play| play.command("manual secrets"));
 }
 
 /// The rotation of the test cluster, with 240 tasks on 12 workers, of which 148 have the new version.
@@ -117,11 +112,11 @@ fn travelling() -> ClusterView {
 #[test]
 fn a_rotation_travels_from_task_to_task() {
     looks("rotation", &travelling(), |play| {
-        play.keys("8<enter>");
+        play.open(ScreenId::Tasks).enter();
     });
     let mut play = sized((120, 40), "");
     play.show(travelling());
-    play.keys("8<enter>");
+    play.open(ScreenId::Tasks).enter();
     play.shows("148 of 240 tasks");
     play.shows("about 37 s to go");
     play.shows("api.149 starting, for 3 s");
@@ -152,11 +147,11 @@ fn went_back() -> ClusterView {
 #[test]
 fn a_rotation_that_went_back_says_why_and_where_the_tasks_are() {
     looks("rotation_back", &went_back(), |play| {
-        play.keys("4<enter>");
+        play.open(ScreenId::Secrets).enter();
     });
     let mut play = sized((80, 24), "");
     play.show(went_back());
-    play.keys("4<enter>");
+    play.open(ScreenId::Secrets).enter();
     play.shows("api.1 on wrk-2: exit code 3");
     play.shows("4 of 4 tasks, back on v3");
     let mut view = went_back();
@@ -169,7 +164,7 @@ fn a_rotation_that_went_back_says_why_and_where_the_tasks_are() {
     };
     view.tasks.insert(failed.id.clone(), failed);
     play.show(view);
-    play.keys("8<enter>");
+    play.open(ScreenId::Tasks).enter();
     output(&mut play, vec![log(1, "api.1", "FATAL password authentication failed")]);
     play.shows("What api.1 wrote last");
     play.shows("FATAL password authentication failed");
@@ -184,7 +179,7 @@ fn a_version_in_use_is_not_shown_as_to_be_erased() {
     view.holdings.insert(owed.id(), owed);
     let mut play = sized((120, 40), "");
     play.show(view);
-    play.keys("4<enter>");
+    play.open(ScreenId::Secrets).enter();
     play.shows("v3   * in use");
     play.shows("until v4 is proved");
     play.hides("to be erased");
@@ -227,7 +222,7 @@ fn lines() -> Vec<LogLine> {
 fn every_line_of_output_has_its_time_and_task() {
     let show = |keys: &'static str| {
         move |play: &mut Play| {
-            play.keys("5l");
+            play.open(ScreenId::Services).act("logs");
             output(play, lines());
             play.keys(keys);
         }
@@ -261,7 +256,7 @@ fn a_failed_task_is_shown_with_its_last_lines() {
     };
     view.tasks.insert(failed.id.clone(), failed);
     let act = |play: &mut Play| {
-        play.keys("5<enter>");
+        play.open(ScreenId::Services).enter();
         output(
             play,
             vec![log(1, "api.1", "connecting to db-2"), log(2, "api.1", "FATAL password authentication failed")],
@@ -287,11 +282,11 @@ fn a_drained_node_has_nothing_in_memory() {
     let on_node = view.holdings.values_mut().filter(|it| it.node_id == "id-wrk-2");
     on_node.for_each(|it| it.state = HoldingState::Erased.into());
     looks("node_drained", &view, |play| {
-        play.keys("6G<enter>");
+        play.open(ScreenId::Nodes).last_row().enter();
     });
     let mut play = sized((80, 24), "");
     play.show(view);
-    play.keys("6G<enter>");
+    play.open(ScreenId::Nodes).last_row().enter();
     play.shows("no secret is in its memory; 9 erased files, the last");
     play.hides("db_password");
     play.keys("<enter>");
@@ -338,7 +333,7 @@ fn many() -> ClusterView {
 fn hundreds_of_secrets_fit_on_a_screen() {
     looks("cluster_many", &many(), |_| {});
     looks("matrix_many", &many(), |play| {
-        play.keys("5m/prod_ident<enter>");
+        play.open(ScreenId::Services).act("matrix of access").filter("prod_ident");
     });
     let mut play = sized((80, 24), "");
     play.show(many());
@@ -346,11 +341,11 @@ fn hundreds_of_secrets_fit_on_a_screen() {
         play.shows(words);
     }
     looks("rotate_many", &many(), |play| {
-        play.keys("4/ident<enter>*r");
+        play.open(ScreenId::Secrets).filter("ident").keys("*r");
     });
     let mut play = sized((120, 40), "");
     play.show(many());
-    play.keys("5m/prod_ident<enter>");
+    play.open(ScreenId::Services).act("matrix of access").filter("prod_ident");
     play.shows("prod_ident_~_token");
     play.shows("0001 0007 0013 0019");
 }
@@ -405,8 +400,8 @@ fn a_docker_swarm_has_the_versions_whose_keys_it_does_not_report() {
     versions.for_each(|version| version.key_check.clear());
     let mut play = sized((120, 40), "");
     play.show(view);
-    play.keys("4<enter><enter>");
+    play.open(ScreenId::Secrets).enter().enter();
     play.shows("stored on every manager");
-    play.keys("<esc>G<enter>");
+    play.back().last_row().enter();
     play.shows("deleted");
 }

@@ -19,15 +19,16 @@ fn esc_goes_back_to_the_previous_screen() {
     play.keys("u");
     play.shows("edge");
     play.hides("batch");
-    play.keys("<esc>");
+    play.back();
     assert_eq!(*play.model.screen(), ScreenId::Secrets);
-    play.keys("5ml<esc>");
+    play.open(ScreenId::Services).act("matrix of access").act("logs").back();
     assert_eq!(*play.model.screen(), ScreenId::Grants);
 }
 
 #[test]
 fn a_filter_starts_empty_and_matches_the_text_on_the_screen() {
-    let mut play = play("5/api<enter>/");
+    let mut play = on(ScreenId::Services);
+    play.filter("api").keys("/");
     let Some(Overlay::Filter(_, line)) = &play.model.overlay else { panic!() };
     assert_eq!(line.text(), "");
     for (filter, found) in
@@ -57,10 +58,11 @@ fn a_part_of_a_name_finds_the_object() {
 
 #[test]
 fn a_filtered_matrix_has_no_empty_columns() {
-    let mut play = play("5m/worker<enter>");
+    let mut play = on(ScreenId::Services);
+    play.act("matrix of access").filter("worker");
     play.shows("pay_webhook");
     play.hides("session_seed");
-    play.keys("<esc>");
+    play.back();
     play.shows("db_password");
 }
 
@@ -81,7 +83,8 @@ fn the_mouse_chooses_screens_and_rows() {
 
 #[test]
 fn the_selection_stays_on_its_object_while_rows_change() {
-    let mut play = play("4G");
+    let mut play = on(ScreenId::Secrets);
+    play.last_row();
     play.model.cluster.secrets.remove("s-db_password");
     play.recount();
     play.buffer();
@@ -98,7 +101,8 @@ fn held_output_does_not_scroll_when_lines_arrive() {
         };
         (from..to).map(line).collect::<Vec<_>>()
     };
-    let mut play = play("5l");
+    let mut play = on(ScreenId::Services);
+    play.act("logs");
     let Some(Effect::ReadLogs(ticket, _)) = play.effects.last() else { panic!("{:?}", play.effects) };
     let ticket = *ticket;
     play.send(Msg::Logged(ticket, lines(0, 40)));

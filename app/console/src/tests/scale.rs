@@ -9,7 +9,7 @@ use wardroom_api::{CallError, ClusterView, FeedEvent};
 
 use super::fixture::{NOW, cluster};
 use super::play::{Play, empty, play, sized};
-use crate::model::{ListId, Rebuild, VISITED};
+use crate::model::{ListId, Rebuild, ScreenId, VISITED};
 use crate::msg::Msg;
 use crate::operations::{Call, Response};
 
@@ -179,7 +179,7 @@ fn many_messages_build_only_the_rows_that_are_shown() {
     let mut play = shown(large(3_000, 0), "4");
     let count = visited(&mut play, |play| (0..200).for_each(|number| change(play, renamed(number))));
     assert!(count <= 224, "{count}");
-    play.keys("/renamed<enter>");
+    play.filter("renamed");
     play.shows("renamed_199");
 }
 
@@ -248,7 +248,7 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
         7,
     );
     play.shows("40 secrets are used by no service");
-    play.keys("4").shows("the secrets are being read");
+    play.open(ScreenId::Secrets).shows("the secrets are being read");
     // A manager that has just restarted may lack entries that the summary contains.
     let older = ListResponse { index: 6, objects: vec![secret(1)], ..ListResponse::default() };
     play.respond(Ok(Response::Listed(older))).shows("the secrets are being read");
@@ -260,8 +260,8 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
     page(&mut play, 0..15, "secret_14");
     play.shows("16 of 40 read");
     assert_eq!(play.model.selected(ListId::Secrets), Some("s00"));
-    play.keys(":secret inspect secret_33<enter>").shows("secret_33 is not read yet");
-    play.keys("1").shows("40 secrets are used by no service");
+    play.command("secret inspect secret_33").shows("secret_33 is not read yet");
+    play.open(ScreenId::Cluster).shows("40 secrets are used by no service");
 
     // A page that was on its way still has the removed secret.
     let removed = Change { action: secret(30).key().map(change::Action::Removed) };
@@ -271,8 +271,8 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
     play.send(Msg::Feed(Box::new(FeedEvent::Connected)));
     assert!(matches!(play.last_call().1, Call::List(page) if page.after == "secret_14"), "the page is read again");
     page(&mut play, 15..40, "");
-    play.keys("4").shows("1 of 39");
-    play.keys("1").shows("39 secrets are used by no service");
+    play.open(ScreenId::Secrets).shows("1 of 39");
+    play.open(ScreenId::Cluster).shows("39 secrets are used by no service");
     assert_eq!((play.model.cluster.secret_count(), play.model.cluster.current_secret_count()), (39, 39));
 }
 

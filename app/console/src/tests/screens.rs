@@ -1,6 +1,8 @@
 //! Tests what every screen has in common: its tabs, its size, and that reasons are shown in full.
 
-use super::play::{play, sized};
+use super::play::sized;
+use super::steps::{on, on_sized};
+use crate::model::ScreenId;
 use crate::theme::Theme;
 
 #[test]
@@ -14,17 +16,18 @@ fn the_tabs_are_on_line_2_of_every_screen() {
 
 #[test]
 fn larger_screens_show_more() {
-    let mut wide = sized((200, 60), "4");
+    let mut wide = on_sized((200, 60), ScreenId::Secrets);
     wide.shows("Who reads it");
     wide.shows("History");
-    sized((200, 60), "5").shows("Settings");
+    on_sized((200, 60), ScreenId::Services).shows("Settings");
 }
 
 #[test]
 fn a_reason_is_never_cut() {
     let reason =
         "no other manager answers: start one first, or the cluster cannot be changed any more until somebody does";
-    let mut console = play("6G{promote or demote}");
+    let mut console = on(ScreenId::Nodes);
+    console.last_row().act("promote or demote");
     // The script has already answered the request for a plan.
     console.model.operation.as_mut().unwrap().planning = Some((console.last_job().0, false));
     console.fail(wardroom_api::CallError::Precondition(reason.into()));
@@ -37,12 +40,13 @@ fn a_reason_is_never_cut() {
 
 #[test]
 fn a_terminal_that_is_too_small_shows_a_message() {
-    insta::assert_snapshot!(sized((39, 9), "4").screen().trim_end(), @"wardroom: 39x9, needs 40x10");
+    insta::assert_snapshot!(on_sized((39, 9), ScreenId::Secrets).screen().trim_end(), @"wardroom: 39x9, needs 40x10");
 }
 
 #[test]
 fn the_text_is_the_same_without_colours() {
-    let mut plain = sized((120, 40), "4<enter>");
+    let mut plain = on_sized((120, 40), ScreenId::Secrets);
+    plain.enter();
     let coloured = plain.screen();
     plain.theme = Theme::without_colours().in_ascii(true);
     assert_eq!(plain.screen(), coloured);
@@ -50,7 +54,8 @@ fn the_text_is_the_same_without_colours() {
 
 #[test]
 fn a_version_that_no_service_uses_is_not_in_use() {
-    let mut console = play("4G<enter>");
+    let mut console = on(ScreenId::Secrets);
+    console.last_row().enter();
     console.shows("no service may read it");
     console.shows("unused");
     console.hides("in use");

@@ -54,7 +54,7 @@ impl Play {
             if selection::name(&self.model).as_deref() == Some(name) {
                 return self;
             }
-            self.keys("j");
+            self.down();
         }
         panic!("no row has the name {name}:\n{}", self.screen());
     }
@@ -62,7 +62,7 @@ impl Play {
     /// Selects a row and opens it.
     #[track_caller]
     pub fn open_row(&mut self, name: &str) -> &mut Self {
-        self.select(name).keys("<enter>")
+        self.select(name).enter()
     }
 
     /// Presses the key of the action that is offered with this word, such as `rotate`. An action without a key is
@@ -87,6 +87,18 @@ impl Play {
     /// Runs a line after `:`.
     pub fn command(&mut self, line: &str) -> &mut Self {
         self.keys(&format!(":{line}<enter>"))
+    }
+
+    pub fn down(&mut self) -> &mut Self {
+        self.keys("j")
+    }
+
+    pub fn last_row(&mut self) -> &mut Self {
+        self.keys("G")
+    }
+
+    pub fn enter(&mut self) -> &mut Self {
+        self.keys("<enter>")
     }
 
     pub fn back(&mut self) -> &mut Self {
