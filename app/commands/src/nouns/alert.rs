@@ -20,7 +20,8 @@ use crate::object;
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
-use crate::output::Table;
+use crate::output::columns::receiver::{HEARTBEAT, KIND, LAST_MESSAGE, NAME, STATE, TO};
+use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::time::{self, End};
 
@@ -237,21 +238,11 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
     let mut monitoring = session.monitoring(FEATURE).await?;
     let now_ms = time::now_ms();
     monitoring.mutes.retain(|mute| mute.until_ms > now_ms);
+    monitoring.receivers.sort_by(|a, b| natural_order(&a.name, &b.name));
     if session.output.is_json() {
         return session.output.json(&document(&monitoring));
     }
-    let mut table = Table::new(&["NAME", "KIND", "TO", "HEARTBEAT", "STATE", "LAST MESSAGE"]);
-    for receiver in &monitoring.receivers {
-        let state = alerts::delivery(receiver, now_ms);
-        table.row([
-            &receiver.name,
-            receiver.kind().word(),
-            &receiver.target,
-            &alerts::heartbeat(receiver),
-            &state,
-            &receiver.delivered,
-        ]);
-    }
+    let table = Table::of(&[NAME, KIND, TO, HEARTBEAT, STATE, LAST_MESSAGE], &monitoring.receivers, &now_ms);
     session.output.table(&table)?;
     for line in remarks(&session.view(&[Kind::Cluster]).await?, &monitoring) {
         session.output.info(&sanitize(&line));

@@ -14,6 +14,7 @@ use self::config_names::with_config_names;
 use crate::arguments::Format;
 use crate::go_template::render;
 
+pub mod columns;
 pub mod config_names;
 mod frontend;
 mod outcome;

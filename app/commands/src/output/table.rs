@@ -5,6 +5,7 @@ use unicode_width::UnicodeWidthStr;
 use wardroom_report::{Report, sanitize};
 
 use crate::go_template::render;
+use super::columns::Column;
 
 /// The spaces between the widest cell of a column and the next column.
 const GAP: usize = 3;
@@ -35,6 +36,15 @@ pub struct Table {
 impl Table {
     pub fn new(headings: &[&str]) -> Self {
         Self { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()] }
+    }
+
+    /// A row for each object.
+    pub fn of<T, C>(columns: &[Column<T, C>], objects: &[T], context: &C) -> Self {
+        let mut table = Self { rows: vec![columns.iter().map(|column| column.heading.to_owned()).collect()] };
+        for object in objects {
+            table.row(columns.iter().map(|column| (column.text)(object, context)));
+        }
+        table
     }
 
     /// A table that only aligns its cells.

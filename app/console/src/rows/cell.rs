@@ -1,9 +1,10 @@
 //! Defines [`Cell`]: what a row shows in one column, and the value by which that column sorts it.
 
+use wardroom_commands::output::columns::Column;
 use wardroom_view::order::Natural;
 
 use crate::theme::Tone;
-use crate::widgets::{Text, toned};
+use crate::widgets::{Text, dim, plain, toned};
 
 /// A cell that shows a number, a size or a time has to carry that value, because its text is never parsed. A [`Text`]
 /// alone is a name or a word.
@@ -29,6 +30,22 @@ impl SortKey {
 }
 
 impl Cell {
+    /// The cell of a column that a command prints, too.
+    pub fn of<T, C>(column: &Column<T, C>, object: &T, context: &C) -> Self {
+        Self {
+            text: plain((column.text)(object, context)),
+            value: column.sort_value.map(|value| value(object, context)),
+        }
+    }
+
+    pub fn or_dash(self) -> Self {
+        if self.text.width() == 0 { dim("-").into() } else { self }
+    }
+
+    pub fn after(self, symbol: Text) -> Self {
+        Self { text: symbol + " ".into() + self.text, ..self }
+    }
+
     pub fn sort_key(&self) -> SortKey {
         match self.value {
             Some(value) => SortKey::Value(value),

@@ -7,7 +7,7 @@ use wardroom_report::Report;
 use wardroom_view::environments::{self, Variable};
 
 use crate::arguments::EnvLs;
-use crate::output::Table;
+use crate::output::{Table, natural_order};
 use crate::session::Session;
 
 /// Prints a row for each variable and a column for each environment, so that missing variables are visible.
@@ -29,6 +29,8 @@ pub async fn run(list: &EnvLs, session: &mut Session) -> Result<(), Report> {
     }
     let headings: Vec<&str> = std::iter::once("VARIABLE").chain(names.iter().map(String::as_str)).collect();
     let mut table = Table::new(&headings);
+    let mut variables: Vec<_> = variables.into_iter().collect();
+    variables.sort_by(|(a, _), (b, _)| natural_order(a, b));
     for (variable, versions) in &variables {
         let version = |env: &String| versions.get(env).map_or_else(|| "-".to_owned(), |number| format!("v{number}"));
         table.row(std::iter::once(variable.clone()).chain(names.iter().map(version)));

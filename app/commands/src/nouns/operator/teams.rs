@@ -13,7 +13,7 @@ use crate::arguments::TeamUpdate;
 use crate::batch;
 use crate::output::Ask;
 use crate::output::CreatedKind;
-use crate::output::Table;
+use crate::output::{Table, natural_order};
 use crate::session::Session;
 
 const FEATURE: &str = "teams";
@@ -87,22 +87,14 @@ pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Repor
 pub async fn list(session: &mut Session) -> Result<(), Report> {
     let kinds = [Kind::Cluster, Kind::Teams, Kind::Operator, Kind::Node, Kind::Service];
     let view = session.view_with(FEATURE, &kinds).await?;
-    let teams = access::teams(&view);
-    session.output.list(teams, false, |team| &team.name, |team| document(&view, team), || table(&view))
+    let mut teams = access::teams(&view).to_vec();
+    teams.sort_by(|a, b| natural_order(&a.name, &b.name));
+    session.output.list(&teams, false, |team| &team.name, |team| document(&view, team), || table(&view, &teams))
 }
 
-fn table(view: &ClusterView) -> Table {
-    let mut table = Table::new(&["NAME", "PATTERNS", "MEMBERS", "SERVICES", "NODES"]);
-    for team in access::teams(view) {
-        table.row([
-            &team.name,
-            &team.patterns.join(" "),
-            &access::members(view, team).join(", "),
-            &access::services(view, team).len().to_string(),
-            &access::nodes(view, team).join(", "),
-        ]);
-    }
-    table
+fn table(view: &ClusterView, teams: &[v1::Team]) -> Table {
+    use crate::output::columns::team::{MEMBERS, NAME, NODES, PATTERNS, SERVICES};
+    Table::of(&[NAME, PATTERNS, MEMBERS, SERVICES, NODES], teams, view)
 }
 
 fn document(view: &ClusterView, team: &v1::Team) -> Value {

@@ -14,6 +14,7 @@ use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
 use wardroom_view::members;
 
 use crate::arguments::SecretExposure;
+use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::requests::secret::{no_version, split_version};
 use crate::session::Session;
@@ -62,10 +63,7 @@ fn write_new(path: &Path, text: &str) -> Result<(), Report> {
 
 fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     output.line(&format!("Who had {} {}, {} (UTC):", exposure.secret, exposure.version_names(), exposure.period()))?;
-    let mut holders = Table::new(&["WHO", "WHERE", "WHEN", "NOW"]);
-    for holder in &exposure.holders {
-        holders.row([holder.who(), holder.machines(), holder.period(), holder.state()]);
-    }
+    let holders = Table::of(&[WHO, WHERE, WHEN, NOW], &exposure.holders, &());
     if exposure.holders.is_empty() {
         output.line(exposure.without_holders())?;
     } else {

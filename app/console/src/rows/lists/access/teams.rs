@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::teams::owns;
 use wardroom_api::v1::{Secret, Team};
+use wardroom_commands::output::columns::team::{MEMBERS, NAME, NODES, PATTERNS, SERVICES};
 use wardroom_view::order::Natural;
 use wardroom_view::{access, format};
 
@@ -14,7 +15,7 @@ use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, ENTER, NO_KEY};
 use crate::rows::details::{Details, labelled};
-use crate::rows::{Description, Destination, Row, Table, cells};
+use crate::rows::{Cell, Description, Destination, Row, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, strong, warning};
 
@@ -64,23 +65,22 @@ fn table(model: &Model) -> Table<'_> {
     let cells = |name: &str| {
         let team = team(model, name)?;
         let secrets = model.gathered.secrets_of_team.get(name).copied().unwrap_or(0);
-        let services = access::services(view, team).len();
-        let or_dash = |names: Vec<&str>| if names.is_empty() { dim("-") } else { plain(names.join(", ")) };
-        Some(cells![
-            plain(&team.name),
-            plain(team.patterns.join(" ")),
-            or_dash(access::members(view, team)),
+        let shared = |column| Cell::of(column, team, view);
+        Some(vec![
+            shared(&NAME),
+            shared(&PATTERNS),
+            shared(&MEMBERS).or_dash(),
             plain(format::number(secrets)).by_number(secrets),
-            plain(services.to_string()).by_number(services),
-            or_dash(access::nodes(view, team)),
+            shared(&SERVICES),
+            shared(&NODES).or_dash(),
         ])
     };
     let columns = [
         Column::new("TEAM"),
         Column::new("OWNS THE NAMES"),
-        Column::new("MEMBERS"),
+        Column::new(MEMBERS.heading),
         Column::new("SECRETS"),
-        Column::new("SERVICES").optional(1),
+        Column::new(SERVICES.heading).optional(1),
         Column::new("OWN NODES").optional(2),
     ];
     Table::new(columns, rows, cells).by_name().or_empty("every operator can read every value: n creates a team")

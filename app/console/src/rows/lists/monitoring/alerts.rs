@@ -2,6 +2,7 @@
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Forwarder, Receiver};
+use wardroom_commands::output::columns::receiver::{HEARTBEAT, KIND, NAME, STATE, TO};
 use wardroom_spec::duration;
 use wardroom_view::attention::Check;
 use wardroom_view::order::natural_order;
@@ -12,7 +13,7 @@ use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, when};
-use crate::rows::{Description, Row, Selection, Table, cells};
+use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, warning, wrap};
 
@@ -88,16 +89,16 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
             return Some(cells![plain(&it.name), plain("audit forward"), dim("-"), state, dim("-")]);
         }
         let it = receiver(model, key)?;
-        let state = state(!it.error.is_empty(), &alerts::delivery(it, model.now_ms));
-        let heartbeat = plain(alerts::heartbeat(it)).by_number(it.heartbeat_ms);
-        Some(cells![plain(&it.name), plain(it.kind().word()), plain(&it.target), state, heartbeat])
+        let state = state(!it.error.is_empty(), &(STATE.text)(it, &model.now_ms));
+        let shared = |column| Cell::of(column, it, &model.now_ms);
+        Some(cells![shared(&NAME), shared(&KIND), shared(&TO), state, shared(&HEARTBEAT)])
     };
     let columns = [
         Column::new("RECEIVER"),
-        Column::new("KIND"),
-        Column::new("TO").optional(1),
-        Column::new("STATE"),
-        Column::new("HEARTBEAT").optional(2),
+        Column::new(KIND.heading),
+        Column::new(TO.heading).optional(1),
+        Column::new(STATE.heading),
+        Column::new(HEARTBEAT.heading).optional(2),
     ];
     Table::new(columns, rows, cells).or_empty("nobody gets alerts: n adds Slack, a webhook, Alertmanager or a hook")
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::AuditRecord;
+use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::exposure::{Exposure, Holder, Leaked, Step};
 use wardroom_view::format;
 
@@ -12,7 +13,7 @@ use crate::model::{Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, remedy};
-use crate::rows::{Description, Row, Selection, Table, cells};
+use crate::rows::{Cell, Description, Row, Selection, Table};
 use crate::theme::sign;
 use crate::widgets::{Column, dim, good, plain, warning};
 
@@ -66,15 +67,15 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     let row = |holder: &&Holder| Row::new(holder.who(), holder.name.clone()).problem(!holder.is_erased());
     let cells = |holder: &&Holder| {
         let mark = if holder.is_erased() { good(sign::GOOD) } else { warning(sign::WAITING) };
-        cells![
-            plain(holder.who()),
-            plain(holder.machines()),
-            plain(holder.period()).by_time(holder.from_ms),
-            (mark + plain(format!(" {}", holder.state()))).by_number(holder.remaining.len()),
-        ]
+        let shared = |column| Cell::of(column, *holder, &());
+        vec![shared(&WHO), shared(&WHERE), shared(&WHEN), shared(&NOW).after(mark)]
     };
-    let columns =
-        [Column::new("WHO"), Column::new("WHERE").optional(1), Column::new("WHEN").optional(2), Column::new("NOW")];
+    let columns = [
+        Column::new(WHO.heading),
+        Column::new(WHERE.heading).optional(1),
+        Column::new(WHEN.heading).optional(2),
+        Column::new(NOW.heading),
+    ];
     Table::of(columns, holders.collect(), row, cells).or_empty("no delivery is on record")
 }
 
