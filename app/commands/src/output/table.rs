@@ -4,8 +4,8 @@ use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 use wardroom_report::{Report, sanitize};
 
-use crate::go_template::render;
 use super::columns::Column;
+use crate::go_template::render;
 
 /// The spaces between the widest cell of a column and the next column.
 const GAP: usize = 3;

@@ -40,7 +40,7 @@ fn a_reason_is_never_cut() {
 
 #[test]
 fn a_terminal_that_is_too_small_shows_a_message() {
-    insta::assert_snapshot!(on_sized((39, 9), ScreenId::Secrets).screen().trim_end(), @"wardroom: 39x9, needs 40x10");
+    insta::assert_snapshot!(sized((39, 9), "4").screen().trim_end(), @"wardroom: 39x9, needs 40x10");
 }
 
 #[test]

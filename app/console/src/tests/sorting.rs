@@ -3,9 +3,8 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Change, Changes, Node, OperatorRole, Secret, Service, Team, Teams, change, watch_message};
 
-use super::fixture::{DAY, MINUTE, cluster, operator};
+use super::fixture::{DAY, MINUTE, NOW, cluster, operator};
 use super::play::{Play, empty};
-use super::steps::on;
 use crate::model::{ListId, ScreenId};
 
 fn showing(view: ClusterView) -> Play {
@@ -31,7 +30,7 @@ fn team(name: &str) -> Team {
 #[test]
 fn operators_sort_by_the_time_at_which_their_access_expires() {
     let mut view = cluster();
-    let left = [("a", 2 * DAY), ("b", 300 * MINUTE), ("c", 100 * DAY)];
+    let left = [("a", 2 * DAY), ("b", 330 * MINUTE), ("c", 100 * DAY)];
     let operators = left.map(|(name, left)| operator(name, OperatorRole::Viewer, left));
     view.operators = operators.into_iter().map(|it| (it.id.clone(), it)).collect();
     let mut play = showing(view);
@@ -53,9 +52,12 @@ fn a_count_with_a_separator_sorts_as_a_number() {
 #[test]
 fn names_are_in_natural_order_unless_another_is_chosen() {
     let names = ["x1", "x10", "x2"];
-    let mut view = with_secrets(names.map(str::to_owned).into_iter().chain(names.map(|name| format!("prod.{name}"))));
+    let mut view = with_secrets(names.map(str::to_owned));
     view.teams = Some(Teams { teams: names.map(team).to_vec(), history: None });
     for name in names {
+        let mut variable = secret(format!("prod.{name}"));
+        variable.labels.insert(wardroom_view::environments::LABEL.into(), "prod".into());
+        view.secrets.insert(variable.id.clone(), variable);
         let node = Node { id: name.into(), hostname: name.into(), ..view.nodes["id-wrk-1"].clone() };
         view.nodes.insert(name.into(), node);
         let mut service = Service { id: name.into(), ..view.services["v-api"].clone() };
@@ -105,9 +107,12 @@ fn secrets_are_found_by_a_prefix_that_ends_within_a_number() {
 
 #[test]
 fn tasks_sort_by_age_newest_first() {
-    let mut play = on(ScreenId::Tasks);
-    play.focus(ListId::Tasks).sort_by("SINCE").buffer();
-    let keys = play.model.list(ListId::Tasks).unwrap().keys.iter();
-    let times: Vec<i64> = keys.filter_map(|id| Some(play.model.cluster.tasks.get(id)?.state_since_ms)).collect();
-    assert!(times.first() > times.last() && times.is_sorted_by(|a, b| a >= b), "{times:?}");
+    let mut view = cluster();
+    for (id, age) in [("t-api.1", 2 * DAY), ("t-api.2", 9 * MINUTE), ("t-api.3", 120 * MINUTE)] {
+        view.tasks.get_mut(id).unwrap().state_since_ms = NOW - age;
+    }
+    let mut play = showing(view);
+    let mut rows = play.open(ScreenId::Tasks).focus(ListId::Tasks).sort_by("SINCE").rows();
+    rows.retain(|name| name.starts_with("api."));
+    assert_eq!(rows, ["api.2", "api.3", "api.1"]);
 }
