@@ -1,4 +1,4 @@
-//! Decides what the patterns of a team own. Managers enforce this rule, and clients explain it.
+//! Decides what a team owns and can read. Managers enforce these rules, and clients explain them.
 
 use crate::patterns::glob;
 use crate::{CONFIG, SOURCE};
@@ -13,6 +13,27 @@ pub fn owns(patterns: &[String], name: &str) -> bool {
     let name = name.to_lowercase();
     let is_match = |name: &str| of_kind(patterns, false).any(|pattern| glob(&pattern, name));
     !name.starts_with(SOURCE) && is_match(name.strip_prefix(CONFIG).unwrap_or(&name))
+}
+
+/// Why a team can read a secret or config.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TeamAccess<'a> {
+    Owned,
+    /// An admin has granted it to these services of the team. Whoever changes a service can read its secrets.
+    Shared(Vec<&'a str>),
+}
+
+/// Whether a team with these patterns can read the secret with that name, which is granted to `services`.
+pub fn access<'a>(
+    patterns: &[String],
+    secret: &str,
+    services: impl IntoIterator<Item = &'a str>,
+) -> Option<TeamAccess<'a>> {
+    if owns(patterns, secret) {
+        return Some(TeamAccess::Owned);
+    }
+    let own: Vec<&str> = services.into_iter().filter(|service| owns(patterns, service)).collect();
+    if own.is_empty() { None } else { Some(TeamAccess::Shared(own)) }
 }
 
 /// Whether the patterns own `SOURCE:PATH#FIELD`. A certificate's path is a list of names, and each must match.

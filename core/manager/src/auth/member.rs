@@ -1,8 +1,8 @@
-//! Finds the team of a caller, and decides what its members reach.
+//! Finds the team of a caller, and decides what its members can access.
 
 use std::collections::BTreeMap;
 
-use wardroom_api::teams::{STACK_LABEL, owns, owns_path};
+use wardroom_api::teams::{self, STACK_LABEL, owns, owns_path};
 use wardroom_state::State;
 use wardroom_state::model::ids::OperatorId;
 use wardroom_state::model::secret::Secret;
@@ -39,13 +39,11 @@ impl<'a> Member<'a> {
     }
 
     /// Whether the team owns the secret or config, or an admin has granted it to one of the team's services.
-    pub(crate) fn reaches(&self, secret: &Secret) -> bool {
-        let is_shared = || {
-            let specs = self.state.services_with(&secret.id).map(|service| &service.spec);
-            let mut own = specs.filter(|spec| self.owns(&spec.name));
-            own.any(|spec| spec.grants.iter().any(|grant| grant.secret == secret.id))
-        };
-        self.owns(&secret.name) || is_shared()
+    pub(crate) fn can_read(&self, secret: &Secret) -> bool {
+        // The index also lists services that have the secret only in their previous spec.
+        let specs = self.state.services_with(&secret.id).map(|service| &service.spec);
+        let granted = specs.filter(|spec| spec.grants.iter().any(|grant| grant.secret == secret.id));
+        teams::access(self.patterns, &secret.name, granted.map(|spec| spec.name.as_str())).is_some()
     }
 
     /// `action` ends with the noun of the name: `change service`.

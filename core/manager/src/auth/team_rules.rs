@@ -90,7 +90,7 @@ rules! {
     };
     ReadConfigRequest => |it, member| {
         let config = member.state.for_reading().secret(&it.reference)?;
-        if config.name.starts_with(CONFIG) && member.reaches(config) {
+        if config.name.starts_with(CONFIG) && member.can_read(config) {
             return Ok(());
         }
         Ok(member.check_secret("read", &config.name)?)

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::teams::owns;
 use wardroom_api::v1::{AccessHistory, AccessPeriod, FormerOperator, OperatorRole, Secret, SharePeriod};
 use wardroom_api::{ClusterView, SOURCE, patterns};
 
-use super::{Way, way};
+use super::{ByRole, Way, by_role};
 use crate::time;
 
 /// A time that includes both of its ends.
@@ -57,18 +58,21 @@ impl<'a> Shares<'a> {
 
     /// When and how the operator of that period could read the secret with this name during `time`.
     pub(crate) fn reads(&self, period: &'a AccessPeriod, secret: &str, time: Span) -> Vec<(Span, Way<'a>)> {
-        match way(period.role(), period.team.as_ref(), &period.secrets, secret) {
-            None => Vec::new(),
-            Some(Way::Shared(_)) => {
-                let is_with_team = |share: &&&SharePeriod| period.team.iter().any(|team| team.name == share.team);
-                let shares = self.0.get(secret).into_iter().flatten().filter(is_with_team);
-                let read = |share: &&'a SharePeriod| {
-                    Some((Span::of(share.from_ms, share.until_ms).common(time)?, Way::Shared(vec![&share.service])))
-                };
-                shares.filter_map(read).collect()
-            }
-            Some(way) => vec![(time, way)],
+        let team = match by_role(period.role(), period.team.as_ref(), &period.secrets, secret) {
+            ByRole::Decided(None) => return Vec::new(),
+            ByRole::Decided(Some(way)) => return vec![(time, way)],
+            ByRole::LikeTeam(team) => team,
+        };
+        if owns(&team.patterns, secret) {
+            return vec![(time, Way::Team(&team.name))];
         }
+        let mut reads = Vec::new();
+        for share in self.0.get(secret).into_iter().flatten().filter(|share| share.team == team.name) {
+            if let Some(shared) = Span::of(share.from_ms, share.until_ms).common(time) {
+                reads.push((shared, Way::Shared(vec![&share.service])));
+            }
+        }
+        reads
     }
 }
 

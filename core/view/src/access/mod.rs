@@ -1,11 +1,11 @@
-//! Decides who can read a value, and by which way. Managers enforce the same rule, `wardroom_api::teams::owns`.
-//!
-//! Whoever changes a service can read its secrets. So a member reaches what the team owns, and what an admin has
-//! granted to the team's services.
+//! Decides who can read a value, and by which way. For teams, managers enforce the same rule,
+//! `wardroom_api::teams::access`.
 
 pub mod history;
 
-use wardroom_api::teams::{NODE_LABEL, owns};
+use std::collections::BTreeSet;
+
+use wardroom_api::teams::{NODE_LABEL, TeamAccess, access, owns};
 use wardroom_api::v1::{Node, Operator, OperatorRole, Secret, Service, Team, UpdateState};
 use wardroom_api::{CONFIG, ClusterView, SOURCE, patterns};
 
@@ -89,51 +89,75 @@ pub fn granted(service: &Service) -> Vec<&str> {
     sorted(specs.flat_map(|spec| &spec.grants).map(|grant| grant.secret_id.as_str()))
 }
 
-/// What one operator reaches.
+/// What one operator can read.
 pub struct Reach<'a> {
     operator: &'a Operator,
     team: Option<&'a Team>,
-    /// The id of each secret that the team's services read, with the name of the service. Sorted.
+    /// The id of each granted secret, with the name of the service. Sorted, and empty without a team.
     granted: Vec<(&'a str, &'a str)>,
 }
 
 impl<'a> Reach<'a> {
     pub fn of(view: &'a ClusterView, operator: &'a Operator) -> Self {
-        let team = team_of(view, operator);
-        let services = team.map(|team| services(view, team)).unwrap_or_default().into_iter();
-        let granted = services.flat_map(|it| granted(it).into_iter().map(move |secret| (secret, service_name(it))));
-        let mut granted: Vec<(&str, &str)> = granted.collect();
-        granted.sort_unstable();
-        Self { operator, team, granted }
+        Self::with_teams(view, operator, teams(view))
+    }
+
+    fn with_teams(view: &'a ClusterView, operator: &'a Operator, teams: &'a [Team]) -> Self {
+        let team = teams.iter().find(|team| team.name == operator.team);
+        let mut grants = Vec::new();
+        if team.is_some() {
+            for service in view.services.values() {
+                grants.extend(granted(service).into_iter().map(|secret| (secret, service_name(service))));
+            }
+        }
+        grants.sort_unstable();
+        Self { operator, team, granted: grants }
     }
 
     /// `None` if the operator cannot read the secret's values.
     pub fn way(&self, secret: &Secret) -> Option<Way<'a>> {
-        match way(self.operator.role(), self.team, &self.operator.secrets, &secret.name)? {
-            Way::Shared(_) => {
-                let from = self.granted.partition_point(|(id, _)| *id < secret.id.as_str());
-                let readers = self.granted[from..].iter().take_while(|(id, _)| *id == secret.id);
-                let services: Vec<&str> = readers.map(|(_, service)| *service).collect();
-                (!services.is_empty()).then_some(Way::Shared(services))
-            }
-            way => Some(way),
+        let team = match by_role(self.operator.role(), self.team, &self.operator.secrets, &secret.name) {
+            ByRole::Decided(way) => return way,
+            ByRole::LikeTeam(team) => team,
+        };
+        let from = self.granted.partition_point(|(id, _)| *id < secret.id.as_str());
+        let grants = self.granted[from..].iter().take_while(|(id, _)| *id == secret.id);
+        match access(&team.patterns, &secret.name, grants.map(|(_, service)| *service))? {
+            TeamAccess::Owned => Some(Way::Team(&team.name)),
+            TeamAccess::Shared(services) => Some(Way::Shared(services)),
         }
     }
 }
 
-/// The only way by which an operator can get the secret with that name. `token` has the patterns of a runner. The
-/// caller finds out whether there is a share, so [`Way::Shared`] has no services yet.
-fn way<'a>(role: OperatorRole, team: Option<&'a Team>, token: &[String], secret: &str) -> Option<Way<'a>> {
-    let is_owned = team.is_none_or(|team| owns(&team.patterns, secret));
-    match (role, team) {
+/// The names of the view's secrets and configs that `operator` could read if the cluster had these `teams`. Neither has
+/// to be in the view, so a plan can compare the access before and after a change.
+pub fn readable_secrets<'a>(view: &'a ClusterView, operator: &Operator, teams: &[Team]) -> BTreeSet<&'a str> {
+    let reach = Reach::with_teams(view, operator, teams);
+    let readable = view.secrets.values().filter(|secret| reach.way(secret).is_some());
+    readable.map(|secret| secret.name.as_str()).collect()
+}
+
+/// What an operator's role says about reading one secret.
+enum ByRole<'a> {
+    Decided(Option<Way<'a>>),
+    /// The operator can read the secret if this team can.
+    LikeTeam(&'a Team),
+}
+
+/// `token` has the patterns of a runner.
+fn by_role<'a>(role: OperatorRole, team: Option<&'a Team>, token: &[String], secret: &str) -> ByRole<'a> {
+    let way = match (role, team) {
         (OperatorRole::Admin, _) => Some(Way::Role(role)),
         _ if secret.starts_with(SOURCE) => None,
-        (OperatorRole::Runner, _) => (is_owned && patterns::any_matches(token, secret)).then_some(Way::Token),
+        // A runner gets nothing that is only shared with its team.
+        (OperatorRole::Runner, Some(team)) if !owns(&team.patterns, secret) => None,
+        (OperatorRole::Runner, _) if patterns::any_matches(token, secret) => Some(Way::Token),
+        (OperatorRole::Runner, _) => None,
         (OperatorRole::Viewer | OperatorRole::Unspecified, _) if !secret.starts_with(CONFIG) => None,
         (_, None) => Some(Way::Role(role)),
-        (_, Some(team)) if is_owned => Some(Way::Team(&team.name)),
-        (_, Some(_)) => Some(Way::Shared(Vec::new())),
-    }
+        (_, Some(team)) => return ByRole::LikeTeam(team),
+    };
+    ByRole::Decided(way)
 }
 
 /// The operators who can read the secret, sorted by name.

@@ -59,3 +59,22 @@ fn a_secret_stays_in_reach_until_the_update_that_removes_it_has_ended() {
     view.services.values_mut().for_each(|service| service.update_status = Some(paused.clone()));
     assert_eq!(names(&view, "earlier"), "ada ben dan");
 }
+
+#[test]
+fn access_can_be_computed_for_operators_and_teams_that_do_not_exist_yet() {
+    let mut view = view();
+    for name in ["shop_db", "smtp", "staging.db"] {
+        view.secrets.insert(name.into(), Secret { id: name.into(), name: name.into(), ..Secret::default() });
+    }
+    let readable = |operator: &Operator, teams: &[Team]| Vec::from_iter(readable_secrets(&view, operator, teams));
+
+    let runner =
+        Operator { role: OperatorRole::Runner.into(), secrets: vec!["staging.*".into()], ..Operator::default() };
+    assert_eq!(readable(&runner, teams(&view)), ["staging.db"]);
+    assert!(readable(&Operator { team: "shop".into(), ..runner }, teams(&view)).is_empty());
+
+    let member = &view.operators["ben"];
+    assert_eq!(readable(member, teams(&view)), ["shop_db", "smtp"]);
+    let changed = Team { name: "shop".into(), patterns: vec!["staging.*".into()] };
+    assert_eq!(readable(member, &[changed]), ["staging.db"]);
+}

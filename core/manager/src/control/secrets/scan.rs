@@ -74,7 +74,7 @@ fn searched_values(call: &Call) -> Result<Vec<SearchedValue>, Failure> {
         let is_secret = |secret: &&Secret| !secret.name.starts_with(CONFIG) && !secret.name.starts_with(SOURCE);
         let secrets = state.secrets().values().filter(is_secret);
         let member = Member::of(state, &call.caller);
-        let secrets = secrets.filter(|secret| member.is_none_or(|member| member.reaches(secret)));
+        let secrets = secrets.filter(|secret| member.is_none_or(|member| member.can_read(secret)));
         let versions = secrets.flat_map(|secret| secret.versions.values().map(move |version| (secret, version)));
         let kept = versions.filter_map(|(secret, version)| {
             let sealed = version.sealed.clone()?;
