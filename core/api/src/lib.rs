@@ -15,7 +15,6 @@ pub mod job_claims;
 mod method;
 pub mod net;
 mod objects;
-pub mod patterns;
 pub mod receiver;
 mod redact;
 pub mod reference;
@@ -49,6 +48,7 @@ pub use view::{ClusterView, Grouped};
 pub use wardroom_records::audit;
 pub use wardroom_records::finding::{FormerAccess, Severity};
 pub use wardroom_records::rotation::RotationMessage;
+pub use wardroom_text::{patterns, plural};
 pub use words::{MODES, Word, Words, value_of, word_of};
 
 /// Prefix of the name of a secret that stores the login to an outside store.

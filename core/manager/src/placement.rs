@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::plural::plural;
 use wardroom_api::teams;
 use wardroom_state::State;
 use wardroom_state::event::ObjectKey;
@@ -301,7 +302,7 @@ impl Reason {
 
     /// `scheduling constraints not satisfied on 2 nodes: node.role==manager`.
     fn describe(&self, text: &str) -> String {
-        let nodes = if self.nodes == 1 { "node" } else { "nodes" };
+        let nodes = plural(self.nodes, "node");
         let mut describe = text.replace("{nodes}", &format!("{} {nodes}", self.nodes));
         let named: Vec<&str> = self.details.iter().take(NAMED).map(String::as_str).collect();
         if !named.is_empty() {

@@ -1,5 +1,6 @@
 //! Formats states, roles, sizes and counts for the console. Every enum value has the same word on all screens.
 
+use wardroom_api::plural::plural;
 use wardroom_api::v1::{Node, OnChange, Service, Task, TaskState};
 use wardroom_api::{ClusterView, Word};
 
@@ -107,10 +108,8 @@ pub fn node_name(view: &ClusterView, node: &Node) -> String {
 
 /// `1 task`, `3,000 tasks`.
 pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
-    match number.try_into().unwrap_or(u64::MAX) {
-        1 => format!("1 {noun}"),
-        number => format!("{} {noun}s", self::number(number)),
-    }
+    let number = number.try_into().unwrap_or(u64::MAX);
+    format!("{} {}", self::number(number), plural(number, noun))
 }
 
 #[cfg(test)]

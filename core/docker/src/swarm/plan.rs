@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use sha2::{Digest, Sha256};
 use tonic::Status;
+use wardroom_api::plural::plural;
 use wardroom_api::v1::{CheckLevel, Plan, PlanAction, PlanCheck, PlanStep};
 use wardroom_keys::hex;
 
@@ -100,7 +101,7 @@ pub(crate) fn plan_replacement(
         steps.push(PlanStep {
             action: action.into(),
             subject: format!("service {name}"),
-            detail: format!("{} task{}, {detail}", tasks.wanted, if tasks.wanted == 1 { "" } else { "s" }),
+            detail: format!("{} {}, {detail}", tasks.wanted, plural(tasks.wanted, "task")),
         });
         let container = &service.spec.task_template.container_spec;
         if container.healthcheck.is_none() {

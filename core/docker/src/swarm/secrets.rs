@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Status;
 use wardroom_api::audit::Event;
+use wardroom_api::plural::plural;
 use wardroom_api::v1::{self, PlanAction, RotationAction, value};
 use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
@@ -213,7 +214,7 @@ impl Swarm {
         let ids = secret.ids();
         let users = users(&snapshot, &ids);
         if !users.is_empty() {
-            let noun = if users.len() == 1 { "service" } else { "services" };
+            let noun = plural(users.len(), "service");
             let users = users.join(", ");
             let text = format!("secret '{name}' is in use by the following {noun}: {users}");
             return Err(Status::failed_precondition(text));

@@ -2,6 +2,7 @@
 
 pub(super) use wardroom_records::audit::Outcome;
 use wardroom_records::audit::{DeniedCall, Encoded, Event, Receipt, ReceiptKind};
+pub(super) use wardroom_text::plural::counted;
 
 use super::transaction::Transaction;
 use crate::event::ObjectKey;
@@ -144,11 +145,6 @@ pub(super) fn changed_setting<T: Copy + PartialEq>(
 ) -> Option<String> {
     let new = new.filter(|new| *new != old)?;
     Some(format!("{name} {} -> {}", describe(old), describe(new)))
-}
-
-/// The count with its noun, as `1 file` or `2 files`.
-pub(super) fn counted(count: usize, noun: &str) -> String {
-    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 
 #[cfg(test)]

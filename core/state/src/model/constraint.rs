@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use wardroom_text::patterns::glob;
 
 use crate::model::node::Node;
 
@@ -100,26 +101,6 @@ impl fmt::Display for Constraint {
         let operator = if self.equal { "==" } else { "!=" };
         write!(f, "{}{operator}{}", self.key, self.value)
     }
-}
-
-/// Matches a pattern in which `*` stands for any text, even none. Each part takes the first match from the left, which
-/// leaves the most text for the remaining parts.
-pub(crate) fn glob(pattern: &str, text: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let first = parts.next().unwrap_or("");
-    let Some(mut rest) = text.strip_prefix(first) else {
-        return false;
-    };
-    let Some(last) = parts.next_back() else {
-        return rest.is_empty();
-    };
-    for part in parts {
-        match rest.find(part) {
-            Some(at) => rest = &rest[at + part.len()..],
-            None => return false,
-        }
-    }
-    rest.ends_with(last)
 }
 
 #[cfg(test)]

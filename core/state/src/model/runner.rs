@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-
-use crate::model::constraint::glob;
+use wardroom_text::patterns::{any_matches, glob};
 
 /// What an operator with the role runner may do, and until when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +39,6 @@ impl JobIdentity {
 impl Runner {
     /// Whether its programs may get the secret with this name. Names are compared in any case, as everywhere.
     pub fn allows(&self, secret: &str) -> bool {
-        let name = secret.to_lowercase();
-        self.secrets.iter().any(|pattern| glob(&pattern.to_lowercase(), &name))
+        any_matches(&self.secrets, secret)
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use wardroom_text::patterns::glob;
 
-use crate::model::constraint::glob;
 use crate::model::ids::OperatorId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use wardroom_text::plural::plural;
+
 use crate::model::node::Role;
 
 /// The kind of a refusal, from which callers derive a status code.
@@ -64,7 +66,7 @@ refusals! {
         Ambiguous { noun: Noun, reference: String, matches: usize },
         #[error("a schedule creates the next value at the secret's maximum age; set a maximum age")]
         ScheduleWithoutAge,
-        #[error("secret{} not found: {}", plural(.names.len() == 1), .names.join(", "))]
+        #[error("{} not found: {}", plural(.names.len(), "secret"), .names.join(", "))]
         SecretsNotFound { names: Vec<String> },
         #[error("malformed file secret reference, invalid target file name provided")]
         TargetMissing,
@@ -170,8 +172,8 @@ refusals! {
         #[error("team {team} still has members: {}; remove them, or give them another team", shortened(.members))]
         TeamHasMembers { team: String, members: Vec<String> },
         #[error(
-            "secret '{secret}' is in use by the following service{}: {}{}",
-            plural(.services.len() == 1), .services.join(", "), may_return(*.only_previous)
+            "secret '{secret}' is in use by the following {}: {}{}",
+            plural(.services.len(), "service"), .services.join(", "), may_return(*.only_previous)
         )]
         SecretInUse {
             secret: String,
@@ -220,9 +222,9 @@ refusals! {
         )]
         TokenExpired { role: Role },
         #[error(
-            "this {role} join token allowed {max_uses} join{} and is used up; ask a manager for a new one with \
+            "this {role} join token allowed {max_uses} {} and is used up; ask a manager for a new one with \
              `wardroom swarm join-token --rotate {role}`",
-            plural(*.max_uses == 1)
+            plural(*.max_uses, "join")
         )]
         TokenUsedUp { role: Role, max_uses: u32 },
         #[error(
@@ -326,10 +328,6 @@ impl fmt::Display for Noun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&format!("{self:?}").to_lowercase())
     }
-}
-
-fn plural(is_one: bool) -> &'static str {
-    if is_one { "" } else { "s" }
 }
 
 fn are(is_one: bool) -> &'static str {

@@ -428,21 +428,6 @@ mod tests {
     }
 
     #[test]
-    fn a_star_stands_for_any_text_however_many_there_are() {
-        for (pattern, text, matches) in [
-            ("*", "", true),
-            ("a*a", "a", false),
-            ("a*b*c", "abbc", true),
-            ("*b*a*", "ab", false),
-            ("*ab*b", "ab", false),
-            (&("*".repeat(200) + "!"), &"a".repeat(100), false),
-            (&("*a".repeat(100) + "*!*"), &"a".repeat(200), false),
-        ] {
-            assert_eq!(glob(pattern, text), matches, "{pattern} {text}");
-        }
-    }
-
-    #[test]
     fn only_nodes_that_take_tasks_count() {
         let mut view = ClusterView::default();
         let mut add = |node: v1::Node| view.nodes.insert(node.id.clone(), node);

@@ -11,6 +11,7 @@ mod services;
 
 use std::collections::BTreeSet;
 
+use wardroom_api::plural::counted;
 use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::model::ids::{NodeId, SecretId};
@@ -72,10 +73,6 @@ fn step(action: v1::PlanAction, subject: impl Into<String>, detail: impl Into<St
 
 fn check(level: v1::CheckLevel, text: impl Into<String>) -> v1::PlanCheck {
     v1::PlanCheck { level: level.into(), text: text.into() }
-}
-
-fn counted(count: usize, noun: &str) -> String {
-    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 
 /// The managers' state, as this manager knows it when the plan is made.
