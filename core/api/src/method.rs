@@ -5,12 +5,20 @@
 use prost::Message;
 
 use crate::v1::{Confidential, Plan, Value, value::Source};
+use crate::{RequestRef, Rpc};
+
+/// The request of any method, including those with streams.
+pub trait RpcRequest {
+    const RPC: Rpc;
+
+    fn to_ref(&self) -> RequestRef<'_>;
+}
 
 /// The request of a method that returns one answer.
-pub trait Method: Message + Plaintext + Clone + 'static {
+pub trait Method: RpcRequest + Message + Plaintext + Clone + 'static {
     type Answer: Message + Plaintext + Default + 'static;
     /// For example `/wardroom.v1.Control/CreateSecret`.
-    const PATH: &'static str;
+    const PATH: &'static str = Self::RPC.path();
     /// Whether the request or the answer may contain plaintext.
     const IS_CONFIDENTIAL: bool = Self::HAS_PLAINTEXT || Self::Answer::HAS_PLAINTEXT;
 
@@ -21,26 +29,9 @@ pub trait Method: Message + Plaintext + Clone + 'static {
 
     /// Whether the call asks for a change, and not only for facts or a plan.
     fn is_change(&mut self) -> bool {
-        let name = Self::PATH.rsplit('/').next().unwrap_or_default();
-        !READS.contains(&name) && self.plan_fields().is_none_or(|(plan_only, _)| !*plan_only)
+        Self::RPC.rights().is_change && self.plan_fields().is_none_or(|(plan_only, _)| !*plan_only)
     }
 }
-
-/// The methods that change nothing but the audit chain. A new method counts as a change until it is listed.
-const READS: [&str; 12] = [
-    "CheckDeployment",
-    "EnterTask",
-    "GetJoinToken",
-    "GetLock",
-    "GetUnlockKey",
-    "Info",
-    "List",
-    "ReadConfig",
-    "Scan",
-    "Status",
-    "TestReceiver",
-    "TestSource",
-];
 
 /// A message that may contain values, tokens, keys or passphrases.
 pub trait Plaintext {
@@ -93,12 +84,55 @@ impl Plaintext for Value {
     }
 }
 
-/// Implements [`Method`]: path, request and answer, and the fields for the plan.
+/// Defines [`Rpc`] and [`RequestRef`], and implements [`RpcRequest`]: path, name and request.
+macro_rules! rpcs {
+    ($($path:literal: $name:ident($request:ident);)+) => {
+        /// A gRPC method. [`Self::rights`] says who may call it.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Rpc {
+            $($name,)+
+        }
+
+        impl Rpc {
+            /// Sorted by path.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
+
+            pub const fn path(self) -> &'static str {
+                match self {
+                    $(Self::$name => $path,)+
+                }
+            }
+
+            pub fn with_path(path: &str) -> Option<Self> {
+                match path {
+                    $($path => Some(Self::$name),)+
+                    _ => None,
+                }
+            }
+        }
+
+        /// A request whose method is known only at run time.
+        #[derive(Clone, Copy)]
+        pub enum RequestRef<'a> {
+            $($name(&'a crate::v1::$request),)+
+        }
+
+        $(impl crate::RpcRequest for crate::v1::$request {
+            const RPC: Rpc = Rpc::$name;
+
+            fn to_ref(&self) -> RequestRef<'_> {
+                RequestRef::$name(self)
+            }
+        })+
+    };
+}
+pub(crate) use rpcs;
+
+/// Implements [`Method`]: request and answer, and the fields for the plan.
 macro_rules! methods {
-    ($($path:literal: $request:ident -> $answer:ident $(, $plan_only:ident, $plan_basis:ident)?;)+) => {$(
+    ($($request:ident -> $answer:ident $(, $plan_only:ident, $plan_basis:ident)?;)+) => {$(
         impl crate::Method for crate::v1::$request {
             type Answer = crate::v1::$answer;
-            const PATH: &'static str = $path;
 
             $(fn plan_fields(&mut self) -> Option<(&mut bool, &mut String)> {
                 Some((&mut self.$plan_only, &mut self.$plan_basis))
@@ -176,8 +210,5 @@ mod tests {
         assert!(v1::RotateDekRequest::default().is_change() && v1::CreateSecretRequest::default().is_change());
         assert!(!v1::RotateDekRequest { plan_only: true, ..Default::default() }.is_change());
         assert!(!v1::ListRequest::default().is_change());
-        for name in READS {
-            assert!(crate::METHODS.iter().any(|path| path.ends_with(&format!("/{name}"))), "{name}");
-        }
     }
 }

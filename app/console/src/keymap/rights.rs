@@ -1,6 +1,9 @@
-//! Decides which actions the session's role and team allow, so that no other is offered. The managers decide on each
-//! call themselves, so a key that is not offered leads to their refusal.
+//! Decides which actions the session's role and team allow, so that no other is offered. Each action is mapped to the
+//! method that it calls, and `wardroom_api::rights` says who may call that. The managers decide on each call
+//! themselves, so a key that is not offered leads to their refusal.
 
+use wardroom_api::Rpc;
+use wardroom_api::rights::{Callers, TeamRule};
 use wardroom_api::teams::owns;
 use wardroom_api::v1::OperatorRole;
 use wardroom_view::{access, format};
@@ -10,99 +13,88 @@ use crate::model::{ListId, Model};
 use crate::operations::OperationId;
 use crate::rows::selection;
 
-/// What an action needs beyond the role operator.
-enum Need {
-    Nothing,
-    Admin,
-    /// The team must own the selected secret, or the selected service.
-    Secret,
-    Service,
-}
-
 pub(super) fn may(model: &Model, binding: &Binding) -> bool {
-    let Some(myself) = model.myself().filter(|myself| myself.role() != OperatorRole::Admin) else { return true };
-    let team = access::team_of(&model.cluster, myself);
-    let is_own = |name: Option<&str>| team.zip(name).is_none_or(|(team, name)| owns(&team.patterns, name));
-    match need(model, binding.action) {
-        Need::Nothing => true,
-        Need::Admin => false,
-        Need::Secret => is_own(selection::secret(model).map(|secret| secret.name.as_str())),
-        Need::Service => is_own(selection::service(model).map(format::service_name)),
+    let Some(myself) = model.myself() else { return true };
+    if myself.role() == OperatorRole::Admin {
+        return true;
     }
+    let rule = match callers(model, binding.action) {
+        None => return true,
+        Some(Callers::Viewers(rule)) => rule,
+        Some(Callers::Operators(rule)) if myself.role() == OperatorRole::Operator => rule,
+        Some(_) => return false,
+    };
+    let Some(team) = access::team_of(&model.cluster, myself) else { return true };
+    let selected = match rule {
+        TeamRule::OwnSecrets => selection::secret(model).map(|secret| secret.name.as_str()),
+        TeamRule::OwnServices => selection::service(model).map(format::service_name),
+        TeamRule::AnyRequest | TeamRule::OwnNames | TeamRule::OwnOrShared => None,
+    };
+    selected.is_none_or(|name| owns(&team.patterns, name))
 }
 
-fn need(model: &Model, action: Action) -> Need {
-    match action {
-        Action::Change(id) => need_of_operation(id, model.focused()),
-        Action::ShowToken | Action::ShowUnlockKey => Need::Admin,
-        Action::Test if model.focused() == ListId::Alerts => Need::Admin,
-        Action::Logs => Need::Service,
-        Action::Edit if selection::service(model).is_some() => Need::Service,
-        Action::Edit | Action::EditSecret => Need::Secret,
-        _ => Need::Nothing,
-    }
+/// Who may use the action. `None` if it calls no method but those that show the cluster.
+fn callers(model: &Model, action: Action) -> Option<Callers> {
+    let list = model.focused();
+    let rpc = match action {
+        Action::Change(id) => return callers_of_operation(id, list),
+        Action::ShowToken => Rpc::GetJoinToken,
+        Action::ShowUnlockKey => Rpc::GetUnlockKey,
+        Action::Test if list == ListId::Alerts => Rpc::TestReceiver,
+        Action::Test => Rpc::TestSource,
+        Action::Logs => Rpc::Logs,
+        Action::Edit if selection::service(model).is_some() => Rpc::UpdateService,
+        Action::Edit | Action::EditSecret => Rpc::UpdateSecret,
+        _ => return None,
+    };
+    Some(rpc.rights().callers)
 }
 
-fn need_of_operation(id: OperationId, list: ListId) -> Need {
+fn callers_of_operation(id: OperationId, list: ListId) -> Option<Callers> {
     use OperationId as Id;
-    match id {
-        Id::GrantSecret if list == ListId::Services => Need::Service,
-        Id::RotateSecret
-        | Id::RevokeSecret
-        | Id::PruneSecret
-        | Id::RemoveSecret
-        | Id::PauseOrResumeRotation
-        | Id::CancelRotation
-        | Id::RollBackSecret
-        | Id::EditPolicy
-        | Id::GrantSecret => Need::Secret,
-        Id::WithdrawSecret | Id::ScaleService | Id::ReplaceTasks | Id::RollBackService | Id::RemoveService => {
-            Need::Service
-        }
-        Id::CreateSecret
-        | Id::CreateService
-        | Id::CreateConfig
-        | Id::ImportEnvironment
-        | Id::ImportFromSource
-        | Id::DeployStack
-        | Id::UpdateStack
-        | Id::RemoveStack
-        | Id::FindLeak
-        | Id::SaveLeakReport
-        | Id::VerifyBackup
-        | Id::ExportBackup => Need::Nothing,
-        Id::WriteOffCopies
-        | Id::PromoteOrDemoteNode
-        | Id::SetAvailability
-        | Id::EditLabels
-        | Id::RemoveNode
-        | Id::StepDown
-        | Id::CauseFault
-        | Id::RotateUnlockKey
-        | Id::ToggleAutolock
-        | Id::RotateDiskKeys
-        | Id::Lock
-        | Id::RotateRoot
-        | Id::RotateJoinToken
-        | Id::AddOperator
-        | Id::EditOperator
-        | Id::RenewOperator
-        | Id::GiveNodeToTeam
-        | Id::RemoveOperator
-        | Id::CreateTeam
-        | Id::EditTeam
-        | Id::AddMember
-        | Id::RemoveTeam
-        | Id::BackUp
-        | Id::ScheduleBackups
-        | Id::EndBackupSchedule
-        | Id::AddReceiver
-        | Id::ReplaceReceiver
-        | Id::RemoveReceiver
-        | Id::EditAlertSettings
-        | Id::MuteOrUnmute
-        | Id::AddSource
-        | Id::ReplaceLogin
-        | Id::RemoveSource => Need::Admin,
-    }
+    let rpc = match id {
+        Id::SaveLeakReport | Id::VerifyBackup | Id::ExportBackup => return None,
+        // Operators may call these methods, but only admins may use them for sources or for the cluster's settings.
+        Id::AddSource | Id::ReplaceLogin | Id::RemoveSource | Id::ToggleAutolock => return Some(Callers::Admins),
+        // The selected row is a secret, and a member may grant only the team's own.
+        Id::GrantSecret if list != ListId::Services => return Some(Callers::Operators(TeamRule::OwnSecrets)),
+
+        Id::CreateSecret | Id::CreateConfig | Id::ImportEnvironment | Id::ImportFromSource => Rpc::CreateSecret,
+        Id::RotateSecret | Id::RollBackSecret => Rpc::RotateSecret,
+        Id::PauseOrResumeRotation | Id::CancelRotation => Rpc::SteerRotation,
+        Id::RevokeSecret => Rpc::RevokeSecret,
+        Id::PruneSecret => Rpc::PruneVersions,
+        Id::RemoveSecret => Rpc::RemoveSecret,
+        Id::EditPolicy => Rpc::UpdateSecret,
+        Id::WriteOffCopies => Rpc::WriteOffCopies,
+        Id::FindLeak => Rpc::Scan,
+        Id::GrantSecret | Id::WithdrawSecret => Rpc::UpdateGrants,
+        Id::CreateService => Rpc::CreateService,
+        Id::ScaleService | Id::ReplaceTasks => Rpc::UpdateService,
+        Id::RollBackService => Rpc::RollbackService,
+        Id::RemoveService | Id::RemoveStack => Rpc::RemoveService,
+        Id::DeployStack | Id::UpdateStack => Rpc::CheckDeployment,
+        Id::PromoteOrDemoteNode | Id::SetAvailability | Id::EditLabels | Id::GiveNodeToTeam => Rpc::UpdateNode,
+        Id::RemoveNode => Rpc::RemoveNode,
+        Id::StepDown => Rpc::StepDown,
+        Id::CauseFault => Rpc::CauseFault,
+        Id::RotateUnlockKey => Rpc::RotateUnlockKey,
+        Id::RotateDiskKeys => Rpc::RotateDek,
+        Id::Lock => Rpc::Close,
+        Id::RotateRoot => Rpc::RotateRoot,
+        Id::RotateJoinToken => Rpc::RotateJoinToken,
+        Id::AddOperator | Id::RenewOperator => Rpc::AddOperator,
+        Id::EditOperator | Id::AddMember => Rpc::UpdateOperator,
+        Id::RemoveOperator => Rpc::RemoveOperator,
+        Id::CreateTeam => Rpc::CreateTeam,
+        Id::EditTeam => Rpc::UpdateTeam,
+        Id::RemoveTeam => Rpc::RemoveTeam,
+        Id::BackUp => Rpc::Backup,
+        Id::ScheduleBackups | Id::EndBackupSchedule => Rpc::ScheduleBackups,
+        Id::AddReceiver | Id::ReplaceReceiver => Rpc::AddReceiver,
+        Id::RemoveReceiver => Rpc::RemoveReceiver,
+        Id::EditAlertSettings => Rpc::UpdateMonitoring,
+        Id::MuteOrUnmute => Rpc::MuteFinding,
+    };
+    Some(rpc.rights().callers)
 }

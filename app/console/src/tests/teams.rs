@@ -36,6 +36,16 @@ fn a_member_is_named_and_is_offered_only_what_the_team_may_do() {
 }
 
 #[test]
+fn logs_are_offered_only_to_the_roles_that_may_read_them() {
+    for (role, is_offered) in [(OperatorRole::Operator, true), (OperatorRole::Viewer, false)] {
+        let mut play = as_ben(":services<enter>/api<enter>");
+        play.model.cluster.operators.get_mut("o-ben").unwrap().set_role(role);
+        let offers = crate::keymap::menu(&play.model);
+        assert_eq!(offers.iter().any(|offer| offer.binding.word == "logs"), is_offered, "{role:?}");
+    }
+}
+
+#[test]
 fn the_page_of_a_team_sends_only_the_patterns_that_have_changed() {
     let mut play = sized((120, 40), "");
     play.show(with_teams());

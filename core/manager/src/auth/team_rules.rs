@@ -1,13 +1,14 @@
-//! Decides which requests the members of a team may make. A method that they can call needs a rule to compile.
+//! Applies a method's team rule from `wardroom_api::rights` to the request of a member.
 //!
-//! The rules check what a request names. What a service refers to is known once its spec is resolved, and
-//! `control::teams::service_limits` checks it then.
+//! This file checks what a request names, and denies a request for which it has no check. What a service refers to is
+//! known once its spec is resolved, and `control::teams::service_limits` checks it then.
 
-use wardroom_api::v1;
+use wardroom_api::rights::{Callers, TeamRule};
+use wardroom_api::teams::service_of_task;
+use wardroom_api::{RequestRef, RpcRequest, v1};
 use wardroom_state::State;
 use wardroom_state::model::ids::RotationId;
 use wardroom_state::model::secret::{Schedule, Secret};
-use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::validate::CONFIG;
 
@@ -25,120 +26,93 @@ pub(crate) enum Stop {
     Unresolved(#[from] Refusal),
 }
 
-pub(crate) trait TeamRule {
-    fn check(&self, member: Member<'_>) -> Result<(), Stop>;
+pub(crate) fn check<R: RpcRequest>(state: &State, caller: &Caller, request: &R) -> Result<(), Stop> {
+    let Some(member) = Member::of(state, caller) else { return Ok(()) };
+    match R::RPC.rights().callers {
+        Callers::Viewers(TeamRule::AnyRequest) | Callers::Operators(TeamRule::AnyRequest) => Ok(()),
+        Callers::Viewers(_) | Callers::Operators(_) => check_names(member, request.to_ref()),
+        _ => Err(not_for_teams(member)),
+    }
 }
 
-pub(crate) fn check(state: &State, caller: &Caller, request: &impl TeamRule) -> Result<(), Stop> {
-    Member::of(state, caller).map_or(Ok(()), |member| request.check(member))
-}
-
-macro_rules! rules {
-    ($($($request:ident)|+ => |$it:pat_param, $member:pat_param| $rule:expr;)+) => {$(
-        rules!(@each $($request)+ => ($it, $member, $rule));
-    )+};
-    (@each $($request:ident)+ => $rule:tt) => {$(
-        rules!(@one $request $rule);
-    )+};
-    (@one $request:ident ($it:pat_param, $member:pat_param, $rule:expr)) => {
-        impl TeamRule for v1::$request {
-            fn check(&self, $member: Member<'_>) -> Result<(), Stop> {
-                let $it = self;
-                $rule
+fn check_names(member: Member<'_>, request: RequestRef<'_>) -> Result<(), Stop> {
+    match request {
+        RequestRef::CreateSecret(request) => {
+            member.check_secret("create", &request.name)?;
+            member.check_stack(&request.name, &request.labels)?;
+            paths(member, None, [path_of_value(request.value.as_ref()), path_of_schedule(request.schedule.as_ref())])?;
+        }
+        RequestRef::RotateSecret(request) => {
+            let secret = secret(member, "rotate", &request.reference)?;
+            paths(member, Some(secret), [path_of_value(request.value.as_ref())])?;
+        }
+        RequestRef::UpdateSecret(request) => {
+            let secret = secret(member, "change", &request.reference)?;
+            member.check_stack(&secret.name, &request.label_add)?;
+            paths(member, Some(secret), [path_of_schedule(request.schedule.as_ref())])?;
+        }
+        RequestRef::RevokeSecret(request) => _ = secret(member, "revoke", &request.reference)?,
+        RequestRef::RemoveSecret(request) => _ = secret(member, "remove", &request.reference)?,
+        // Without references, the call takes only the team's secrets.
+        RequestRef::PruneVersions(request) => {
+            for reference in &request.references {
+                secret(member, "prune", reference)?;
             }
         }
-    };
+        RequestRef::SteerRotation(request) => {
+            let rotation = member.state.rotations().get(&RotationId::new(request.reference.as_str()));
+            let reference = rotation.map_or(request.reference.as_str(), |rotation| rotation.secret.as_str());
+            secret(member, "steer the rotation of", reference)?;
+        }
+        RequestRef::ConfirmErasure(request) => {
+            for id in &request.holdings {
+                // The id is `node/task/secret/version/target`, and the secret may have been removed.
+                let secret = id.split('/').nth(2).unwrap_or_default();
+                let copy = member.state.open_copies().find(|(key, _)| key.secret.as_str() == secret);
+                member.check_secret("confirm the erasure of", copy.map_or(secret, |(_, copy)| &copy.secret_name))?;
+            }
+        }
+        RequestRef::ReadConfig(request) => {
+            let config = member.state.for_reading().secret(&request.reference)?;
+            if !config.name.starts_with(CONFIG) || !member.can_read(config) {
+                member.check_secret("read", &config.name)?;
+            }
+        }
+        RequestRef::TestSource(request) => {
+            // A list has only what is below the path.
+            let is_own_directory = request.list && member.check_path(&format!("{}/", request.from)).is_ok();
+            if !is_own_directory {
+                member.check_path(&request.from)?;
+            }
+        }
+        RequestRef::CreateService(request) => {
+            if let Some(spec) = &request.spec {
+                new_service(member, spec)?;
+            }
+        }
+        RequestRef::UpdateService(request) => service(member, "change service", &request.reference)?,
+        RequestRef::RollbackService(request) => service(member, "change service", &request.reference)?,
+        RequestRef::RemoveService(request) => service(member, "remove service", &request.reference)?,
+        RequestRef::UpdateGrants(request) => {
+            request.changes.iter().try_for_each(|change| service(member, "change service", &change.service))?;
+        }
+        RequestRef::CheckDeployment(request) => {
+            request.secrets.iter().try_for_each(|secret| member.check_secret("deploy", &secret.name))?;
+            request.services.iter().try_for_each(|spec| member.check("deploy service", &spec.name))?;
+        }
+        RequestRef::Logs(request) => request.references.iter().try_for_each(|reference| output(member, reference))?,
+        // The call refuses all changes of operators but these.
+        RequestRef::UpdateCluster(request) => {
+            request.network_add.iter().try_for_each(|network| new_network(member, network))?;
+            request.network_rm.iter().try_for_each(|name| member.check("remove network", name))?;
+        }
+        _ => return Err(not_for_teams(member)),
+    }
+    Ok(())
 }
 
-rules! {
-    // Names stay visible. `control::teams::hidden` leaves out the rest.
-    ListRequest | WatchRequest | StatusRequest | ReportForwardingRequest => |_, _| Ok(());
-    // The call searches only the values that the member reaches.
-    ScanRequest => |_, _| Ok(());
-
-    CreateSecretRequest => |it, member| {
-        member.check_secret("create", &it.name)?;
-        member.check_stack(&it.name, &it.labels)?;
-        paths(member, None, [path_of_value(it.value.as_ref()), path_of_schedule(it.schedule.as_ref())])
-    };
-    RotateSecretRequest => |it, member| {
-        let secret = secret(member, "rotate", &it.reference)?;
-        paths(member, Some(secret), [path_of_value(it.value.as_ref())])
-    };
-    UpdateSecretRequest => |it, member| {
-        let secret = secret(member, "change", &it.reference)?;
-        member.check_stack(&secret.name, &it.label_add)?;
-        paths(member, Some(secret), [path_of_schedule(it.schedule.as_ref())])
-    };
-    RevokeSecretRequest => |it, member| secret(member, "revoke", &it.reference).map(drop);
-    RemoveSecretRequest => |it, member| secret(member, "remove", &it.reference).map(drop);
-    // Without references, the call takes only the team's secrets.
-    PruneVersionsRequest => |it, member| it.references.iter().try_for_each(|it| secret(member, "prune", it).map(drop));
-    SteerRotationRequest => |it, member| {
-        let rotation = member.state.rotations().get(&RotationId::new(it.reference.as_str()));
-        let reference = rotation.map_or(it.reference.as_str(), |rotation| rotation.secret.as_str());
-        secret(member, "steer the rotation of", reference).map(drop)
-    };
-    ConfirmErasureRequest => |it, member| {
-        for id in &it.holdings {
-            // The id is `node/task/secret/version/target`, and the secret may have been removed.
-            let secret = id.split('/').nth(2).unwrap_or_default();
-            let copy = member.state.open_copies().find(|(key, _)| key.secret.as_str() == secret);
-            member.check_secret("confirm the erasure of", copy.map_or(secret, |(_, copy)| &copy.secret_name))?;
-        }
-        Ok(())
-    };
-    ReadConfigRequest => |it, member| {
-        let config = member.state.for_reading().secret(&it.reference)?;
-        if config.name.starts_with(CONFIG) && member.can_read(config) {
-            return Ok(());
-        }
-        Ok(member.check_secret("read", &config.name)?)
-    };
-    TestSourceRequest => |it, member| {
-        // A list has only what is below the path.
-        let is_own_directory = it.list && member.check_path(&format!("{}/", it.from)).is_ok();
-        if is_own_directory { Ok(()) } else { Ok(member.check_path(&it.from)?) }
-    };
-
-    CreateServiceRequest => |it, member| {
-        if it.spec.as_ref().is_some_and(|spec| spec.one_off && !member.owns(&spec.name)) {
-            return Err(member.denial("run programs on a manager", "use the token of a runner of the team").into());
-        }
-        Ok(it.spec.iter().try_for_each(|spec| member.check("create service", &spec.name))?)
-    };
-    UpdateServiceRequest | RollbackServiceRequest => |it, member| service(member, "change service", &it.reference);
-    RemoveServiceRequest => |it, member| service(member, "remove service", &it.reference);
-    UpdateGrantsRequest => |it, member| {
-        it.changes.iter().try_for_each(|change| service(member, "change service", &change.service))
-    };
-    CheckDeploymentRequest => |it, member| {
-        it.secrets.iter().try_for_each(|secret| member.check_secret("deploy", &secret.name))?;
-        Ok(it.services.iter().try_for_each(|spec| member.check("deploy service", &spec.name))?)
-    };
-    LogsRequest => |it, member| {
-        let lookup = || member.state.for_reading();
-        for reference in &it.references {
-            let of_task = |unknown| lookup().task(reference).map(service_of).map_err(|_| unknown);
-            let service = lookup().service(reference).map(|service| service.spec.name.as_str()).or_else(of_task)?;
-            member.check("read the output of service", service)?;
-        }
-        Ok(())
-    };
-    // The call refuses all changes of operators but these.
-    UpdateClusterRequest => |it, member| {
-        it.network_add.iter().try_for_each(|network| new_network(member, network))?;
-        Ok(it.network_rm.iter().try_for_each(|name| member.check("remove network", name))?)
-    };
-
-    // No member has a role that may call these.
-    AddOperatorRequest | UpdateOperatorRequest | RemoveOperatorRequest | CreateTeamRequest | UpdateTeamRequest
-    | RemoveTeamRequest | AddReceiverRequest | RemoveReceiverRequest | TestReceiverRequest | MuteFindingRequest
-    | UpdateMonitoringRequest | RecordBackupRequest | ScheduleBackupsRequest | EnterTaskRequest | WriteOffCopiesRequest
-    | GetJoinTokenRequest | RotateJoinTokenRequest | GetUnlockKeyRequest | KeepUnlockKeyRequest
-    | RotateUnlockKeyRequest | RotateDekRequest | RotateRootRequest | UpdateNodeRequest | RemoveNodeRequest
-    | StepDownRequest | AdmitRequest | LendSecretsRequest | RenewRequest | DepartRequest
-        => |_, member| Err(member.denial("make this call", "no team may").into());
+fn not_for_teams(member: Member<'_>) -> Stop {
+    member.denial("make this call", "no team may").into()
 }
 
 fn secret<'a>(member: Member<'a>, verb: &str, reference: &str) -> Result<&'a Secret, Stop> {
@@ -161,9 +135,20 @@ fn new_network(member: Member<'_>, new: &v1::ClusterNetwork) -> Result<(), Denia
     member.check_stack(&new.name, &network.labels)
 }
 
-/// A task outlasts its service.
-fn service_of(task: &Task) -> &str {
-    wardroom_api::teams::service_of_task(&task.name)
+fn new_service(member: Member<'_>, spec: &v1::ServiceSpec) -> Result<(), Denial> {
+    if spec.one_off && !member.owns(&spec.name) {
+        return Err(member.denial("run programs on a manager", "use the token of a runner of the team"));
+    }
+    member.check("create service", &spec.name)
+}
+
+/// The reference names a service, or a task, which outlasts its service.
+fn output(member: Member<'_>, reference: &str) -> Result<(), Stop> {
+    let service = match member.state.for_reading().service(reference) {
+        Ok(service) => service.spec.name.as_str(),
+        Err(unknown) => service_of_task(&member.state.for_reading().task(reference).map_err(|_| unknown)?.name),
+    };
+    Ok(member.check("read the output of service", service)?)
 }
 
 /// A path that the secret follows already was an admin's choice, or the team's.

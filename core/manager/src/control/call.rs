@@ -3,13 +3,13 @@
 use std::fmt::Display;
 use std::ops::Deref;
 
-use wardroom_api::Method;
+use wardroom_api::RpcRequest;
 use wardroom_state::State;
 use wardroom_state::command::{Command, Proposal};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
-use crate::auth::team_rules::{self, Stop, TeamRule};
+use crate::auth::team_rules::{self, Stop};
 use crate::context::Context;
 use crate::control::plan::{Health, Plan};
 use crate::propose::local::Committed;
@@ -35,18 +35,8 @@ impl Deref for Call {
 
 impl Call {
     /// Fails if the caller's team may not make the request.
-    pub(crate) fn new<M: Method + TeamRule>(context: Context, caller: Caller, request: &M) -> Result<Self, Failure> {
-        Self::of_method(context, caller, M::PATH, request)
-    }
-
-    /// The same for a method whose answer is a stream.
-    pub(crate) fn of_method(
-        context: Context,
-        caller: Caller,
-        method: &'static str,
-        request: &impl TeamRule,
-    ) -> Result<Self, Failure> {
-        let call = Self { context, caller, method };
+    pub(crate) fn new<R: RpcRequest>(context: Context, caller: Caller, request: &R) -> Result<Self, Failure> {
+        let call = Self { context, caller, method: R::RPC.path() };
         let Some(subject) = &call.caller.subject else { return Ok(call) };
         // The access check ran before this manager had caught up.
         if call.replica.read(|state| state.subject_removed(subject)) {

@@ -32,7 +32,7 @@ pub(super) struct ControlHandler {
 
 /// Implements calls that run here or on the leader: writes, and reads that are recorded in the audit chain first.
 /// Written like the output of `async_trait`, which does not expand macros.
-macro_rules! writes {
+macro_rules! handlers {
     ($($method:ident: $request:ident => $here:path $(, after $check:expr)?;)+) => {$(
         fn $method<'s, 'a>(&'s self, request: Request<v1::$request>) -> BoxFuture<'a, RpcResult<v1::$request>>
         where
@@ -63,7 +63,7 @@ impl Control for ControlHandler {
     type LogsStream = BoxStream<'static, Result<v1::LogLine, Status>>;
     type BackupStream = BoxStream<'static, Result<v1::BackupChunk, Status>>;
 
-    writes!(
+    handlers!(
         rotate_secret: RotateSecretRequest => secrets::rotate;
         revoke_secret: RevokeSecretRequest => secrets::revoke;
         remove_secret: RemoveSecretRequest => secrets::remove;

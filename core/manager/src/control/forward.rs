@@ -21,7 +21,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 
 use crate::auth::caller::Caller;
-use crate::auth::team_rules::{self, TeamRule};
+use crate::auth::team_rules;
 use crate::context::Context;
 use crate::control::call::Call;
 use crate::net::Peer;
@@ -47,7 +47,7 @@ pub(crate) async fn write<M, H>(
     here: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written> + TeamRule,
+    M: Method<Answer: Written>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     let caller = Caller::of(&request);
@@ -77,7 +77,7 @@ pub(crate) async fn write_unread<M, H>(
     here: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written> + TeamRule,
+    M: Method<Answer: Written>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     let caller = Caller::of(&request);
@@ -121,7 +121,7 @@ pub(crate) async fn write_on_leader<M, H>(
     here: impl Fn(Call, M) -> H,
 ) -> Result<Response<M::Answer>, Status>
 where
-    M: Method<Answer: Written> + TeamRule,
+    M: Method<Answer: Written>,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     let caller = Caller::of(&request);
@@ -204,7 +204,7 @@ async fn run_here<M, H>(
     here: &impl Fn(Call, M) -> H,
 ) -> Result<M::Answer, Failure>
 where
-    M: Method + TeamRule,
+    M: Method,
     H: Future<Output = Result<M::Answer, Failure>>,
 {
     if !caller.forwarded {

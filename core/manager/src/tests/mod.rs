@@ -14,6 +14,7 @@ mod refounding;
 mod silent_leader;
 mod slow_disk;
 mod stepping_down;
+mod team_rules;
 
 use std::sync::Arc;
 use std::time::Duration;

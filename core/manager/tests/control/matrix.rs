@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tower::ServiceExt;
-use wardroom_api::{METHODS, v1};
+use wardroom_api::{Rpc, v1};
 use wardroom_ca::Role;
 
 use crate::callers::{expired, for_any_number, foreign, nobody, operator, token, with};
@@ -169,7 +169,8 @@ async fn every_method_can_be_called_only_by_the_callers_in_the_table() {
         let columns = callers(&fleet, place).await;
         let expected = expected(&columns);
         let methods: Vec<&str> = expected.keys().map(String::as_str).collect();
-        assert_eq!(methods, METHODS, "the table has every method of the protos, and no other");
+        let paths: Vec<&str> = Rpc::ALL.iter().map(|rpc| rpc.path()).collect();
+        assert_eq!(methods, paths, "the table has every method of the protos, and no other");
         let mut wrong = Vec::new();
         for (method, cells) in &expected {
             for ((name, channel), cell) in columns.iter().zip(cells) {

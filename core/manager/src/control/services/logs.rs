@@ -15,8 +15,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 use wardroom_api::channel::CALL_DEADLINE;
-use wardroom_api::v1;
 use wardroom_api::v1::control_client::ControlClient;
+use wardroom_api::{Rpc, v1};
 use wardroom_state::State;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
@@ -34,7 +34,6 @@ use crate::wire::error::Failure;
 
 type Stream = BoxStream<'static, Result<v1::LogLine, Status>>;
 
-const METHOD: &str = "/wardroom.v1.Control/Logs";
 /// Number of lines that may wait for a slow reader.
 const WAITING: usize = 256;
 const REFERENCES: usize = 1_000;
@@ -48,7 +47,7 @@ pub(crate) async fn logs(context: &Context, request: Request<v1::LogsRequest>) -
     if let Some(lines) = forward::stream_of_leader(context, &caller, &request, CALL_DEADLINE, open).await? {
         return Ok(lines);
     }
-    let call = Call::of_method(context.clone(), caller, METHOD, &request)?;
+    let call = Call::new(context.clone(), caller, &request)?;
     Ok(until_denied(read_here(context, request.clone())?, access_ends(call, request).boxed()))
 }
 
@@ -73,7 +72,7 @@ async fn access_ends(call: Call, request: v1::LogsRequest) -> Failure {
         if caller.subject.as_deref().is_some_and(|subject| state.subject_removed(subject)) {
             return Some(format!("Permission denied: {} was removed", caller.identity.actor_name()));
         }
-        match (authorize::check(METHOD, &caller), team_rules::check(state, &caller, &request)) {
+        match (authorize::check(Rpc::Logs.path(), &caller), team_rules::check(state, &caller, &request)) {
             (Err(denial), _) | (_, Err(Stop::Denied(denial))) => Some(denial.to_string()),
             _ => None,
         }

@@ -1,0 +1,167 @@
+//! Says for each method whether it changes anything, who may call it, and what the member of a team may do with it.
+//!
+//! Managers authorize calls with this table, the console offers its actions from it, and clients learn from it whether
+//! a lost answer leaves the outcome unknown. A method without a row does not compile.
+
+use crate::Rpc;
+
+/// The row of one method.
+#[derive(Clone, Copy, Debug)]
+pub struct Rights {
+    /// False if the method changes nothing but the audit chain.
+    pub is_change: bool,
+    pub callers: Callers,
+    /// What the method does, in words that follow "may not". `None` if only programs call it.
+    pub action: Option<&'static str>,
+}
+
+/// Who may call a method. A role includes the higher ones. Only viewers and operators can be members of a team.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Callers {
+    Viewers(TeamRule),
+    Operators(TeamRule),
+    Admins,
+    /// Admins at the machine's own socket, because the method concerns that machine's daemon.
+    Machine,
+    /// Workers and managers.
+    Nodes,
+    Managers,
+    /// Callers without a certificate, and nodes, because a node that joins again may still have one.
+    Joiners,
+}
+
+/// What the member of a team may do with a method. Except for `AnyRequest`, the manager's `auth/team_rules.rs` says
+/// which fields of the request are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TeamRule {
+    /// The request is not checked. The method leaves out of its answer what the member may not see.
+    AnyRequest,
+    /// The team must own the existing secrets or configs that the request names.
+    OwnSecrets,
+    /// The team must own the existing services that the request names.
+    OwnServices,
+    /// The names and paths in the request, which may be new, must match the team's patterns.
+    OwnNames,
+    /// The team must own the config, or an admin must have granted it to one of the team's services.
+    OwnOrShared,
+}
+
+impl Rpc {
+    #[allow(clippy::match_same_arms, reason = "each method has a row of its own")]
+    pub const fn rights(self) -> Rights {
+        use Callers::{Admins, Joiners, Machine, Managers, Nodes, Operators, Viewers};
+        use TeamRule::{AnyRequest, OwnNames, OwnOrShared, OwnSecrets, OwnServices};
+
+        match self {
+            Self::AddOperator => changes(Admins, "add operators"),
+            Self::AddReceiver => changes(Admins, "add receivers of alerts"),
+            Self::Backup => reads(Admins, "make backups"),
+            Self::CheckDeployment => reads(Operators(OwnNames), "deploy stacks"),
+            Self::ConfirmErasure => changes(Operators(OwnSecrets), "confirm the erasure of rendered files"),
+            Self::CreateSecret => changes(Operators(OwnNames), "create secrets"),
+            Self::CreateService => changes(Operators(OwnNames), "create services"),
+            Self::CreateTeam => changes(Admins, "create teams"),
+            Self::EnterTask => reads(Admins, "run programs in a task's container"),
+            Self::GetJoinToken => reads(Admins, "see join tokens"),
+            Self::GetUnlockKey => reads(Admins, "see the unlock key"),
+            Self::KeepUnlockKey => changes(Admins, "confirm an unlock key"),
+            Self::List => reads(Viewers(AnyRequest), "list the cluster's objects"),
+            Self::Logs => reads(Operators(OwnServices), "read the output of tasks"),
+            Self::MuteFinding => changes(Admins, "mute findings"),
+            Self::PruneVersions => changes(Operators(OwnSecrets), "destroy old versions"),
+            Self::ReadConfig => reads(Viewers(OwnOrShared), "read configs"),
+            Self::RecordBackup => changes(Admins, "record backups"),
+            Self::RemoveNode => changes(Admins, "remove nodes"),
+            Self::RemoveOperator => changes(Admins, "remove operators"),
+            Self::RemoveReceiver => changes(Admins, "remove receivers of alerts"),
+            Self::RemoveSecret => changes(Operators(OwnSecrets), "remove secrets"),
+            Self::RemoveService => changes(Operators(OwnServices), "remove services"),
+            Self::RemoveTeam => changes(Admins, "remove teams"),
+            Self::ReportForwarding => changes(Viewers(AnyRequest), "forward audit records"),
+            Self::RevokeSecret => changes(Operators(OwnSecrets), "revoke secrets"),
+            Self::RollbackService => changes(Operators(OwnServices), "roll back services"),
+            Self::RotateDek => changes(Admins, "rotate DEKs"),
+            Self::RotateJoinToken => changes(Admins, "rotate join tokens"),
+            Self::RotateRoot => changes(Admins, "rotate the root CA"),
+            Self::RotateSecret => changes(Operators(OwnSecrets), "rotate secrets"),
+            Self::RotateUnlockKey => changes(Admins, "rotate the unlock key"),
+            Self::Scan => reads(Operators(AnyRequest), "search text for secret values"),
+            Self::ScheduleBackups => changes(Admins, "schedule backups"),
+            Self::Status => reads(Viewers(AnyRequest), "see the status of managers"),
+            Self::SteerRotation => changes(Operators(OwnSecrets), "pause, resume or cancel rotations"),
+            Self::StepDown => changes(Admins, "change the leader"),
+            Self::TestReceiver => reads(Admins, "test receivers of alerts"),
+            Self::TestSource => reads(Operators(OwnNames), "test sources"),
+            // Operators may change the networks. The method refuses all other changes of theirs.
+            Self::UpdateCluster => changes(Operators(OwnNames), "change the settings of the cluster"),
+            Self::UpdateGrants => changes(Operators(OwnServices), "change which services may read a secret"),
+            Self::UpdateMonitoring => changes(Admins, "change the settings of alerts"),
+            Self::UpdateNode => changes(Admins, "change nodes"),
+            Self::UpdateOperator => changes(Admins, "change operators"),
+            Self::UpdateSecret => changes(Operators(OwnSecrets), "change secrets"),
+            Self::UpdateService => changes(Operators(OwnServices), "change services"),
+            Self::UpdateTeam => changes(Admins, "change teams"),
+            Self::Watch => reads(Viewers(AnyRequest), "watch the cluster"),
+            Self::WriteOffCopies => changes(Admins, "write off copies of a secret"),
+
+            Self::Info => reads(Machine, "ask for the state of a daemon"),
+            Self::Init => changes(Machine, "create a cluster"),
+            Self::Join => changes(Machine, "let a machine join a cluster"),
+            Self::Leave => changes(Machine, "let a machine leave its cluster"),
+            Self::Restore => changes(Machine, "restore a backup"),
+            Self::SelfTest => changes(Machine, "have a daemon test itself"),
+            Self::CauseFault => changes(Machine, "cause faults"),
+            Self::Close => changes(Machine, "lock a manager"),
+            Self::GetLock => reads(Machine, "see the lock of a manager"),
+            Self::Unlock => changes(Machine, "unlock a manager"),
+
+            Self::Depart => internal(Nodes),
+            Self::Renew => internal(Nodes),
+            Self::Assignments => internal(Nodes),
+            Self::Heartbeat => internal(Nodes),
+            Self::LogRequests => internal(Nodes),
+            Self::PublishLogs => internal(Nodes),
+            Self::Report => internal(Nodes),
+            Self::Session => internal(Nodes),
+            Self::Admit => internal(Joiners),
+            // The method refuses nodes that are not runners.
+            Self::LendSecrets => internal(Nodes),
+            Self::Elect => internal(Managers),
+            Self::Follow => internal(Managers),
+            Self::Keys => internal(Managers),
+            Self::Note => internal(Managers),
+            Self::Propose => internal(Managers),
+            Self::Append => internal(Managers),
+            Self::InstallSnapshot => internal(Managers),
+            Self::Vote => internal(Managers),
+        }
+    }
+}
+
+const fn reads(callers: Callers, action: &'static str) -> Rights {
+    Rights { is_change: false, callers, action: Some(action) }
+}
+
+const fn changes(callers: Callers, action: &'static str) -> Rights {
+    Rights { is_change: true, callers, action: Some(action) }
+}
+
+/// A method that only programs call. It counts as a change, which is the safe assumption after a lost answer.
+const fn internal(callers: Callers) -> Rights {
+    Rights { is_change: true, callers, action: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_these_methods_change_nothing() {
+        let reads = Rpc::ALL.iter().filter(|rpc| !rpc.rights().is_change);
+        assert_eq!(
+            reads.map(|rpc| format!("{rpc:?}")).collect::<Vec<_>>().join(" "),
+            "Backup CheckDeployment EnterTask GetJoinToken GetUnlockKey List Logs ReadConfig Scan Status TestReceiver \
+             TestSource Watch Info GetLock"
+        );
+    }
+}
