@@ -4,4 +4,6 @@
 mod lessons;
 mod life;
 mod lists;
+mod plans;
+mod same_requests;
 mod terminal;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, clippy::must_use_candidate)] // a harness fails loudly
 
 pub mod canary;
+pub mod change_recorder;
 pub mod core_file;
 pub mod daemon;
 pub mod engine;

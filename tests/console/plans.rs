@@ -1,0 +1,145 @@
+//! Reads the plans of real commands in the console: what they name, and what they refuse before anything is typed.
+
+use harness::process::Demo;
+use harness::receiver::Receiver;
+use harness::terminal::Terminal;
+
+use crate::binary;
+
+fn console(demo: &Demo) -> Terminal {
+    let terminal = Terminal::open(&binary(), &["--host", &demo.host()], &[], 30, 160);
+    terminal.shows("3 of 3 managers");
+    terminal
+}
+
+/// Opens the page of a command, and checks that it has these texts, whatever the spaces between their words.
+#[track_caller]
+fn plan_shows(demo: &Demo, line: &str, texts: &[&str]) -> (Terminal, String) {
+    let mut terminal = console(demo);
+    terminal.keys(&format!(":{line}\r"));
+    let screen = terminal.until(&format!("the plan of {line} has {texts:?}"), |screen| {
+        let words = screen.split_whitespace().collect::<Vec<_>>().join(" ");
+        texts.iter().all(|text| words.contains(text))
+    });
+    (terminal, screen)
+}
+
+const STACK: &str = "\
+services:
+  cart:
+    x-wardroom: {executor: process}
+    command: [sleep, '1000']
+    secrets: [payment_key]
+    configs: [conf]
+secrets:
+  payment_key: {external: true}
+configs:
+  conf: {content: port=80}
+";
+
+#[test]
+fn the_plan_of_a_removal_names_what_stops_what_is_destroyed_and_what_stays() {
+    let demo = Demo::reused(&binary());
+    demo.line("secret create payment_key --generate 8").ok();
+    demo.feed(&["stack", "deploy", "-c", "-", "shop"], STACK.as_bytes()).ok();
+    demo.line("secret create --label com.docker.stack.namespace=shop shop_db --generate 8").ok();
+    let texts = [
+        "Remove the stack shop",
+        "STOPS - shop_cart 1 task",
+        "shop_conf a config, 1 version",
+        "shop_db a secret, 1 version; the value was generated",
+        "KEEPS = payment_key no other service uses it",
+        "Type shop to confirm",
+    ];
+    plan_shows(&demo, "stack rm shop", &texts);
+    let printed = demo.line("stack rm --plan shop").ok();
+    assert!(
+        ["shop_cart", "shop_conf", "shop_db", "payment_key"].iter().all(|name| printed.contains(name)),
+        "{printed}"
+    );
+    demo.line("service create --detach --name other --secret shop_db -- sleep 1000").ok();
+    plan_shows(&demo, "stack rm shop", &["shop_db is in use by other"]);
+    demo.line("stack rm --plan shop").refused(7, &["shop_db is in use by other"]);
+}
+
+#[test]
+fn a_plan_refuses_what_the_command_would() {
+    let demo = Demo::empty(&binary());
+    let receiver = Receiver::start();
+    demo.line(&format!("alert add ops webhook --url http://{}", receiver.address)).ok();
+    for line in [
+        "source add ca certificate",
+        "secret create tls --max-age 1d --from ca:web.example",
+        "team create shop shop_*",
+        "operator add ci --role runner --team shop",
+        "service create --detach --name api -- sleep 1000",
+    ] {
+        demo.line(line).ok();
+    }
+    for (line, reason) in [
+        ("source rm ca", "followed by tls"),
+        ("team rm shop", "still has members: ci"),
+        ("team create other shop_a*", "overlaps shop_* of team shop"),
+        ("secret create tls --generate 8", "the name tls is taken"),
+        ("secret create a:b --generate 8", "invalid name"),
+        ("alert add ops webhook --url https://127.0.0.1:9", "receiver ops already exists"),
+        ("service scale api=many", "many"),
+        ("node update --label-add =x worker-1", "=x"),
+    ] {
+        plan_shows(&demo, line, &[reason, "y check again"][..if line.contains(" rm ") { 1 } else { 2 }]);
+        let planned = demo.line(&format!("{line} --plan"));
+        assert!(planned.code != 0 && planned.err.contains(reason), "{line}: {}", planned.err);
+    }
+}
+
+#[test]
+fn a_new_team_is_compared_with_the_real_access_of_a_runner() {
+    let demo = Demo::empty(&binary());
+    for name in ["db_password", "staging.a", "staging.b"] {
+        demo.line(&format!("secret create {name} --generate 8")).ok();
+    }
+    demo.line("team create shop staging.a").ok();
+    demo.line("operator add ci --role runner --secret staging.*").ok();
+    let (_, screen) = plan_shows(&demo, "operator update ci --team shop", &["loses secrets staging.b"]);
+    assert!(!screen.contains("db_password"), "{screen}");
+}
+
+#[test]
+fn the_result_of_a_prune_names_the_destroyed_version() {
+    let demo = Demo::reused(&binary());
+    demo.line("secret create db --generate 8").ok();
+    demo.line("secret rotate --yes db --generate 8").ok();
+    let (mut terminal, _) = plan_shows(&demo, "secret prune --keep 0 db", &["Type db to confirm"]);
+    terminal.keys("db");
+    terminal.press_until("\r", "db: v1 destroyed, v2 in use");
+}
+
+#[test]
+fn a_file_with_a_byte_order_mark_is_stored_after_a_warning_or_converted() {
+    let demo = Demo::reused(&binary());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), b"\xef\xbb\xbfpw").unwrap();
+    for (name, option, size) in [("kept", "", "5B"), ("converted", " --trim", "2B")] {
+        let line = format!("secret create {name} {}{option}", file.path().display());
+        let (mut terminal, _) = plan_shows(&demo, &line, &["byte order mark"]);
+        terminal.press_until("y", &format!("secret {name} is encrypted and stored"));
+        assert!(demo.line(&format!("secret versions {name}")).ok().contains(size));
+    }
+}
+
+#[test]
+fn a_change_is_not_made_if_its_plan_has_got_another_object() {
+    let demo = Demo::reused(&binary());
+    let create =
+        |name| demo.line(&format!("secret create --label com.docker.stack.namespace=shop {name} --generate 8")).ok();
+    create("shop_a");
+    let (mut terminal, _) = plan_shows(&demo, "stack rm shop", &["Type shop to confirm"]);
+    create("shop_b");
+    terminal.keys("shop");
+    harness::until::until("the new plan", || {
+        terminal.press_and_await_output("\r");
+        terminal.contents().contains("shop_b").then_some(())
+    });
+
+    assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 2);
+}

@@ -1,0 +1,195 @@
+//! Types every command that changes something into a shell and into the console, and compares their requests.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use harness::change_recorder::{ChangeRecorder, RecordedChange};
+use harness::process::Demo;
+use harness::receiver::Receiver;
+use harness::terminal::Terminal;
+use harness::until::until;
+use rustix::process::Signal;
+use wardroom_commands::command::{COMMANDS, Changes, Command, Review};
+
+use crate::binary;
+use crate::cli::backup::{IDENTITY, RECIPIENT};
+
+/// `DIR` stands for the directory with [`FILES`].
+const LINES: &[&str] = &[
+    "demo fault freeze worker-2",
+    "swarm join-token --rotate --ttl 1h worker",
+    "swarm update --task-history-limit 3",
+    "swarm unlock-key --rotate",
+    "swarm lock",
+    "swarm dek --rotate",
+    "swarm ca --rotate --cert-expiry 100h",
+    "swarm step-down",
+    "secret create --label a=b --max-age 9d new DIR/value",
+    "secret update --label-add a=b --keep 2 spare",
+    "secret rm spare",
+    "secret rotate --trim --erase-old spare DIR/value",
+    "secret rollback --to 1 spare",
+    "secret revoke --shred spare@1",
+    "secret prune --keep 0 spare",
+    "secret write-off --node worker-1 --reason lost",
+    "rotation pause slow",
+    "rotation resume slow",
+    "rotation cancel slow",
+    "config create --label a=b new DIR/value",
+    "config rotate conf DIR/value",
+    "config rollback --to 1 conf",
+    "config rm conf",
+    "env import prod DIR/app.env",
+    "source add new certificate",
+    "source import --prefix p_ ca:web.example",
+    "source rm ca",
+    "service create --name new --env-file DIR/app.env --secret spare -- sleep 9",
+    "service update --env-add A=1 --secret-add spare web",
+    "service rollback web",
+    "service scale web=3",
+    "service rm web",
+    "stack deploy --prune -c DIR/stack.yml other",
+    "stack rm shop",
+    "node update --label-add zone=a worker-1",
+    "node promote worker-1",
+    "node demote manager-3",
+    "node rm --force worker-2",
+    "operator add zoe --role operator --team pay --expiry 9d --out DIR/zoe.bundle",
+    "operator update ci --team pay",
+    "operator renew --expiry 9d ci",
+    "operator rm ci",
+    "operator exposure --rotate gone",
+    "team create new new_*",
+    "team update pay --add billing_*",
+    "team rm pay",
+    "backup schedule --every 9h --folder DIR --recipient RECIPIENT",
+    "backup verify --record --identity-file DIR/identity DIR/backup.age",
+    "alert add new webhook --url https://127.0.0.1:9/hook --heartbeat 9m",
+    "alert rm ops",
+    "alert mute node-down --until 2099-01-01 --reason test",
+    "alert unmute node-down",
+    "alert update --delay 9m",
+];
+
+/// The console refuses these, and says that they need a shell.
+const ONLY_IN_A_SHELL: [&str; 8] =
+    ["run", "build", "render", "swarm init", "swarm join", "swarm leave", "swarm unlock", "backup restore"];
+/// It needs a Docker Swarm as its source.
+const NEEDS_DOCKER: &str = "context import";
+
+const STACK: &str = "\
+services:
+  cart:
+    x-wardroom: {executor: process}
+    command: [sleep, '1000']
+    secrets: [key]
+secrets:
+  key: {file: value}
+";
+
+const FILES: [(&str, &str); 5] = [
+    ("value", "a value\n"),
+    ("first", "first"),
+    ("app.env", "A=1\nB=2\n"),
+    ("stack.yml", STACK),
+    ("identity", IDENTITY),
+];
+
+const PREPARATION: &[&str] = &[
+    "secret create spare --generate 8",
+    "secret rotate --yes spare --generate 8",
+    "secret create slow --generate 8",
+    "service create --detach --name web --update-monitor 1h --secret slow -- sleep 1000",
+    "service update --detach --label-add a=b web",
+    "config create conf DIR/first",
+    "config rotate --yes conf DIR/app.env",
+    "source add ca certificate",
+    "stack deploy -c DIR/stack.yml shop",
+    "team create pay pay_*",
+    "operator add ci --role runner --secret spare",
+    "operator add gone --role runner --secret spare",
+    "operator rm gone",
+    "backup create --recipient RECIPIENT DIR/backup.age",
+    "swarm update --yes --autolock=true",
+];
+
+fn command_of(line: &str) -> &'static Command {
+    COMMANDS.iter().find(|command| format!("{line} ").starts_with(&format!("{} ", command.path()))).unwrap()
+}
+
+#[test]
+fn every_command_that_changes_something_has_a_line() {
+    let changing = COMMANDS.iter().filter(|command| command.changes != Changes::Never);
+    let mut covered: BTreeSet<String> = LINES.iter().map(|line| command_of(line).path()).collect();
+    covered.extend(ONLY_IN_A_SHELL.into_iter().chain([NEEDS_DOCKER]).map(str::to_owned));
+    assert_eq!(covered, changing.map(Command::path).collect());
+}
+
+#[test]
+fn the_console_and_the_command_line_send_the_same_requests() {
+    let directory = tempfile::tempdir().unwrap();
+    let expand = |line: &str| line.replace("DIR", directory.path().to_str().unwrap()).replace("RECIPIENT", RECIPIENT);
+    let receiver = Receiver::start();
+    let demo = prepared_cluster(directory.path(), &receiver, &expand);
+    let recorder = ChangeRecorder::start(&directory.path().join("recorder.sock"), &demo.host());
+    let shell = |line: &str, flag: Option<&str>| {
+        let mut words: Vec<&str> = line.split(' ').collect();
+        words.splice(2..2, flag);
+        demo.run(&[&["--host", &recorder.host], &words[..]].concat())
+    };
+    for line in LINES {
+        let line = expand(line);
+        let review = command_of(&line).review;
+        if review != Review::None {
+            let planned = shell(&line, Some("--plan"));
+            assert!(planned.code == 0 && !planned.out.is_empty(), "{line} --plan: {}", planned.err);
+            assert_eq!(recorder.take(), [], "{line} --plan");
+        }
+        let ran = shell(&line, (review == Review::PlanAndPrompt).then_some("--yes"));
+        let from_shell = recorder.take();
+        assert!(!from_shell.is_empty(), "{line} has sent no change: {}", ran.err);
+        let from_console = confirm_in_console(&line, &recorder);
+        // The key may have been pressed again after the refusal.
+        assert!(from_console.chunks(from_shell.len()).all(|run| run == from_shell), "{line}: {from_console:#?}");
+    }
+}
+
+fn prepared_cluster(directory: &Path, receiver: &Receiver, expand: &dyn Fn(&str) -> String) -> Demo {
+    for (name, text) in FILES {
+        std::fs::write(directory.join(name), text).unwrap();
+    }
+    let demo = Demo::empty(&binary());
+    for line in PREPARATION {
+        demo.line(&expand(line)).ok();
+    }
+    demo.line(&format!("alert add ops webhook --url http://{}", receiver.address)).ok();
+    until("web has its file", || demo.line("secret holders slow").out.contains("delivered").then_some(()));
+    demo.line("secret rotate --yes --detach slow --generate 8").ok();
+    demo
+}
+
+fn confirm_in_console(line: &str, recorder: &ChangeRecorder) -> Vec<RecordedChange> {
+    let mut terminal = Terminal::open(&binary(), &["--host", &recorder.host], &[], 40, 160);
+    terminal.shows("3 of 3 managers");
+    terminal.keys(&format!(":{line}\r"));
+    let screen =
+        terminal.until("the plan", |screen| screen.contains("What will happen") && !screen.contains("making the plan"));
+    let key = if command_of(line).destroys {
+        let name = screen.split_once(" to confirm").unwrap().0.rsplit_once("Type ").unwrap().1;
+        terminal.keys(name);
+        terminal.shows(&format!("to confirm  {name}"));
+        "\r"
+    } else {
+        "y"
+    };
+    until(&format!("the console sends {line}:\n{screen}"), || {
+        if !recorder.has_changes() {
+            terminal.press_and_await_output(key);
+        }
+        recorder.has_changes().then_some(())
+    });
+    // The console finishes its change before it ends.
+    terminal.signal(Signal::HUP);
+    terminal.ended();
+    recorder.take()
+}
