@@ -61,7 +61,9 @@ fn a_manager_that_was_down_gets_the_new_keys_after_its_return() {
     }
 
     third.start();
-    let info = third.run(&["swarm", "info"]).ok();
+    let info = until("m3 has read its state", || {
+        Some(third.run(&["swarm", "info"]).ok()).filter(|info| !info.contains("pending"))
+    });
     assert!(
         info.contains("Swarm:       locked\n") && info.contains("m3 waits for the unlock key of epoch 2"),
         "{info}"
