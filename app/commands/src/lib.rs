@@ -1,14 +1,18 @@
-//! Contains what the command line and the console share. Nothing here waits for a cluster to change, prompts, or runs
-//! a program.
+//! Implements every command once, for the command line and the console.
+//!
+//! Commands use only the gRPC API, also for a cluster on this machine.
 //!
 //! | part | what it handles |
 //! |---|---|
-//! | [`command`], [`arguments`] | the table of all commands, and their grammar |
-//! | [`requests`] | the request that the arguments of a change stand for |
+//! | [`nouns`] | the commands, each with its arguments and help, and the parser of all of them |
+//! | [`command`], [`arguments`] | the row that describes a command, and the options that several share |
+//! | [`output`] | what a command reports to its front end: plans, outcomes, notes, tables and JSON |
+//! | [`session`], [`batch`] | its calls and the approval of its plan; the same for several objects |
+//! | [`follow`] | waits for the result of a change |
 //! | [`connection`], [`daemon_paths`] | which cluster is meant, and a client of it |
-//! | [`inspect`] | descriptions of single objects |
-//! | [`output`], [`time`], [`advice`] | tables, JSON, times, and command lines in advice |
-//! | [`secret_value`], [`limited_read`], [`backup_file`] | values that come in, and backups that go out |
+//! | [`inspect`], `filter`, `tasks`, [`go_template`] | descriptions of single objects, and rows of lists |
+//! | [`time`], [`advice`] | times, and command lines in advice |
+//! | [`input`], [`secret_value`], [`limited_read`], [`backup_file`] | values that come in, and backups that go out |
 //! | [`manual`] | the pages of the manual |
 #![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
 

@@ -22,7 +22,7 @@
 //! | `msg`, `model/`, `effect` | what `update` receives, changes and returns |
 //! | `options` | what the console is started with |
 //! | `lesson/` | lesson files, and their conditions |
-//! | `operations/` | every change of the cluster: its form, command line, plan and progress |
+//! | `operations/` | the page of each change: its form, command lines, plan and progress |
 //! | `widgets/`, `input/`, `theme`, `toml_file` | text, tables and the canvas; keys and fields; colours; users' files |
 #![allow(unreachable_pub)] // `pub` means "for the other modules"; the list below tells what other crates use
 
