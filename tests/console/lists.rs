@@ -37,7 +37,7 @@ fn the_samples_fill_every_list_and_commands_run() {
     let key_file = folder.path().join("zoe.bundle");
     command(&mut terminal, "people");
     command(&mut terminal, &format!("operator add zoe --role viewer --out {}", key_file.display()));
-    terminal.shows("y run it");
+    terminal.shows("y add it");
     terminal.press_until("y", "added zoe as viewer");
     terminal.shows("zoe, viewer");
     assert!(key_file.exists());

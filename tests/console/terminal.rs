@@ -96,7 +96,7 @@ fn a_change_to_marked_secrets_is_finished_after_a_hangup() {
     terminal.shows(&format!("1 of {SECRETS}"));
     terminal.keys("*r");
     terminal.shows("What will happen");
-    terminal.until("the plan is complete", |screen| !screen.contains("asking the leader"));
+    terminal.until("the plan is complete", |screen| !screen.contains("making the plan"));
     let rotated = || demo.line("secret ls --format {{.Version}}").ok().matches("v2").count();
     harness::until::until("the first secret is rotated", || {
         terminal.keys("y");

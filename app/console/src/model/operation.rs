@@ -43,8 +43,7 @@ pub struct OperationPage {
     pub value_warnings: Vec<String>,
     /// The name that the user types to confirm a change that cannot be undone.
     pub confirmation: LineInput,
-    /// Whether a key has been pressed on the page.
-    pub is_touched: bool,
+
     pub last_key: LastKey,
     pub note: Option<(Level, String)>,
     /// Whether the last key was an `esc` that would have discarded typed input.
@@ -70,6 +69,8 @@ pub enum LastKey {
     Stray,
     /// A confirmation that was refused. It may be pressed again, or have been the first letter of a word.
     RefusedRun,
+    /// A key that has led to another field, where the user may expect to type.
+    MovedFocus,
     Other,
 }
 
@@ -121,7 +122,7 @@ impl OperationPage {
             changed: Changed::Nothing,
             value_warnings: Vec::new(),
             confirmation: LineInput::default(),
-            is_touched: false,
+
             last_key: LastKey::Other,
             note: None,
             was_asked_to_leave: false,

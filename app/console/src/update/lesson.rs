@@ -16,6 +16,7 @@ use crate::keymap::{self, Action, Context};
 use crate::lesson::file::{self, Line, Outcome};
 use crate::lesson::{LESSONS, Opened, Request, RequestError, WATCHER, next_after, numbered};
 use crate::model::coach::{Coach, DemoReset, LessonStage};
+use crate::model::operation::LastKey;
 use crate::model::overlay::{Overlay, TextPage};
 use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
 use crate::model::{Dirty, History, Level, Link, Model, Rebuild, TABS};
@@ -337,6 +338,13 @@ pub fn tick(model: &mut Model) {
         // In a lesson, enter goes to the very next field.
         (None, Some(Action::Accept)) if model.operation.as_ref().is_some_and(|page| page.page.form.takes_text()) => {
             operation::key(model, Some(Action::Next), key);
+        }
+        // A lesson types no text by mistake, and may have been written for a release that confirmed in more places.
+        (None, Some(Action::Run)) if context == Context::Change => {
+            if let Some(page) = &mut model.operation {
+                page.last_key = LastKey::Other;
+            }
+            super::key(model, key);
         }
         (None, _) => super::key(model, key),
     }

@@ -48,14 +48,17 @@ pub fn open(model: &mut Model, page: Page) {
     plan::refresh(model);
 }
 
-/// A character confirms only if no field takes text, and the key before it was no character that went nowhere. On the
-/// choice above a value, where people begin to type one, it also has to be the first key on the page.
+/// A character confirms only if no field takes text, and the key before it was no character that went nowhere. Nor does it
+/// right after the focus has come to the choice above a value, where people begin to type one.
 pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
     let Some(page) = &mut model.operation else { return };
     let is_character = key.typed().is_some();
     let continues_text = match std::mem::replace(&mut page.last_key, LastKey::Other) {
         LastKey::Stray => is_character,
         LastKey::RefusedRun => is_character && action != Some(Action::Run) && !page.takes_text(),
+        LastKey::MovedFocus => {
+            is_character && action == Some(Action::Run) && page.page.form.chooses_value() && !page.takes_text()
+        }
         LastKey::Other => false,
     };
     let is_input = key.typed().is_some_and(|letter| page.takes_letter(letter, action == Some(Action::Run)));
@@ -69,12 +72,10 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
         _ if continues_text => return refuse_stray(page),
         _ => page.note = None,
     }
+    let focus = page.page.form.focus;
     let names = page.name_to_confirm().is_some();
     let is_edited_text = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
     match action {
-        Some(Action::Run) if is_character && page.is_touched && page.page.form.chooses_value() => {
-            return refuse_stray(page);
-        }
         Some(Action::Run) => return confirm::run(model),
         Some(Action::Accept) if names => return confirm::run(model),
         Some(Action::Edit) if is_edited_text => return edit::again(model),
@@ -91,7 +92,9 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
         _ if key.typed().is_some_and(|character| !page.page.form.takes(character)) => return refuse_stray(page),
         _ => page.note = page.page.form.key(key).err().map(|error| (Level::Warn, error.to_string())),
     }
-    page.is_touched = true;
+    if page.page.form.focus != focus {
+        page.last_key = LastKey::MovedFocus;
+    }
     plan::refresh(model);
 }
 
@@ -131,7 +134,7 @@ pub fn paste(model: &mut Model, text: &str) {
     if page.sent.is_some() {
         return;
     }
-    page.is_touched = true;
+
     let refusal = if page.name_to_confirm().is_some() {
         Some("type the name: a paste does not confirm".to_owned())
     } else {

@@ -81,6 +81,7 @@ fn keeps_page(model: &mut Model, transcript: &Transcript) -> bool {
         }
         (_, None) => return false,
         (_, Some(_)) if transcript.is_outdated => {
+            page.confirmation.clear();
             plan::renew(model);
             refuse(model, "the cluster has changed meanwhile: this is the new plan; confirm it again");
         }
