@@ -25,8 +25,9 @@ use std::process::ExitCode;
 
 use wardroom_api::Client;
 use wardroom_cli::standard_output;
-use wardroom_commands::advice;
+use wardroom_commands::advice::Advice;
 use wardroom_commands::arguments::{self, Arguments, Demo, Noun, Selection};
+use wardroom_commands::command::COMMANDS;
 use wardroom_commands::command::Command;
 use wardroom_commands::connection::context_store::{self, Contexts};
 #[cfg(feature = "embedded")]
@@ -64,14 +65,14 @@ fn main() -> ExitCode {
         Ok(parsed) => parsed,
         Err(error) => return explain(&error),
     };
-    advice::remember(&arguments.selection);
+
     match check_read_only(&arguments, change).and_then(|()| run(&arguments)) {
         Ok(code) => ExitCode::from(code),
         Err(report) => {
             if !report.quiet {
                 // Ignored, because there is no other place to report an error.
                 let text = config_names::with_config_names(&report.to_string());
-                let _ = writeln!(io::stderr(), "{}", advice::complete(&text));
+                let _ = writeln!(io::stderr(), "{}", Advice::new(&arguments.selection, &COMMANDS).complete(&text));
             }
             ExitCode::from(report.exit as u8)
         }
@@ -139,8 +140,10 @@ fn open_console(arguments: &Arguments) -> Result<u8, Report> {
 fn follow_switches(mut ended: wardroom_console::Exit, arguments: &Arguments) -> Result<u8, Report> {
     while let wardroom_console::Exit::Switch(context) = ended {
         let selection = Selection { context: Some(context), ..Selection::default() };
-        advice::remember(&selection);
-        ended = console_on(&selection, arguments)?;
+        ended = console_on(&selection, arguments).map_err(|report| {
+            let hint = report.hint.map(|hint| Advice::new(&selection, &COMMANDS).complete(&hint));
+            Report { hint, ..report }
+        })?;
     }
     if let wardroom_console::Exit::Start(command) = ended {
         return Err(start_instead(command, arguments));
@@ -158,11 +161,16 @@ fn start_instead(command: &str, arguments: &Arguments) -> Report {
 
 fn console_on(selection: &Selection, arguments: &Arguments) -> Result<wardroom_console::Exit, Report> {
     let chosen = ClusterEndpoint::choose(selection, &endpoint::environment)?;
-    let target = offer_docker_swarm::offer(&chosen)?.unwrap_or(chosen);
+    let offered = offer_docker_swarm::offer(&chosen)?;
+    // A shell does not make that offer, so the command lines that the console shows have to name the swarm.
+    let advice =
+        Advice::new(&offered.as_ref().map_or_else(|| selection.clone(), ClusterEndpoint::selection), &COMMANDS);
+    let target = offered.unwrap_or(chosen);
 
     let options = TuiOptions {
         myself: myself(&target),
         target: Some(target.clone()),
+        advice,
         ..console_options(arguments, target.context.clone())?
     };
     #[cfg(feature = "embedded")]

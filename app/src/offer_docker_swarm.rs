@@ -40,7 +40,5 @@ pub fn offer(chosen: &ClusterEndpoint) -> Result<Option<ClusterEndpoint>, Report
     if answer.trim() == "2" {
         return Ok(None);
     }
-    // A shell does not make this offer, so the command lines that the console shows have to name the swarm.
-    advice::remember(&Selection { host: Some(swarm.to_string()), ..Selection::default() });
     Ok(Some(swarm))
 }

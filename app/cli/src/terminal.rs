@@ -4,9 +4,11 @@ use std::cell::Cell;
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::rc::Rc;
 
+use wardroom_commands::advice::Advice;
 use wardroom_commands::arguments::Arguments;
+use wardroom_commands::command::COMMANDS;
 use wardroom_commands::output::{Ask, Frontend, Note, Outcome, Output, Plan, ReviewedCluster, check_runnable};
-use wardroom_commands::{advice, time};
+use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};
 use wardroom_view::plan_text::PlanText;
 
@@ -15,7 +17,11 @@ use crate::plan;
 /// The output of a command with these arguments.
 pub fn standard_output(arguments: &Arguments) -> Output {
     let terminal = Terminal { only_plans: arguments.plan, is_confirmed: arguments.yes, has_progress: Cell::new(false) };
-    Output { format: arguments.format.clone(), frontend: Rc::new(terminal) }
+    Output {
+        format: arguments.format.clone(),
+        advice: Advice::new(&arguments.selection, &COMMANDS),
+        frontend: Rc::new(terminal),
+    }
 }
 
 /// Locks no stream, because the output of an attached container is written by another thread. Errors on standard error
@@ -42,7 +48,7 @@ impl Frontend for Terminal {
 
     fn note(&self, note: Note) {
         self.progress(None);
-        let _ = writeln!(io::stderr(), "{}", advice::complete(&note.line()));
+        let _ = writeln!(io::stderr(), "{}", note.line());
     }
 
     fn is_live(&self) -> bool {

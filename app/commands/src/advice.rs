@@ -1,14 +1,9 @@
 //! Adds the options that selected the cluster to the command lines in advice, so that those reach the same cluster.
 
 use std::borrow::Cow;
-use std::sync::RwLock;
 
 use crate::arguments::Selection;
-use crate::command::{COMMANDS, NOUNS};
-
-/// The options as a shell takes them, such as `--context prod`. Empty if the environment or the current context selects
-/// the cluster, because that holds for the next command, too.
-static OPTIONS: RwLock<String> = RwLock::new(String::new());
+use crate::command::Command;
 
 const PROGRAM: &str = "wardroom ";
 /// Commands that take no cluster, or start one.
@@ -17,55 +12,60 @@ const WITHOUT_CLUSTER: [&str; 5] = ["context", "daemon", "demo", "help", "settin
 const LOCAL: [&str; 7] =
     ["backup restore", "swarm info", "swarm init", "swarm join ", "swarm leave", "swarm lock", "swarm unlock"];
 
-pub fn remember(selection: &Selection) {
-    let bundle = selection.bundle.as_ref().map(|path| path.display().to_string());
-    let given = [("--host", selection.host.clone()), ("--context", selection.context.clone()), ("--bundle", bundle)];
-    let given = given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(&value?))));
-    let options = given.collect::<Vec<_>>().join(" ");
-    // The lock is poisoned only if this assignment panicked, which it cannot.
-    if let Ok(mut known) = OPTIONS.write() {
-        *known = options;
-    }
+/// Adds the options that have selected the cluster. The default has none, as when a variable or the current context
+/// selects it, because that holds for the next command, too.
+///
+/// It works on finished text, because managers send advice too, and they do not know how they were reached.
+#[derive(Clone, Debug, Default)]
+pub struct Advice {
+    options: String,
+    commands: &'static [Command],
 }
 
-/// Adds the options to each command line in the text that needs them.
-pub fn complete(text: &str) -> Cow<'_, str> {
-    match OPTIONS.read() {
-        Ok(options) if !options.is_empty() => Cow::Owned(with_options(text, &options)),
-        _ => Cow::Borrowed(text),
+impl Advice {
+    pub fn new(selection: &Selection, commands: &'static [Command]) -> Self {
+        let bundle = selection.bundle.as_ref().map(|path| path.display().to_string());
+        let given =
+            [("--host", selection.host.clone()), ("--context", selection.context.clone()), ("--bundle", bundle)];
+        let given = given.into_iter().filter_map(|(option, value)| Some(format!("{option} {}", quoted(&value?))));
+        Self { options: given.collect::<Vec<_>>().join(" "), commands }
     }
-}
 
-fn with_options(text: &str, options: &str) -> String {
-    let mut completed = String::with_capacity(text.len() + options.len());
-    let mut rest = text;
-    while let Some(at) = rest.find(PROGRAM) {
-        let (before, line) = rest.split_at(at + PROGRAM.len());
-        let is_word = before[..at].chars().next_back().is_none_or(|last| " \n`(\"".contains(last));
-        completed.push_str(before);
-        // The first line of a bundle is quoted in errors, and is no command.
-        let is_command = is_word && !before[..at].ends_with("# ");
-        // An admin does not use the bundle of the one who asks for help.
-        let clause = before.rsplit([';', '\n']).next().unwrap_or_default();
-        let is_for_another = options.contains("--bundle ") && clause.contains("an admin");
-        if is_command && !is_for_another && needs_options(line, options) {
-            completed.push_str(options);
-            completed.push(' ');
+    /// Adds the options to each command line in the text that needs them.
+    pub fn complete(&self, text: &str) -> String {
+        let options = &self.options;
+        let mut completed = String::with_capacity(text.len() + options.len());
+        let mut rest = text;
+        while let Some(at) = rest.find(PROGRAM) {
+            let (before, line) = rest.split_at(at + PROGRAM.len());
+            let is_word = before[..at].chars().next_back().is_none_or(|last| " \n`(\"".contains(last));
+            completed.push_str(before);
+            // The first line of a bundle is quoted in errors, and is no command.
+            let is_command = is_word && !before[..at].ends_with("# ");
+            // An admin does not use the bundle of the one who asks for help.
+            let clause = before.rsplit([';', '\n']).next().unwrap_or_default();
+            let is_for_another = options.contains("--bundle ") && clause.contains("an admin");
+            if is_command && !is_for_another && self.needs_options(line) {
+                completed.push_str(options);
+                completed.push(' ');
+            }
+            rest = line;
         }
-        rest = line;
+        completed.push_str(rest);
+        completed
     }
-    completed.push_str(rest);
-    completed
-}
 
-/// `line` follows the program's name.
-fn needs_options(line: &str, options: &str) -> bool {
-    let word = line.split(|character: char| !character.is_ascii_alphanumeric() && character != '-').next();
-    let word = word.unwrap_or_default();
-    let is_command = NOUNS.iter().any(|help| help.noun == word)
-        || COMMANDS.iter().any(|command| command.noun.is_empty() && command.verb == word);
-    let is_local = LOCAL.iter().any(|local| line.starts_with(local)) && !line.starts_with("swarm unlock-key");
-    is_command && !WITHOUT_CLUSTER.contains(&word) && (!is_local || options.starts_with("--host unix:"))
+    /// `line` follows the program's name.
+    fn needs_options(&self, line: &str) -> bool {
+        let word = line.split(|character: char| !character.is_ascii_alphanumeric() && character != '-').next();
+        let word = word.unwrap_or_default();
+        let is_command = self
+            .commands
+            .iter()
+            .any(|command| command.noun == word || (command.noun.is_empty() && command.verb == word));
+        let is_local = LOCAL.iter().any(|local| line.starts_with(local)) && !line.starts_with("swarm unlock-key");
+        is_command && !WITHOUT_CLUSTER.contains(&word) && (!is_local || self.options.starts_with("--host unix:"))
+    }
 }
 
 /// Quotes a word for a shell, if necessary.
@@ -80,6 +80,11 @@ pub fn quoted(word: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::COMMANDS;
+
+    fn with_options(text: &str, options: &str) -> String {
+        Advice { options: options.to_owned(), commands: &COMMANDS }.complete(text)
+    }
 
     #[test]
     fn advice_reaches_the_cluster_that_was_selected() {

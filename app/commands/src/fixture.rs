@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use wardroom_api::{ClusterView, v1};
 
+use crate::advice::Advice;
 use crate::arguments::Format;
 use crate::output::{Output, Recorder, Stage};
 
@@ -20,5 +21,5 @@ pub fn nodes(names: &[(&str, &str)]) -> ClusterView {
 /// An output, and the recorder of what it gets.
 pub fn output() -> (Output, Rc<Recorder>) {
     let recorder = Rc::new(Recorder::new(Stage::Run(None), |_| {}));
-    (Output { format: Format::Table, frontend: recorder.clone() }, recorder)
+    (Output { format: Format::Table, advice: Advice::default(), frontend: recorder.clone() }, recorder)
 }

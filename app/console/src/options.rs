@@ -1,5 +1,6 @@
 //! Defines the options with which the program starts the console.
 
+use wardroom_commands::advice::Advice;
 use wardroom_commands::arguments::Background;
 use wardroom_commands::connection::endpoint::ClusterEndpoint;
 
@@ -28,6 +29,8 @@ pub struct TuiOptions {
     pub offers_demo: bool,
     /// The cluster, for the commands that the console runs. `None` for one in this process.
     pub target: Option<ClusterEndpoint>,
+    /// Makes the command lines that the console shows reach the same cluster.
+    pub advice: Advice,
     /// The operator that the session's certificate names; `None` on a socket.
     pub myself: Option<OperatorIdentity>,
     pub lesson: Option<Opened>,

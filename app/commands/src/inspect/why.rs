@@ -6,10 +6,11 @@ use serde_json::{Value, json};
 use wardroom_report::sanitize;
 use wardroom_view::why::{Link, Step, StepResult, Why};
 
+use crate::advice::Advice;
 use crate::{advice, object, time};
 
 /// Prints all steps from the grant to the file, and below them the first one that failed.
-pub fn page(why: &Why, now_ms: i64) -> String {
+pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {
     let mut text = String::new();
     let mut print = |indent: &str, link: &Link| {
         let mark = link.holds.name();
@@ -37,20 +38,20 @@ pub fn page(why: &Why, now_ms: i64) -> String {
             let at = chain.map_or_else(String::new, |chain| format!(" in {}", sanitize(&chain.task)));
             let word = if link.holds == StepResult::No { "broken" } else { "not complete yet" };
             let _ = writeln!(text, "{word} at the {}{at}: {}", link.step.name(), sanitize(&link.text));
-            let _ = writeln!(text, "Next: {}", advice::complete(&sanitize(&link.next)));
+            let _ = writeln!(text, "Next: {}", advice.complete(&sanitize(&link.next)));
         }
     }
     text
 }
 
-pub fn document(why: &Why) -> Value {
+pub fn document(why: &Why, advice: &Advice) -> Value {
     let link = |link: &Link| {
         json!({
             "step": link.step.name(),
             "holds": link.holds.name(),
             "text": link.text,
             "next": link.next,
-            "command": advice::complete(&link.command),
+            "command": advice.complete(&link.command),
             "since": time::rfc3339(link.since_ms),
         })
     };
@@ -86,12 +87,12 @@ mod tests {
     fn page_and_json_show_the_step_that_failed() {
         let why = why(&ClusterView::default(), "w", "s", None);
         assert_eq!(
-            page(&why, 0),
+            page(&why, 0, &Advice::default()),
             "broken   grant       service w no longer exists\n\
              broken at the grant: service w no longer exists\n\
              Next: `wardroom service ls` lists all services\n"
         );
-        let document = document(&why);
+        let document = document(&why, &Advice::default());
         assert_eq!(document["whole"], false);
         assert_eq!(document["breaks_at"]["step"], "grant");
         assert_eq!(document["breaks_at"]["task"], Value::Null);

@@ -23,9 +23,9 @@ pub async fn run(of: &str, secret: &str, session: &mut Session) -> Result<(), Re
 fn answer(view: &ClusterView, subject: &ServiceOrTask, secret_id: &str, session: &mut Session) -> Result<(), Report> {
     let why = why(view, &subject.service_id, secret_id, subject.task_id.as_deref());
     if session.output.is_json() {
-        session.output.json(&document(&why))?;
+        session.output.json(&document(&why, &session.output.advice))?;
     } else {
-        session.output.text(&page(&why, time::now_ms()))?;
+        session.output.text(&page(&why, time::now_ms(), &session.output.advice))?;
     }
     match why.first_problem() {
         None => Ok(()),

@@ -11,6 +11,7 @@ use wardroom_report::sanitize::escape_json;
 use wardroom_report::{Report, sanitize};
 
 use self::config_names::with_config_names;
+use crate::advice::Advice;
 use crate::arguments::Format;
 use crate::go_template::render;
 
@@ -52,6 +53,7 @@ macro_rules! object {
 #[derive(Clone)]
 pub struct Output {
     pub format: Format,
+    pub advice: Advice,
     pub frontend: Rc<dyn Frontend>,
 }
 
@@ -103,7 +105,7 @@ impl Output {
     }
 
     fn add_note(&self, level: NoteLevel, text: &str) {
-        self.frontend.note(Note { level, text: with_config_names(&sanitize(text)) });
+        self.frontend.note(Note { level, text: with_config_names(&self.advice.complete(&sanitize(text))) });
     }
 
     /// Returns whether to make a change of files on this machine.
@@ -271,7 +273,7 @@ mod tests {
 
     fn printed(format: Format, print: impl FnOnce(&Output)) -> String {
         let recorder = Rc::new(Recorder::new(Stage::Run(None), |_| {}));
-        print(&Output { format, frontend: recorder.clone() });
+        print(&Output { format, advice: Advice::default(), frontend: recorder.clone() });
         String::from_utf8(recorder.take().printed.take()).unwrap()
     }
 

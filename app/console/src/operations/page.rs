@@ -4,7 +4,7 @@ use std::fmt;
 
 use wardroom_api::v1::Confidential;
 use wardroom_api::{ClusterView, PASSPHRASE_MIN};
-use wardroom_commands::advice::{complete, quoted};
+use wardroom_commands::advice::quoted;
 use wardroom_commands::backup_file::check_new_passphrase;
 use wardroom_commands::command::{COMMANDS, Command};
 use zeroize::Zeroizing;
@@ -237,7 +237,7 @@ impl Page {
         (0..self.objects).map(|index| (self.compose)(&self.form, index)).collect()
     }
 
-    /// The command lines for a shell, with the options that selected the cluster.
+    /// The command lines for a shell, without the options that select the cluster.
     pub fn shell(&self) -> Vec<String> {
         self.shell_lines().collect()
     }
@@ -251,7 +251,7 @@ impl Page {
                 None => quoted(word),
             });
             let line = std::iter::once("wardroom".into()).chain(quoted);
-            complete(&line.collect::<Vec<_>>().join(" ")).into_owned()
+            line.collect::<Vec<_>>().join(" ")
         };
         (0..self.objects).map(move |index| shell((self.compose)(&self.form, index)))
     }

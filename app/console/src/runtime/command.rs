@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use tokio::sync::oneshot;
 use wardroom_api::Client;
+use wardroom_commands::advice::Advice;
 use wardroom_commands::arguments::{self, Arguments, Format, Noun};
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
 use wardroom_commands::input::Input;
@@ -50,7 +51,7 @@ async fn run_all(
 ) -> Vec<Transcript> {
     let is_plan = job.stage == Stage::Plan;
     let recorder = Rc::new(Recorder::new(job.stage, on_progress.clone()));
-    let output = Output { format: Format::Table, frontend: recorder.clone() };
+    let output = Output { format: Format::Table, advice: Advice::default(), frontend: recorder.clone() };
     // The console's own connection, and the buffers at both ends of it, stay open for hours. Values and passphrases
     // pass through one that is closed with the job.
     let mut session = Session::new(client.once(), target, Input::Form(job.input), output);

@@ -226,6 +226,6 @@ fn steps(model: &mut Model) {
     let Some(pair) = pairs.get(chain.pair) else { return };
     let task = selection::of(model).task.map(|task| task.id.as_str());
     let why = wardroom_view::why::why(&model.cluster, &pair.service_id, &pair.secret_id, task);
-    let lines = wrapped(model, &inspect::why::page(&why, model.now_ms));
+    let lines = wrapped(model, &inspect::why::page(&why, model.now_ms, &model.options.advice));
     show(model, "Every step from the grant to the program", lines);
 }

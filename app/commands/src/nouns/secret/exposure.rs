@@ -77,7 +77,7 @@ fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     }
     output.text(&steps.render())?;
     if let Some(command) = exposure.next_command() {
-        output.line(&format!("Next: {}", crate::advice::complete(command)))?;
+        output.line(&format!("Next: {}", output.advice.complete(command)))?;
     }
     output.text("\nWhat wardroom cannot know or do:\n")?;
     exposure.limits.iter().try_for_each(|sentence| output.line(sentence))

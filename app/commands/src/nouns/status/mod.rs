@@ -46,14 +46,17 @@ pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report
     let ClusterStatus { raft: status, view, findings } = read(session).await?;
     if session.output.is_json() {
         let mut document = json(&status, &view, &session.client);
-        findings::add_json(&mut document, &view, &findings, arguments.all);
+        findings::add_json(&mut document, &view, &findings, arguments.all, &session.output.advice);
         session.output.json(&document)?;
     } else {
         let at = session.target.to_string();
-        let lines = if arguments.all { Vec::new() } else { findings::lines(&view, &findings) };
+        let lines = if arguments.all { Vec::new() } else { findings::lines(&view, &findings, &session.output.advice) };
         session.output.text(&page(&status, &view, &lines, &at))?;
         if arguments.all {
-            session.output.text(&format!("\n{}", findings::table(&view, &findings, time::now_ms()).render()))?;
+            session.output.text(&format!(
+                "\n{}",
+                findings::table(&view, &findings, time::now_ms(), &session.output.advice).render()
+            ))?;
         }
     }
     check_leader(&status)?;
@@ -309,12 +312,13 @@ mod tests {
         };
         view.nodes.insert("w".into(), worker);
         let found = attention::attention(&view, 1);
-        let page = page(&status, &view, &findings::lines(&view, &found), "unix:///x");
+        let page =
+            page(&status, &view, &findings::lines(&view, &found, &crate::advice::Advice::default()), "unix:///x");
         assert!(page.contains("Host:      unix:///x\nLeader:    none\n"), "{page}");
         assert!(page.contains("worker-1 down"), "{page}");
         assert!(page.contains(" (wardroom node ps w) [failure "), "a name could mean another node later: {page}");
         let mut document = json!({});
-        findings::add_json(&mut document, &view, &found, false);
+        findings::add_json(&mut document, &view, &found, false, &crate::advice::Advice::default());
         let document = &document["needs"][0];
         assert_eq!((&document["severity"], &document["what"]), (&"failure".into(), &"worker-1 down -".into()));
     }

@@ -3,6 +3,7 @@
 mod plan;
 
 use ratatui::layout::Rect;
+use wardroom_commands::advice::Advice;
 
 use super::Canvas;
 use crate::effect::PathFacts;
@@ -31,7 +32,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
         model.options.context.as_ref().map_or_else(Text::default, |context| toned(format!("on {context}"), colour));
     let inner = canvas.section(area, title, context, true);
     let width = usize::from(inner.width.saturating_sub(2));
-    let shell = shell(page, width);
+    let shell = shell(page, &model.options.advice, width);
     let visible = page.page.form.visible();
     let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| page.needs_name() && !name.is_empty());
     let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
@@ -70,7 +71,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
 }
 
 /// Returns the command lines, and the input that they need.
-fn shell(page: &OperationPage, width: usize) -> Vec<Text> {
+fn shell(page: &OperationPage, advice: &Advice, width: usize) -> Vec<Text> {
     let lines = page.page.shell_lines();
     if !page.has_command_line() {
         return Vec::new();
@@ -78,7 +79,7 @@ fn shell(page: &OperationPage, width: usize) -> Vec<Text> {
     let more = lines.len().saturating_sub(SHELL_LINES);
     let more = (more > 0).then(|| dim(format!("  and {more} more")));
     let shown = lines.take(SHELL_LINES).flat_map(|line| {
-        let lines = wrap(&line, width.saturating_sub(4));
+        let lines = wrap(&advice.complete(&line), width.saturating_sub(4));
         let last = lines.len().saturating_sub(1);
         let shown = move |(at, line): (usize, String)| {
             let mark = if at == 0 { dim("$ ") } else { plain("  ") };

@@ -113,7 +113,7 @@ fn refuse_stray(page: &mut OperationPage) {
 /// Copies the equivalent command lines.
 fn copy(model: &mut Model) {
     let page = model.operation.as_ref().filter(|page| page.has_command_line());
-    let Some(lines) = page.map(|page| page.page.shell().join("\n")) else {
+    let Some(lines) = page.map(|page| model.options.advice.complete(&page.page.shell().join("\n"))) else {
         return refuse(model, "no single command does the same");
     };
     model.show_message(Level::Info, "the command was sent to the terminal's clipboard, if it has one");
