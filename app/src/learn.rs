@@ -4,7 +4,8 @@ use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use wardroom_cli::standard_output;
-use wardroom_commands::arguments::{Arguments, Demo, Learn};
+use wardroom_commands::arguments::{Demo, Learn};
+use wardroom_commands::nouns::grammar::Arguments;
 use wardroom_console::lesson::{self, LESSONS, Opened};
 use wardroom_report::{Exit, Report};
 

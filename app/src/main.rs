@@ -26,8 +26,7 @@ use std::process::ExitCode;
 use wardroom_api::Client;
 use wardroom_cli::standard_output;
 use wardroom_commands::advice::Advice;
-use wardroom_commands::arguments::{self, Arguments, Demo, Noun, Selection};
-use wardroom_commands::command::COMMANDS;
+use wardroom_commands::arguments::{self, Demo, Selection};
 use wardroom_commands::command::Command;
 use wardroom_commands::connection::context_store::{self, Contexts};
 #[cfg(feature = "embedded")]
@@ -35,6 +34,10 @@ use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
 #[cfg(feature = "embedded")]
 use wardroom_commands::nouns::backup::credential::OPEN_BACKUP;
+use wardroom_commands::nouns::grammar;
+use wardroom_commands::nouns::grammar::Arguments;
+use wardroom_commands::nouns::grammar::COMMANDS;
+use wardroom_commands::nouns::grammar::Noun;
 use wardroom_commands::output::config_names;
 use wardroom_console::lesson::{OWN_EXECUTABLE, Opened};
 use wardroom_console::{OperatorIdentity, TuiOptions, settings};
@@ -58,9 +61,9 @@ fn main() -> ExitCode {
     let _ = OPEN_BACKUP.set(open_backup::open_backup);
     harden();
     wardroom_cli::completion::answer_shell();
-    let parsed = arguments::parser()
+    let parsed = grammar::parser()
         .try_get_matches()
-        .and_then(|matches| Ok((arguments::from_matches(&matches)?, arguments::change(&matches))));
+        .and_then(|matches| Ok((grammar::from_matches(&matches)?, grammar::change(&matches))));
     let (arguments, change) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => return explain(&error),
@@ -94,7 +97,7 @@ fn harden() {
 fn explain(error: &clap::Error) -> ExitCode {
     if error.kind() == clap::error::ErrorKind::DisplayVersion {
         let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-        if let Err(report) = arguments::check_version_alone(&words) {
+        if let Err(report) = grammar::check_version_alone(&words) {
             let _ = writeln!(io::stderr(), "{report}");
             return ExitCode::from(report.exit as u8);
         }

@@ -4,8 +4,6 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use wardroom_api::EngineHost;
-use wardroom_commands::advice;
-use wardroom_commands::arguments::Selection;
 use wardroom_commands::connection::endpoint::{ClusterEndpoint, EndpointKind};
 use wardroom_report::Report;
 

@@ -9,7 +9,8 @@ use harness::receiver::Receiver;
 use harness::terminal::Terminal;
 use harness::until::until;
 use rustix::process::Signal;
-use wardroom_commands::command::{COMMANDS, Changes, Command, Review};
+use wardroom_commands::command::{Changes, Command, Review};
+use wardroom_commands::nouns::grammar::COMMANDS;
 
 use crate::binary;
 use crate::cli::backup::{IDENTITY, RECIPIENT};

@@ -11,9 +11,11 @@ mod terminal;
 
 use futures_util::future::LocalBoxFuture;
 use wardroom_ca::RunnerToken;
-use wardroom_commands::arguments::{Arguments, Noun, Render};
+use wardroom_commands::arguments::Render;
 use wardroom_commands::connection::endpoint;
 use wardroom_commands::follow::wait::swarm_rotation_interrupted;
+use wardroom_commands::nouns::grammar::Arguments;
+use wardroom_commands::nouns::grammar::Noun;
 
 use wardroom_commands::input::Input;
 use wardroom_commands::nouns;

@@ -5,8 +5,8 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use std::rc::Rc;
 
 use wardroom_commands::advice::Advice;
-use wardroom_commands::arguments::Arguments;
-use wardroom_commands::command::COMMANDS;
+use wardroom_commands::nouns::grammar::Arguments;
+use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_commands::output::{Ask, Frontend, Note, Outcome, Output, Plan, ReviewedCluster, check_runnable};
 use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};

@@ -80,7 +80,7 @@ pub fn quoted(word: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::COMMANDS;
+    use crate::nouns::grammar::COMMANDS;
 
     fn with_options(text: &str, options: &str) -> String {
         Advice { options: options.to_owned(), commands: &COMMANDS }.complete(text)

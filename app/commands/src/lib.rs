@@ -35,7 +35,6 @@ pub mod manual;
 pub mod nouns;
 pub mod output;
 
-pub mod requests;
 pub mod secret_value;
 pub mod session;
 mod tasks;

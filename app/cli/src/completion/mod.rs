@@ -14,11 +14,13 @@ use clap_complete::engine::{PathCompleter, ValueCompleter};
 use clap_complete::env::{Elvish, Fish, Powershell, Shells, Zsh};
 use clap_complete::{ArgValueCandidates, ArgValueCompleter, CompleteEnv, CompletionCandidate};
 use wardroom_api::v1::{self, Kind};
-use wardroom_commands::arguments::{self, Selection};
-use wardroom_commands::command::{COMMANDS, Command};
+use wardroom_commands::arguments::Selection;
+use wardroom_commands::command::Command;
 use wardroom_commands::connection::context_store::{self, Contexts};
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
+use wardroom_commands::nouns::grammar::COMMANDS;
 
+use wardroom_commands::nouns::grammar;
 use wardroom_commands::session;
 
 /// Set by the shell, to its own name.
@@ -37,7 +39,7 @@ pub fn answer_shell() {
 /// The parser of the command line, which also knows the values of arguments.
 fn parser() -> clap::Command {
     let contexts = |argument: Arg| argument.add(ArgValueCandidates::new(context_names));
-    COMMANDS.iter().fold(arguments::parser().mut_arg("context", contexts), |parser, command| {
+    COMMANDS.iter().fold(grammar::parser().mut_arg("context", contexts), |parser, command| {
         let complete = |node: clap::Command| {
             node.mut_args(|argument| match Values::of(command, &argument) {
                 Some(values) => argument.add(ArgValueCompleter::new(values)),
@@ -160,7 +162,7 @@ fn typed_words() -> Vec<OsString> {
 
 /// The cluster that the incomplete command line selects.
 fn selection() -> Selection {
-    let matches = arguments::parser().ignore_errors(true).try_get_matches_from(typed_words()).ok();
+    let matches = grammar::parser().ignore_errors(true).try_get_matches_from(typed_words()).ok();
     matches.and_then(|matches| Selection::from_arg_matches(&matches).ok()).unwrap_or_default()
 }
 

@@ -10,7 +10,7 @@ use wardroom_api::v1::{self, Executor, HoldingState, Kind, LocalState, RestartCo
 use wardroom_api::{CallError, CallKind, Client, ClusterView, Word};
 use wardroom_commands::connection::endpoint::EndpointKind;
 use wardroom_commands::daemon_paths::DAEMON_SOCKET;
-use wardroom_commands::requests::service::create_spec;
+use wardroom_commands::nouns::service::requests::create_spec;
 use wardroom_report::{Exit, Report};
 use wardroom_view::secrets;
 

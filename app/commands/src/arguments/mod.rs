@@ -1,68 +1,30 @@
-//! Parses the command line with clap; help texts and aliases come from [`crate::command`].
+//! Defines the options that several commands share, and the arguments of the commands that other crates run.
 //!
 //! No option takes a secret value: values come from a file or standard input, never from argv or the environment. The
 //! only exception is Docker's `swarm join --token`, for which `--token-file` is the safe alternative.
 
-mod alert;
-mod audit;
-mod backup;
-mod cluster;
 mod demo;
 mod learn;
 mod on_change;
-mod operator;
-mod overview;
 mod run;
-mod secret;
-mod service;
-mod source;
 mod value_error;
-pub use alert::*;
-pub use audit::*;
-pub use backup::*;
-pub use cluster::*;
 pub use demo::*;
 pub use learn::*;
 pub use on_change::*;
-pub use operator::*;
 pub use run::*;
-pub use secret::*;
-pub use service::*;
-pub use source::*;
 pub use value_error::ValueError;
 
 use std::path::PathBuf;
 
+use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use clap::{ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use wardroom_report::{EXIT_CODES, Report};
-
-use crate::command::{COMMANDS, Changes, Command, NOUNS, NounHelp, Review};
-use crate::manual;
-
-const EXAMPLES: &str = "\
-Examples:
-  wardroom                                          open the console
-  wardroom demo                                     start a temporary cluster with samples
-  wardroom learn                                    learn with lessons on such a cluster
-  wardroom swarm init                               create a cluster with this machine's daemon
-  wardroom operator add ada --role viewer           create a read-only client certificate
-  printf %s \"$PW\" | wardroom secret create db_password -
-  wardroom service create --name web --secret db_password -- sleep 1000
-  wardroom service create --name web --secret db_password redis:7
-  wardroom run --secret db_password -- psql
-  wardroom secret rotate db_password --generate 32
-  wardroom secret holders db_password --format json";
+use wardroom_api::v1;
 
 const HOST_HELP: &str =
     "Connect to unix://PATH, wardroom://HOST:PORT[,...], or to a Docker Swarm at docker://, ssh:// or tcp://";
 
-const WHICH_CLUSTER: &str = "\
-The cluster is taken from the first of these that is set: --host, --context, WARDROOM_HOST (with WARDROOM_BUNDLE), \
-WARDROOM_CONTEXT, the current context, the daemon of this machine, and the local cluster of this user";
-
 /// Heading of the options that every command has, below the command's own.
-const GLOBAL_HEADING: &str = "Options of every command";
+pub const GLOBAL_HEADING: &str = "Options of every command";
 
 /// The background of the user's terminal, as set in the settings or with `--theme`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -72,46 +34,6 @@ pub enum Background {
     Auto,
     Dark,
     Light,
-}
-
-/// Manage secrets for clusters. Without a command: open the console, on a running cluster or a local one.
-#[derive(Debug, Parser)]
-#[command(name = "wardroom", version, propagate_version = true, disable_help_subcommand = true)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
-pub struct Arguments {
-    #[command(flatten)]
-    pub selection: Selection,
-
-    /// Set the output format: table, json, jsonl or a Go template
-    #[arg(long, global = true, value_parser = Format::parse, default_value = "table", help_heading = GLOBAL_HEADING)]
-    pub format: Format,
-
-    /// Refuse every change to the cluster
-    #[arg(long, help_heading = GLOBAL_HEADING)]
-    pub read_only: bool,
-
-    /// Draw the console in ASCII only
-    #[arg(long)]
-    pub ascii: bool,
-
-    /// Draw the console for a dark or a light background
-    #[arg(long, value_enum, value_name = "BACKGROUND")]
-    pub theme: Option<Background>,
-
-    #[command(subcommand)]
-    pub command: Option<Noun>,
-
-    /// Whether `--stale` accepts answers that may be out of date.
-    #[arg(skip)]
-    pub stale: bool,
-
-    /// Whether `--plan` shows the change instead of making it.
-    #[arg(skip)]
-    pub plan: bool,
-
-    /// Whether `--yes` has confirmed the change.
-    #[arg(skip)]
-    pub yes: bool,
 }
 
 #[derive(Clone, Debug, Default, Args)]
@@ -163,75 +85,6 @@ impl Format {
     }
 }
 
-#[derive(Debug, Subcommand)]
-pub enum Noun {
-    Demo(Demo),
-    Learn(Learn),
-    Daemon(Daemon),
-    Status(Status),
-    Metrics {
-        /// Serve /metrics and /healthz on this address, e.g. 127.0.0.1:9464
-        #[arg(long, value_name = "IP:PORT")]
-        listen: Option<String>,
-    },
-    Version,
-    Info,
-    Why {
-        /// Id or name of the service or task
-        #[arg(value_name = "SERVICE|TASK")]
-        of: String,
-        /// Id, name or unique id prefix
-        secret: String,
-    },
-    Doctor,
-    Settings,
-    Help {
-        /// Page of the manual, or a command (default: list both)
-        #[arg(value_name = "PAGE|COMMAND")]
-        about: Vec<String>,
-    },
-    Run(Run),
-    Build(Build),
-    Render(Render),
-    Scan {
-        /// Files, folders, repositories, local images, or - for stdin
-        #[arg(value_name = "PATH|IMAGE|-", required = true)]
-        places: Vec<String>,
-    },
-    #[command(subcommand)]
-    Env(Env),
-    #[command(subcommand)]
-    Swarm(Swarm),
-    #[command(subcommand)]
-    Secret(Secret),
-    #[command(subcommand)]
-    Rotation(Rotation),
-    #[command(subcommand)]
-    Config(Config),
-    #[command(subcommand)]
-    Source(Sources),
-    #[command(subcommand)]
-    Service(Service),
-    #[command(subcommand)]
-    Stack(Stack),
-    #[command(subcommand)]
-    Node(Node),
-    #[command(subcommand)]
-    Operator(Operator),
-    #[command(subcommand)]
-    Team(Team),
-    #[command(subcommand)]
-    Context(Context),
-    #[command(subcommand)]
-    Backup(Backup),
-    #[command(subcommand)]
-    Raft(Raft),
-    #[command(subcommand)]
-    Audit(Audit),
-    #[command(subcommand)]
-    Alert(Alert),
-}
-
 #[derive(Debug, Args)]
 pub struct List {
     /// Filter by id=, name=, label= or another key (repeatable)
@@ -243,15 +96,15 @@ pub struct List {
 }
 
 /// One of the words that an option accepts.
-struct Choice<T> {
-    word: &'static str,
+pub struct Choice<T> {
+    pub word: &'static str,
     /// May be empty.
-    help: &'static str,
-    value: T,
+    pub help: &'static str,
+    pub value: T,
 }
 
 /// Accepts one of these words, and returns its value.
-fn choice<T: Copy + Send + Sync + 'static>(choices: &'static [Choice<T>]) -> impl TypedValueParser<Value = T> {
+pub fn choice<T: Copy + Send + Sync + 'static>(choices: &'static [Choice<T>]) -> impl TypedValueParser<Value = T> {
     let possible = |choice: &Choice<T>| {
         let help = Some(choice.help).filter(|help| !help.is_empty());
         PossibleValue::new(choice.word).help(help)
@@ -263,7 +116,7 @@ fn choice<T: Copy + Send + Sync + 'static>(choices: &'static [Choice<T>]) -> imp
 }
 
 /// Stands for the noun of the command in usage lines, such as SECRET.
-const NOUN: &str = "NOUN";
+pub const NOUN: &str = "NOUN";
 
 /// One or more ids, names or unique id prefixes.
 #[derive(Debug, Args)]
@@ -282,162 +135,59 @@ pub struct Inspect {
     pub of: References,
 }
 
-#[derive(Debug, Subcommand)]
-pub enum Raft {
-    Status,
+/// The options of commands that list tasks.
+#[derive(Debug, Default, Args)]
+pub struct TaskListing {
+    /// Filter by id=, name=, node= or desired-state= (repeatable)
+    #[arg(short, long = "filter", value_name = "K=V")]
+    pub filters: Vec<String>,
+    /// Show full ids, errors and commands
+    #[arg(long)]
+    pub no_trunc: bool,
+    /// Show ids instead of hostnames
+    #[arg(long)]
+    pub no_resolve: bool,
+    /// Print only ids
+    #[arg(short, long)]
+    pub quiet: bool,
 }
 
-/// `--read-only` after a noun or a verb. This option is not global as the other common ones are, because Docker's
-/// `--read-only` of a service makes the container's root file system read-only.
-fn read_only_flag() -> clap::Arg {
-    clap::Arg::new(READ_ONLY)
-        .long("read-only")
-        .action(ArgAction::SetTrue)
-        .help("Refuse every change to the cluster")
-        .help_heading(GLOBAL_HEADING)
+/// Whether the command waits for the tasks, and prints progress.
+#[derive(Clone, Debug, Default, Args)]
+pub struct Waiting {
+    /// Return without waiting for the tasks to run
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Hide progress output
+    #[arg(short = 'q', long)]
+    pub quiet: bool,
 }
 
-const READ_ONLY: &str = "read_only";
-
-/// `--stale` of the commands that print objects of the cluster.
-fn stale_flag() -> clap::Arg {
-    let help = "Answer even without a leader, with data that may be out of date";
-    clap::Arg::new("stale").long("stale").action(ArgAction::SetTrue).help(help)
+#[derive(Debug, Default, Args)]
+pub struct Source {
+    /// File with the value (- for stdin)
+    #[arg(value_name = "FILE|-", conflicts_with = "generate")]
+    pub file: Option<PathBuf>,
+    /// Generate a random value of N characters
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=511_999))]
+    pub generate: Option<u32>,
+    /// Strip one trailing newline and a leading byte order mark
+    #[arg(long, conflicts_with = "generate")]
+    pub trim: bool,
 }
 
-fn review_flags(review: Review) -> Vec<clap::Arg> {
-    let flag = |name| clap::Arg::new(name).long(name).action(ArgAction::SetTrue);
-    let plan = flag("plan").help("Show the plan without changing anything");
-    match review {
-        Review::None => Vec::new(),
-        Review::Plan => vec![plan],
-        Review::PlanAndPrompt => vec![plan, flag("yes").short('y').help("Skip the confirmation prompt")],
-    }
+#[derive(Debug, Args)]
+pub struct Addresses {
+    /// Set the address that other nodes connect to
+    #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
+    pub advertise_addr: Option<String>,
+    /// Set the listen address (default 0.0.0.0:2377)
+    #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
+    pub listen_addr: Option<String>,
 }
 
-fn prints_objects(command: &Command) -> bool {
-    let verbs = ["ls", "inspect", "ps", "services", "versions", "holders"];
-    (verbs.contains(&command.verb) && command.noun != "context") || command.path() == "audit verify"
-}
-
-/// `-f` of `inspect` commands.
-fn format_flag() -> clap::Arg {
-    let help = "Set the output format (short for --format)";
-    clap::Arg::new("as_format").short('f').value_name("FORMAT").value_parser(Format::parse).help(help)
-}
-
-/// An option that means true without a value.
-fn with_optional_bool(option: clap::Arg) -> clap::Arg {
-    option.num_args(0..=1).require_equals(true).default_missing_value("true").hide_possible_values(true)
-}
-
-/// The arguments, with the options that may be given before or after any word of the command.
-pub fn from_matches(matches: &ArgMatches) -> Result<Arguments, clap::Error> {
-    let mut arguments = Arguments::from_arg_matches(matches)?;
-    let levels = || std::iter::successors(Some(matches), |&level| Some(level.subcommand()?.1));
-    let is_set = |option| levels().any(|level| matches!(level.try_get_one::<bool>(option), Ok(Some(true))));
-    arguments.read_only = is_set(READ_ONLY);
-    arguments.stale = is_set("stale");
-    arguments.plan = is_set("plan");
-    arguments.yes = is_set("yes");
-    if let Some(format) = levels().find_map(|level| level.try_get_one::<Format>("as_format").ok()?) {
-        arguments.format = format.clone();
-    }
-    Ok(arguments)
-}
-
-/// Refuses `--version` beside other arguments, because a script would take the printed version for a success.
-pub fn check_version_alone(words: &[String]) -> Result<(), Report> {
-    let parser = parser();
-    let mut others = words.iter().filter(|word| !["--version", "-V"].contains(&word.as_str()));
-    if others.try_fold(&parser, |node, word| node.find_subcommand(word)).is_some() {
-        return Ok(());
-    }
-    Err(Report::usage("--version only prints the version of wardroom, and takes no other arguments; nothing was done")
-        .hint("name a version of a secret as NAME@N, or with `rollback --to N`"))
-}
-
-/// The long options of the command at this path.
-pub fn options(path: &[&str]) -> Vec<String> {
-    let parser = parser();
-    let found = path.iter().try_fold(&parser, |node, word| node.find_subcommand(word));
-    let options = found.into_iter().flat_map(clap::Command::get_arguments);
-    options.filter_map(|option| option.get_long().map(str::to_owned)).collect()
-}
-
-/// The parser, with the help texts and aliases of [`COMMANDS`].
-pub fn parser() -> clap::Command {
-    let pages = format!("Manual (wardroom help PAGE):\n{}", manual::contents());
-    let mut parser = Arguments::command()
-        .after_help(pages.clone())
-        .after_long_help(format!("{pages}\n{EXAMPLES}\n\n{WHICH_CLUSTER}\n\n{EXIT_CODES}"));
-    for NounHelp { noun, about, page } in NOUNS {
-        parser = parser.mut_subcommand(noun, |node| {
-            node.about(*about)
-                .after_help(format!("Manual: wardroom help {page}"))
-                .disable_help_subcommand(true)
-                .arg(read_only_flag())
-        });
-    }
-    for command in COMMANDS {
-        let describe = |node: clap::Command| {
-            let node = node.about(command.help).args(review_flags(command.review));
-            let means_another = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
-            let node = if means_another { node } else { node.arg(read_only_flag()) };
-            let node = if prints_objects(command) { node.arg(stale_flag()) } else { node };
-            let node = if command.verb == "inspect" { node.arg(format_flag()) } else { node };
-            let node = node.mut_args(|argument| match argument.get_value_names() {
-                Some([name]) if name == NOUN => argument.value_name(match command.noun {
-                    "rotation" => "SECRET|ID".to_owned(),
-                    noun => noun.to_uppercase(),
-                }),
-                Some([name]) if name == "true|false" => with_optional_bool(argument),
-                // Docker also accepts `--detach=false`.
-                _ if argument.get_id() == "detach" && matches!(argument.get_action(), ArgAction::SetTrue) => {
-                    let detach = argument.action(ArgAction::Set).value_name("BOOL");
-                    with_optional_bool(detach).default_value("false").hide_default_value(true)
-                }
-                _ => argument,
-            });
-            let node = match command.key {
-                "" => node,
-                key => node.after_help(format!("In the console: {key}")),
-            };
-            if command.alias.is_empty() { node } else { node.visible_alias(command.alias) }
-        };
-        parser = if command.noun.is_empty() {
-            parser.mut_subcommand(command.verb, describe)
-        } else {
-            parser.mut_subcommand(command.noun, |noun| noun.mut_subcommand(command.verb, describe))
-        };
-    }
-    overview::grouped(parser)
-}
-
-/// The command of a parsed line, and whether the line would change the cluster.
-pub fn command(matches: &ArgMatches) -> Option<(&'static Command, bool)> {
-    let (first, below) = matches.subcommand()?;
-    let noun = if below.subcommand().is_some() { first } else { "" };
-    let (verb, options) = below.subcommand().unwrap_or((first, below));
-    let command = COMMANDS.iter().find(|command| command.noun == noun && command.verb == verb)?;
-    let is_set = |option: &str| matches!(options.try_get_one::<bool>(option), Ok(Some(true)));
-    let changes = match command.changes {
-        Changes::Never => false,
-        Changes::Always => true,
-        Changes::With(option) => is_set(option),
-    };
-    Some((command, changes && !is_set("plan")))
-}
-
-/// The command of a parsed line, if that line would change the cluster.
-pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
-    match command(matches) {
-        Some((command, true)) => Some(command),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-pub mod mentioned_tests;
-#[cfg(test)]
-mod tests;
+pub const AVAILABILITIES: &[Choice<v1::Availability>] = &[
+    Choice { word: "active", help: "Take tasks", value: v1::Availability::Active },
+    Choice { word: "pause", help: "Keep current tasks, but take no new ones", value: v1::Availability::Pause },
+    Choice { word: "drain", help: "Move all tasks to other nodes", value: v1::Availability::Drain },
+];

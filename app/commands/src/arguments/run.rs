@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::Args;
 
 use super::OnChange;
 
@@ -103,49 +103,6 @@ pub struct Render {
     /// Read secrets from this directory instead of the cluster
     #[arg(long, value_name = "DIR", env = "WARDROOM_SECRETS_DIR", hide_env = true)]
     pub secrets_dir: Option<PathBuf>,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum Env {
-    Check {
-        /// Compare with this file, which lists every variable
-        #[arg(long, value_name = "FILE")]
-        template: PathBuf,
-        /// Files with variables, such as .env
-        #[arg(value_name = "FILE", required = true)]
-        files: Vec<PathBuf>,
-    },
-    Import(EnvImport),
-    Ls(EnvLs),
-}
-
-#[derive(Debug, Args)]
-pub struct EnvImport {
-    /// Name of the environment; its secrets are named NAME.VARIABLE
-    pub name: String,
-    /// File with variables, such as .env
-    pub file: PathBuf,
-    /// Set how a dollar sign in a value is read
-    #[arg(long, value_enum, value_name = "MEANING")]
-    pub dollar: Option<DollarChoice>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum DollarChoice {
-    /// As a plain character
-    Literal,
-    /// As the start of a variable, as in Compose
-    Expand,
-}
-
-#[derive(Debug, Args)]
-pub struct EnvLs {
-    /// Names of environments (default: all)
-    #[arg(value_name = "NAME")]
-    pub names: Vec<String>,
-    /// Show only variables that some of the environments lack
-    #[arg(long)]
-    pub differing: bool,
 }
 
 /// An output of `wardroom render`, with its template.

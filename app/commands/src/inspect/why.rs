@@ -7,7 +7,7 @@ use wardroom_report::sanitize;
 use wardroom_view::why::{Link, Step, StepResult, Why};
 
 use crate::advice::Advice;
-use crate::{advice, object, time};
+use crate::{object, time};
 
 /// Prints all steps from the grant to the file, and below them the first one that failed.
 pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {

@@ -81,7 +81,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::arguments;
+    use crate::nouns::grammar;
 
     #[test]
     fn every_page_has_a_title_and_a_summary_and_fits_a_terminal() {
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn no_page_has_the_name_of_a_command() {
-        let parser = arguments::parser();
+        let parser = grammar::parser();
         for page in PAGES {
             assert!(parser.find_subcommand(page.name).is_none(), "{}", page.name);
         }

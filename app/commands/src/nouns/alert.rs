@@ -1,7 +1,11 @@
 //! `wardroom alert`: adds, tests, lists and removes the receivers of alerts, mutes findings, and changes the settings.
 
 use std::path::Path;
+use std::path::PathBuf;
+use std::time::Duration;
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, ReceiverKind};
@@ -11,8 +15,10 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::duration;
 use wardroom_view::alerts;
 
-use crate::arguments::{AlertAdd, AlertMute, AlertUpdate};
+use crate::arguments::Choice;
+use crate::arguments::choice;
 use crate::batch;
+use crate::command::{Command, command};
 use crate::input::Input;
 use crate::input::{password_prompt, text_file};
 use crate::nouns::status;
@@ -24,6 +30,118 @@ use crate::output::columns::receiver::{HEARTBEAT, KIND, LAST_MESSAGE, NAME, STAT
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::time::{self, End};
+
+#[derive(Debug, Subcommand)]
+pub enum Alert {
+    Add(AlertAdd),
+    Ls,
+    Test {
+        /// Names of receivers (default: all)
+        #[arg(value_name = "NAME")]
+        names: Vec<String>,
+    },
+    Rm {
+        /// Names of receivers
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+    },
+    Mute(AlertMute),
+    Unmute {
+        /// Name of the muted finding or check
+        #[arg(value_name = "FINDING")]
+        name: String,
+    },
+    Update(AlertUpdate),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("alert", "add", "Add a receiver: a webhook, Slack, Alertmanager or a hook").key(":alerts n").changing(),
+    command("alert", "ls", "List receivers, settings and mutes").key(":alerts").alias("list"),
+    command("alert", "test", "Send a test message, and show the result").key(":alerts t"),
+    command("alert", "rm", "Remove receivers").key(":alerts x").alias("remove").changing().destroying(),
+    command("alert", "mute", "Mute a finding, with a reason and an end").key(":checks z").changing(),
+    command("alert", "unmute", "End the mute of a finding").key(":checks z").changing(),
+    command("alert", "update", "Set the delay, and the hours and networks of people").key(":alerts .").changing(),
+];
+
+pub async fn dispatch(command: &Alert, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Alert::Add(it) => add(it, session).await,
+        Alert::Ls => list(session).await,
+        Alert::Test { names } => test(names, session).await,
+        Alert::Rm { names } => remove(names, session).await,
+        Alert::Mute(it) => mute(it, session).await,
+        Alert::Unmute { name } => unmute(name, session).await,
+        Alert::Update(it) => update(it, session).await,
+    }
+}
+
+const RECEIVER_KINDS: &[Choice<ReceiverKind>] = &[
+    Choice { word: "webhook", help: "Post plain JSON", value: ReceiverKind::Webhook },
+    Choice { word: "slack", help: "Post to a channel of Slack or Mattermost", value: ReceiverKind::Slack },
+    Choice { word: "alertmanager", help: "Post to Prometheus Alertmanager", value: ReceiverKind::Alertmanager },
+    Choice { word: "hook", help: "Run a program in the managers' hooks folder", value: ReceiverKind::Hook },
+];
+
+#[derive(Debug, Args)]
+pub struct AlertAdd {
+    /// Name of the receiver
+    pub name: String,
+    /// Kind of the receiver
+    #[arg(value_parser = choice(RECEIVER_KINDS))]
+    pub kind: ReceiverKind,
+    /// Post to this address; other users can see it, so prefer --url-file
+    #[arg(long, value_name = "URL", conflicts_with = "url_file")]
+    pub url: Option<String>,
+    /// Read the address from a file (- for stdin; default: prompt)
+    #[arg(long, value_name = "FILE|-")]
+    pub url_file: Option<PathBuf>,
+    /// Hook: run the program with this name
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["url", "url_file", "key_file", "ca_file"])]
+    pub program: Option<String>,
+    /// Webhook: sign messages with the key in this file
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// Trust only the CA certificates in this file
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
+    /// Set the time between heartbeats; 0 for none (default: by kind)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub heartbeat: Option<Duration>,
+    /// Change this receiver; with the same kind, omitted settings stay
+    #[arg(long)]
+    pub replace: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct AlertMute {
+    /// Name of a finding, or of a check for all its findings
+    #[arg(value_name = "FINDING")]
+    pub name: String,
+    /// End the mute at this date or after this time, e.g. 7d
+    #[arg(long, alias = "for", value_name = "DATE|DURATION", value_parser = End::parse)]
+    pub until: End,
+    /// Say why, for others and for the audit chain
+    #[arg(long, value_name = "TEXT")]
+    pub reason: String,
+}
+
+#[derive(Debug, Args)]
+pub struct AlertUpdate {
+    /// Set how long a finding lasts before it is sent (default 30s)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub delay: Option<Duration>,
+    /// Expect people only then: 'mon-fri 07:00-19:00 Europe/Berlin', or any
+    #[arg(long, value_name = "HOURS")]
+    pub hours: Option<String>,
+    /// Expect people only from there: 10.0.0.0/8,192.168.1.0/24, or any
+    #[arg(long, value_name = "NETWORKS")]
+    pub networks: Option<String>,
+    /// Stop expecting this forwarder of audit records (repeatable)
+    #[arg(long = "forwarder-gone", value_name = "NAME")]
+    pub forwarders_gone: Vec<String>,
+}
 
 const FEATURE: &str = "alerts";
 /// Longer than every address and key.

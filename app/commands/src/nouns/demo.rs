@@ -10,8 +10,9 @@ use wardroom_report::Report;
 use wardroom_view::managers::Quorum;
 
 use super::swarm::plans::managers_view;
-use crate::arguments::{Arguments, DemoFault};
+use crate::arguments::DemoFault;
 use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
+use crate::nouns::grammar::Arguments;
 use crate::output::{Ask, Plan};
 use crate::session::Session;
 

@@ -3,14 +3,14 @@
 use wardroom_report::{Exit, Report};
 use wardroom_spec::did_you_mean;
 
-use crate::arguments;
-use crate::command::COMMANDS;
 use crate::manual::{PAGES, page};
+use crate::nouns::grammar;
+use crate::nouns::grammar::COMMANDS;
 use crate::output::Output;
 
 /// `wardroom help`: lists commands and pages, or shows a page of the manual or the help of a command.
 pub fn help(about: &[String], output: &Output) -> Result<(), Report> {
-    let mut parser = arguments::parser();
+    let mut parser = grammar::parser();
     // Without this call, the usage line of a subcommand lacks the names of its parents.
     parser.build();
     let words: Vec<&str> = about.iter().map(String::as_str).collect();

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use toml_edit::{Document, Item, TableLike};
-use wardroom_commands::arguments;
+use wardroom_commands::nouns::grammar;
 
 use super::condition::Values;
 use super::condition::{self, Condition, Fact};
@@ -316,7 +316,7 @@ impl Reader<'_> {
             self.wrong(at, if words.is_empty() { Cause::OpenQuote } else { Cause::OtherProgram });
             return None;
         };
-        if let Err(error) = arguments::parser().try_get_matches_from(&words) {
+        if let Err(error) = grammar::parser().try_get_matches_from(&words) {
             self.wrong(at, Cause::Usage(error));
             return None;
         }

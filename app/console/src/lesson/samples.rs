@@ -124,12 +124,12 @@ impl SampleService {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_commands::arguments;
+    use wardroom_commands::nouns::grammar;
 
     #[test]
     fn every_sample_is_a_command() {
         for line in super::lines() {
-            let parsed = arguments::parser().try_get_matches_from(["wardroom".to_owned()].iter().chain(&line.words));
+            let parsed = grammar::parser().try_get_matches_from(["wardroom".to_owned()].iter().chain(&line.words));
             assert!(parsed.is_ok(), "{line:?}: {parsed:?}");
         }
     }

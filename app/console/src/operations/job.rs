@@ -4,9 +4,18 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use wardroom_api::v1::{Confidential, GrantChange, ServiceSpec};
-use wardroom_commands::arguments::{self, Arguments, Audit, Backup, Context, Noun, Service, Swarm};
-use wardroom_commands::command::{COMMANDS, Changes};
+use wardroom_commands::arguments::{self};
+use wardroom_commands::command::Changes;
 use wardroom_commands::command::{Command, Review};
+use wardroom_commands::nouns::audit::Audit;
+use wardroom_commands::nouns::backup::Backup;
+use wardroom_commands::nouns::context::Context;
+use wardroom_commands::nouns::grammar;
+use wardroom_commands::nouns::grammar::Arguments;
+use wardroom_commands::nouns::grammar::COMMANDS;
+use wardroom_commands::nouns::grammar::Noun;
+use wardroom_commands::nouns::service::Service;
+use wardroom_commands::nouns::swarm::Swarm;
 use wardroom_commands::output::Stage;
 
 use super::OperationError;
@@ -54,7 +63,7 @@ impl Operation {
             return Err(OperationError::MixedChanges { verbs: verbs.into_iter().cloned().collect() });
         }
         let with_dash = lines.iter().filter(|line| line.iter().any(|word| word == "-")).count();
-        let parsed = parse(&mut arguments::parser(), lines[0].iter().map(OsString::from))?;
+        let parsed = parse(&mut grammar::parser(), lines[0].iter().map(OsString::from))?;
         if with_dash > 1 || (lines.len() > 1 && names_value_file(&parsed.arguments)) {
             return Err(OperationError::OneValueForSeveral);
         }
@@ -89,7 +98,7 @@ impl Operation {
 }
 
 fn names_value_file(arguments: &Arguments) -> bool {
-    matches!(&arguments.command, Some(Noun::Secret(arguments::Secret::Rotate(rotate))) if rotate.source.file.is_some())
+    matches!(&arguments.command, Some(Noun::Secret(wardroom_commands::nouns::secret::Secret::Rotate(rotate))) if rotate.source.file.is_some())
 }
 
 pub struct Parsed {
@@ -101,8 +110,8 @@ pub struct Parsed {
 /// Parses a command line without the program's name.
 pub fn parse(parser: &mut clap::Command, words: impl Iterator<Item = OsString>) -> Result<Parsed, OperationError> {
     let matches = parser.try_get_matches_from_mut(std::iter::once("wardroom".into()).chain(words))?;
-    let arguments = arguments::from_matches(&matches)?;
-    let (Some(noun), Some((command, changes))) = (&arguments.command, arguments::command(&matches)) else {
+    let arguments = grammar::from_matches(&matches)?;
+    let (Some(noun), Some((command, changes))) = (&arguments.command, grammar::command(&matches)) else {
         return Err(OperationError::NoCommand);
     };
     let selection = &arguments.selection;

@@ -6,7 +6,8 @@ use wardroom_api::v1::Confidential;
 use wardroom_api::{ClusterView, PASSPHRASE_MIN};
 use wardroom_commands::advice::quoted;
 use wardroom_commands::backup_file::check_new_passphrase;
-use wardroom_commands::command::{COMMANDS, Command};
+use wardroom_commands::command::Command;
+use wardroom_commands::nouns::grammar::COMMANDS;
 use zeroize::Zeroizing;
 
 use super::form::{FieldRef, Form, FormError, Hidden, hidden, line};

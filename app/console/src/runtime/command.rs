@@ -5,9 +5,12 @@ use std::rc::Rc;
 use tokio::sync::oneshot;
 use wardroom_api::Client;
 use wardroom_commands::advice::Advice;
-use wardroom_commands::arguments::{self, Arguments, Format, Noun};
+use wardroom_commands::arguments::Format;
 use wardroom_commands::connection::endpoint::{self, ClusterEndpoint};
 use wardroom_commands::input::Input;
+use wardroom_commands::nouns::grammar;
+use wardroom_commands::nouns::grammar::Arguments;
+use wardroom_commands::nouns::grammar::Noun;
 use wardroom_commands::nouns::{self, service};
 use wardroom_commands::output::{Output, Recorder, Stage, Transcript};
 use wardroom_commands::session::Session;
@@ -55,7 +58,7 @@ async fn run_all(
     // The console's own connection, and the buffers at both ends of it, stay open for hours. Values and passphrases
     // pass through one that is closed with the job.
     let mut session = Session::new(client.once(), target, Input::Form(job.input), output);
-    let mut parser = arguments::parser();
+    let mut parser = grammar::parser();
     let all = job.requests.len();
     let mut transcripts = Vec::new();
     for request in job.requests {

@@ -2,7 +2,8 @@
 
 use wardroom_api::CallError;
 use wardroom_api::v1::Secret;
-use wardroom_commands::command::{COMMANDS, Changes};
+use wardroom_commands::command::Changes;
+use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_commands::output::Change;
 use wardroom_commands::output::Created;
 use wardroom_commands::output::CreatedKind;

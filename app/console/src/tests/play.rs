@@ -6,7 +6,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Size;
 use wardroom_api::v1::{Confidential, PlanAction, WatchMessage, watch_message};
 use wardroom_api::{CallError, ClusterView, FeedEvent};
-use wardroom_commands::arguments;
+use wardroom_commands::nouns::grammar;
 use wardroom_commands::output::{Outcome, Plan, Stage, Transcript};
 use wardroom_view::plan_text::Rotated;
 
@@ -58,7 +58,7 @@ pub fn empty(size: (u16, u16)) -> Play {
 fn parses(line: &str) -> bool {
     let words = shlex::split(line).unwrap().into_iter();
     let command = words.take_while(|word| !["|", ">", "<"].contains(&word.as_str()));
-    arguments::parser().try_get_matches_from(command).is_ok()
+    grammar::parser().try_get_matches_from(command).is_ok()
 }
 
 impl Play {

@@ -2,7 +2,7 @@
 //! cluster.
 
 use wardroom_commands::advice::quoted;
-use wardroom_commands::requests::secret::exposed_version;
+use wardroom_commands::nouns::secret::requests::exposed_version;
 use wardroom_view::time::midnight;
 
 use super::operation::{self, edit, grants};

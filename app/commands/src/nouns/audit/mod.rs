@@ -2,29 +2,66 @@
 
 mod chain;
 pub mod forward;
+pub mod requests;
 
 use chain::{Records, check_link};
+use clap::Args;
+use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterView, WatchFeed};
 use wardroom_report::{Report, sanitize};
 
-use crate::arguments::{AuditLs, Format};
+use crate::arguments::Format;
+use crate::command::{Command, command};
 use crate::follow::wait::next_message;
+use crate::nouns::audit::forward::AuditForward;
 use crate::output::Table;
 use crate::session::Session;
-use crate::{object, requests, time};
+use crate::{object, time};
+
+#[derive(Debug, Subcommand)]
+pub enum Audit {
+    Ls(AuditLs),
+    Verify,
+    Forward(AuditForward),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("audit", "ls", "List audit records and verify their hash chain").alias("list").key("7"),
+    command("audit", "verify", "Verify the hash chain of the audit records").key("7"),
+    command("audit", "forward", "Forward audit records to a file, syslog or webhook"),
+];
+
+pub async fn dispatch(command: &Audit, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Audit::Ls(it) => list(it, session).await,
+        Audit::Verify => verify(session).await,
+        Audit::Forward(it) => Box::pin(forward::run(it, session)).await,
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct AuditLs {
+    /// Follow new records (with --format json: one object per line)
+    #[arg(short, long, conflicts_with = "stale")]
+    pub follow: bool,
+    /// Filter by who=NAME, object=NAME, since=2d, day=2026-12-24 or refused (repeatable)
+    #[arg(long = "filter", value_name = "K=V")]
+    pub filters: Vec<String>,
+}
 
 /// The records that the user asks for.
 struct Selection {
-    filter: requests::audit::Terms,
+    filter: requests::Terms,
     /// For the hostnames of actors.
     nodes: Vec<v1::Node>,
 }
 
 impl Selection {
     async fn of(terms: &[String], session: &Session) -> Result<Self, Report> {
-        let mut filter = requests::audit::Terms::default();
+        let mut filter = requests::Terms::default();
         for term in terms {
             let added = filter.add(term, time::now_ms());
             added.map_err(|error| Report::usage(sanitize(&error.to_string())))?;

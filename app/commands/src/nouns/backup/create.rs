@@ -2,7 +2,9 @@
 //! encrypts the backup before sending it.
 
 use std::io::{self, IsTerminal};
+use std::path::PathBuf;
 
+use clap::Args;
 use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
@@ -10,13 +12,25 @@ use wardroom_report::Report;
 use wardroom_view::format::count;
 
 use super::credential::PASSPHRASE_BYTES_MAX;
-use crate::arguments::BackupCreate;
 use crate::backup_file::{BackupFile, copy, record, request_stream};
 use crate::input::Input;
 use crate::input::password_prompt;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct BackupCreate {
+    /// Encrypt for this age recipient, age1... (repeatable)
+    #[arg(long = "recipient", short = 'r', value_name = "RECIPIENT", conflicts_with = "passphrase_file")]
+    pub recipients: Vec<String>,
+    /// Read the passphrase from a file (- for stdin; default: prompt)
+    #[arg(long, value_name = "FILE|-")]
+    pub passphrase_file: Option<PathBuf>,
+    /// Output file (- for stdout)
+    #[arg(value_name = "FILE|-")]
+    pub file: PathBuf,
+}
 
 pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Report> {
     if session.target.is_swarm() {

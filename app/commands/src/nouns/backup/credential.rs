@@ -3,16 +3,28 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use clap::Args;
 use wardroom_keys::{Encoding, SecretBytes, encoding};
 use wardroom_report::{Report, sanitize};
 
-use crate::arguments::Opening;
 use crate::input::Input;
 use crate::input::password_prompt;
+
+/// What decrypts a backup. Without either option, the command prompts for the passphrase.
+#[derive(Debug, Default, Args)]
+pub struct Opening {
+    /// Read the age identity (AGE-SECRET-KEY-1...) from this file
+    #[arg(long, short = 'i', value_name = "FILE", conflicts_with = "passphrase_file")]
+    pub identity_file: Option<PathBuf>,
+    /// Read the passphrase from a file (- for stdin)
+    #[arg(long, value_name = "FILE|-")]
+    pub passphrase_file: Option<PathBuf>,
+}
 
 /// Longer than every passphrase.
 pub const PASSPHRASE_BYTES_MAX: usize = 1024;

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use clap::Args;
 use serde_json::json;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::{CONFIG, SOURCE};
@@ -13,12 +14,23 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::format::count;
 
 use super::credential;
-use crate::arguments::BackupExport;
 use crate::input::Input;
+use crate::nouns::backup::credential::Opening;
 use crate::output::Ask;
 use crate::output::Output;
 use crate::output::Plan;
 use crate::time;
+
+#[derive(Debug, Args)]
+pub struct BackupExport {
+    #[command(flatten)]
+    pub opening: Opening,
+    /// Backup file
+    pub file: PathBuf,
+    /// New folder for the values
+    #[arg(value_name = "DIR")]
+    pub folder: PathBuf,
+}
 
 /// The prefix of the names of each kind, and its folder. Secrets have no prefix, so they come last.
 const KINDS: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("", "secrets")];

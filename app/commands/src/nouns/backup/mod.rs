@@ -5,4 +5,48 @@ pub(crate) mod create;
 pub mod credential;
 pub(crate) mod export;
 pub(crate) mod restore;
-pub(crate) mod schedule;
+pub mod schedule;
+
+use clap::Subcommand;
+use wardroom_report::Report;
+
+use crate::command::Review;
+use crate::command::{Command, command};
+use crate::nouns::backup::create::BackupCreate;
+use crate::nouns::backup::export::BackupExport;
+use crate::nouns::backup::restore::BackupRestore;
+use crate::nouns::backup::restore::BackupVerify;
+use crate::nouns::backup::schedule::BackupSchedule;
+use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Backup {
+    Create(BackupCreate),
+    Schedule(BackupSchedule),
+    Ls,
+    Verify(BackupVerify),
+    Export(BackupExport),
+    Restore(BackupRestore),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("backup", "create", "Back up the cluster to an encrypted file").key(":backups n").review(Review::Plan),
+    command("backup", "schedule", "Let the leader write backups at an interval").key(":backups e").changing(),
+    command("backup", "ls", "List the backups that are on record").key(":backups").alias("list"),
+    command("backup", "verify", "Verify a backup and show what it contains")
+        .key(":backups v").changing_with("record").review(Review::None),
+    command("backup", "export", "Write the current values of a backup as plain files").key(":backups .").asking(),
+    command("backup", "restore", "Restore a backup as a new cluster on this machine").changing().review(Review::None),
+];
+
+pub async fn dispatch(command: &Backup, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Backup::Create(it) => create::run(it, session).await,
+        Backup::Restore(it) => restore::run(it, session).await,
+        Backup::Schedule(it) => schedule::set(it, session).await,
+        Backup::Ls => schedule::list(session).await,
+        Backup::Verify(it) => restore::verify_and_record(it, session).await,
+        Backup::Export(it) => export::run(it, &session.input, &session.output),
+    }
+}

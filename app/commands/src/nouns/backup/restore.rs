@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::Args;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
@@ -14,11 +15,33 @@ use wardroom_report::{Report, sanitize};
 use wardroom_spec::enum_names;
 
 use super::credential::{self, BackupContents, BackupCredential};
-use crate::arguments::{BackupRestore, BackupVerify};
+use crate::arguments::Addresses;
 use crate::input::Input;
+use crate::nouns::backup::credential::Opening;
 use crate::output::Output;
 use crate::session::Session;
 use crate::{object, time};
+
+#[derive(Debug, Args)]
+pub struct BackupVerify {
+    /// Mark the backup as verified in its cluster's list
+    #[arg(long)]
+    pub record: bool,
+    #[command(flatten)]
+    pub opening: Opening,
+    /// Backup file
+    pub file: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct BackupRestore {
+    #[command(flatten)]
+    pub opening: Opening,
+    #[command(flatten)]
+    pub addresses: Addresses,
+    /// Backup file
+    pub file: PathBuf,
+}
 
 /// Long, because the daemon decrypts, encrypts and writes everything before it answers.
 const DEADLINE: Duration = Duration::from_secs(600);

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use clap::Args;
 use serde_json::Value;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind};
@@ -11,13 +12,34 @@ use wardroom_report::{Exit, Report};
 use wardroom_spec::duration;
 use wardroom_view::{backups, format};
 
-use crate::arguments::{BACKUP_FOLDER, BackupSchedule};
 use crate::follow::wait::next_message;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::Table;
 use crate::session::Session;
 use crate::{object, time};
+
+/// The folder for backups that the package creates, and to which its unit may write.
+pub const BACKUP_FOLDER: &str = "/var/backups/wardroom";
+
+#[derive(Debug, Args)]
+pub struct BackupSchedule {
+    /// Encrypt for this age recipient, age1... (repeatable)
+    #[arg(long = "recipient", short = 'r', value_name = "RECIPIENT")]
+    pub recipients: Vec<String>,
+    /// Set the time between two backups (default 24h)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub every: Option<Duration>,
+    /// Set the folder on the managers (default /var/backups/wardroom)
+    #[arg(long, value_name = "DIR")]
+    pub folder: Option<String>,
+    /// Set the number of backups to keep (default 7)
+    #[arg(long, value_name = "N")]
+    pub keep: Option<u32>,
+    /// Write no more backups; the files stay
+    #[arg(long, conflicts_with_all = ["recipients", "every", "folder", "keep"])]
+    pub off: bool,
+}
 
 const DAY_MS: u64 = 86_400_000;
 const KEEP: u32 = 7;

@@ -2,7 +2,10 @@
 //! versions and rotations, too. Unlike secrets, their data can be read back.
 
 use std::fmt::Write as _;
+use std::path::PathBuf;
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind};
@@ -11,11 +14,15 @@ use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::{CONFIG, shown};
 use wardroom_spec::labels;
 
-use crate::arguments::{ConfigCreate, ConfigRotate, Inspect, List, SecretRollback, SecretRotate, Source};
+use crate::arguments::References;
+use crate::arguments::{Inspect, List, Source};
 use crate::batch;
+use crate::command::{Command, command};
 use crate::filter::{Filters, NAMED};
 use crate::input::config_data;
 use crate::nouns::secret;
+use crate::nouns::secret::rotate::SecretRollback;
+use crate::nouns::secret::rotate::SecretRotate;
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
@@ -23,6 +30,64 @@ use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::session::id_prefix::{ExplainedPrefixes, SelectedObject};
 use crate::{inspect, object, time};
+
+#[derive(Debug, Subcommand)]
+pub enum Config {
+    Create(ConfigCreate),
+    Ls(List),
+    Inspect(Inspect),
+    Rotate(ConfigRotate),
+    Rollback(SecretRollback),
+    Rm(References),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("config", "create", "Create a config from a file or standard input").key("4 4 n").changing(),
+    command("config", "ls", "List configs").key("4 4").alias("list"),
+    command("config", "inspect", "Show configs with their data").key("4 4 d"),
+    command("config", "rotate", "Give a config new data").key("4 4 e").changing().asking(),
+    command("config", "rollback", "Make kept data of a config current again").key("4 4 b").changing().asking(),
+    command("config", "rm", "Remove configs that no service uses").key("4 4 x").alias("remove").changing().destroying(),
+];
+
+pub async fn dispatch(command: &Config, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Config::Create(it) => create(it, session).await,
+        Config::Ls(it) => list(it, session).await,
+        Config::Inspect(it) => inspect(it, session).await,
+        Config::Rotate(it) => rotate(it, session).await,
+        Config::Rollback(it) => roll_back(it, session).await,
+        Config::Rm(it) => remove(&it.references, session).await,
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct ConfigCreate {
+    /// Name of the new config
+    pub name: String,
+    /// File with the data (- for stdin)
+    #[arg(value_name = "FILE|-")]
+    pub file: PathBuf,
+    /// Set a label (repeatable)
+    #[arg(short = 'l', long = "label", value_name = "k=v")]
+    pub labels: Vec<String>,
+    /// Expand the data as a template for each task: golang
+    #[arg(long, value_name = "DRIVER")]
+    pub template_driver: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ConfigRotate {
+    /// Id, name or unique id prefix
+    pub name: String,
+    /// File with the data (- for stdin)
+    #[arg(value_name = "FILE|-")]
+    pub file: PathBuf,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
+}
 
 pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), Report> {
     let name = &create.name;
@@ -41,7 +106,7 @@ pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), 
     let plan = async {
         let mut plan = Plan::new(format!("New config {name}"), "create it", name);
         plan.step(PlanAction::Create, name, "v1, which no service has yet");
-        secret::check_new_name(&message.name, &mut plan, session).await?;
+        secret::create::check_new_name(&message.name, &mut plan, session).await?;
         Ok(plan)
     };
     if !session.approve(Ask::Never, plan).await? {

@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::path::PathBuf;
 
+use clap::Args;
 use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
@@ -11,7 +13,6 @@ use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG;
 use wardroom_view::format::count;
 
-use crate::arguments::ContextImport;
 use crate::connection::endpoint::{self, ClusterEndpoint};
 
 use crate::batch;
@@ -22,6 +23,22 @@ use crate::output::Plan;
 use crate::output::Table;
 use crate::secret_value::Addition;
 use crate::session::Session;
+
+/// The target cluster is not an argument here: it comes from the global options `--context` and `--host`.
+#[derive(Debug, Args)]
+pub struct ContextImport {
+    /// Context of a Docker Swarm
+    pub name: String,
+    /// Read values from the files in this folder, named as the secrets
+    #[arg(long, value_name = "FOLDER")]
+    pub values: Option<PathBuf>,
+    /// Read missing values with a temporary service on the Swarm
+    #[arg(long)]
+    pub read_values: bool,
+    /// Set the image of the temporary service; it needs only cat
+    #[arg(long, value_name = "IMAGE", default_value = "busybox", requires = "read_values")]
+    pub image: String,
+}
 
 /// What becomes of a secret of the Swarm.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,21 +5,63 @@ pub mod import;
 
 use std::path::Path;
 
+use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::Host;
 use wardroom_api::v1::PlanAction;
 use wardroom_ca::{Clock, SystemClock};
 use wardroom_report::{Exit, Report};
 
-use crate::arguments::{Context, Selection};
+use crate::arguments::Selection;
 use crate::batch;
+use crate::command::Review;
+use crate::command::{Command, command};
 use crate::connection::context_store::{self, Contexts, DEFAULT};
 use crate::connection::endpoint::{self, Variable};
 use crate::connection::remote;
+use crate::nouns::context::import::ContextImport;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::{Output, Table};
 use crate::time;
+
+#[derive(Debug, Subcommand)]
+pub enum Context {
+    // The address is not an argument here: it comes from the global options `--host` and `--bundle`.
+    Create {
+        /// Name of the context
+        name: String,
+    },
+    Import(ContextImport),
+    Use {
+        /// Name of a context, or default for the cluster of this machine
+        #[arg(value_name = "NAME|default")]
+        name: String,
+    },
+    Ls {
+        /// Print only names
+        #[arg(short, long)]
+        quiet: bool,
+    },
+    Rm {
+        /// Remove even the current context
+        #[arg(short, long)]
+        force: bool,
+        /// Names of contexts
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+    },
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("context", "create", "Create a context for a cluster"),
+    command("context", "import", "Import secrets and grants from a Docker Swarm").changing(),
+    command("context", "use", "Set the current context"),
+    command("context", "ls", "List contexts").alias("list"),
+    command("context", "rm", "Remove contexts and their certificates")
+        .alias("remove").review(Review::Plan).destroying(),
+];
 
 pub fn run(command: &Context, selection: &Selection, output: &Output) -> Result<(), Report> {
     let variable: Variable<'_> = &endpoint::environment;

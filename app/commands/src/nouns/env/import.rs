@@ -1,7 +1,10 @@
 //! `wardroom env import`: creates or rotates a secret for each variable of a `.env` file.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use clap::Args;
+use clap::ValueEnum;
 use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
@@ -12,7 +15,6 @@ use wardroom_spec::compose::{Problems, is_name};
 use zeroize::Zeroizing;
 
 use super::{LABEL, file_bytes};
-use crate::arguments::{DollarChoice, EnvImport};
 use crate::batch;
 use crate::nouns::stack::compare::note_removed;
 use crate::nouns::stack::note_deployed;
@@ -22,6 +24,25 @@ use crate::output::check_runnable;
 use crate::output::{Output, Table};
 use crate::secret_value::TOO_LONG;
 use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct EnvImport {
+    /// Name of the environment; its secrets are named NAME.VARIABLE
+    pub name: String,
+    /// File with variables, such as .env
+    pub file: PathBuf,
+    /// Set how a dollar sign in a value is read
+    #[arg(long, value_enum, value_name = "MEANING")]
+    pub dollar: Option<DollarChoice>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum DollarChoice {
+    /// As a plain character
+    Literal,
+    /// As the start of a variable, as in Compose
+    Expand,
+}
 
 /// What the import does with a variable.
 #[derive(Clone, Copy, PartialEq)]

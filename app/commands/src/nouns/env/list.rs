@@ -2,13 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clap::Args;
 use serde_json::json;
 use wardroom_report::Report;
 use wardroom_view::environments::{self, Variable};
 
-use crate::arguments::EnvLs;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct EnvLs {
+    /// Names of environments (default: all)
+    #[arg(value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Show only variables that some of the environments lack
+    #[arg(long)]
+    pub differing: bool,
+}
 
 /// Prints a row for each variable and a column for each environment, so that missing variables are visible.
 pub async fn run(list: &EnvLs, session: &mut Session) -> Result<(), Report> {

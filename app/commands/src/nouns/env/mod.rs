@@ -5,12 +5,47 @@ pub mod import;
 pub mod list;
 
 use std::path::Path;
+use std::path::PathBuf;
 
+use clap::Subcommand;
 use wardroom_report::Report;
 use wardroom_view::environments::LABEL;
 use zeroize::Zeroizing;
 
+use crate::command::{Command, command};
 use crate::input::Input;
+use crate::nouns::env::import::EnvImport;
+use crate::nouns::env::list::EnvLs;
+use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Env {
+    Check {
+        /// Compare with this file, which lists every variable
+        #[arg(long, value_name = "FILE")]
+        template: PathBuf,
+        /// Files with variables, such as .env
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+    },
+    Import(EnvImport),
+    Ls(EnvLs),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("env", "check", "Check .env files against a template"),
+    command("env", "import", "Create secrets from a .env file").key(":environments i").changing().asking(),
+    command("env", "ls", "List environments and their variables").key(":environments").alias("list"),
+];
+
+pub async fn dispatch(command: &Env, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Env::Import(it) => import::run(it, session).await,
+        Env::Ls(it) => list::run(it, session).await,
+        Env::Check { template, files } => check::run(template, files, &session.input, &session.output),
+    }
+}
 
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 

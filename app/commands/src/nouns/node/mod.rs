@@ -1,21 +1,79 @@
 //! `wardroom node`: lists and shows nodes and their tasks; [`update`] changes and removes them.
 
+pub mod requests;
 pub mod update;
 
 use std::fmt::Write as _;
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::Value;
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Role};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::enum_names;
 
-use crate::arguments::{Format, List, NodeInspect, TaskListing};
+use crate::arguments::{Format, List, TaskListing};
+use crate::command::{Command, command};
 use crate::filter::Filters;
+use crate::nouns::node::update::NodeChange;
+use crate::nouns::node::update::NodeRm;
+use crate::nouns::node::update::NodeUpdate;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::{batch, tasks};
 use crate::{inspect, object, time};
+
+#[derive(Debug, Subcommand)]
+pub enum Node {
+    Ls(List),
+    Inspect(NodeInspect),
+    Ps {
+        /// Id, hostname or unique id prefix (default: the connected node)
+        #[arg(value_name = "NODE")]
+        references: Vec<String>,
+        #[command(flatten)]
+        listing: TaskListing,
+    },
+    Update(NodeUpdate),
+    Promote(NodeChange),
+    Demote(NodeChange),
+    Rm(NodeRm),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("node", "ls", "List nodes").alias("list").key("6"),
+    command("node", "inspect", "Show details of nodes").key("6 enter"),
+    command("node", "ps", "List the tasks of nodes (default: the connected node)").key("6 enter"),
+    command("node", "update", "Update the availability, labels or role of a node").key("6 .").changing().asking(),
+    command("node", "promote", "Promote workers to managers").key("6 .").changing().asking(),
+    command("node", "demote", "Demote managers to workers").key("6 .").changing().asking(),
+    command("node", "rm", "Remove nodes that are down; they must join again to return")
+        .alias("remove").key("6 x").changing().asking().destroying(),
+];
+
+pub async fn dispatch(command: &Node, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Node::Ls(it) => list(it, session).await,
+        Node::Inspect(it) => inspect(it, session).await,
+        Node::Ps { references, listing } => tasks(references, listing, session).await,
+        Node::Update(it) => update::update(it, session).await,
+        Node::Promote(it) => update::set_role(it, Role::Manager, session).await,
+        Node::Demote(it) => update::set_role(it, Role::Worker, session).await,
+        Node::Rm(it) => update::remove(it, session).await,
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct NodeInspect {
+    /// Id, hostname or unique id prefix; self for the connected node
+    #[arg(value_name = "self|NODE", required = true)]
+    pub references: Vec<String>,
+    /// Print readable text instead of JSON
+    #[arg(long)]
+    pub pretty: bool,
+}
 
 /// Docker's name for the node that the client is connected to.
 const SELF: &str = "self";

@@ -1,19 +1,62 @@
 //! `wardroom node update`, `promote`, `demote` and `rm`: change or remove nodes. On a terminal, a change that removes a
 //! manager shows the plan and asks for confirmation. As in Docker, scripts are not asked.
 
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::Word;
 use wardroom_api::v1::{self, Kind, Role};
 use wardroom_report::Report;
 use wardroom_spec::enum_names;
 
-use crate::arguments::{NodeChange, NodeRm, NodeUpdate};
+use crate::arguments::AVAILABILITIES;
+use crate::arguments::Choice;
+use crate::arguments::choice;
 use crate::batch;
+use crate::nouns::node::requests::{role_request, update_request};
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
-use crate::requests::node::{role_request, update_request};
 use crate::session::Session;
+
+pub const ROLES: &[Choice<v1::Role>] = &[
+    Choice { word: "worker", help: "", value: v1::Role::Worker },
+    Choice { word: "manager", help: "", value: v1::Role::Manager },
+];
+
+#[derive(Debug, Default, Args)]
+pub struct NodeUpdate {
+    /// Set whether the node takes tasks
+    #[arg(long, value_parser = choice(AVAILABILITIES))]
+    pub availability: Option<v1::Availability>,
+    /// Add or change a label (repeatable)
+    #[arg(long, value_name = "k=v")]
+    pub label_add: Vec<String>,
+    /// Remove a label (repeatable)
+    #[arg(long, value_name = "k")]
+    pub label_rm: Vec<String>,
+    /// Promote or demote the node
+    #[arg(long, value_parser = choice(ROLES))]
+    pub role: Option<v1::Role>,
+    /// Id, hostname or unique id prefix
+    #[arg(value_name = "NODE")]
+    pub reference: String,
+}
+
+#[derive(Debug, Args)]
+pub struct NodeChange {
+    /// Id, hostname or unique id prefix
+    #[arg(value_name = "NODE", required = true)]
+    pub references: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct NodeRm {
+    /// Remove a node even if it is up
+    #[arg(short, long)]
+    pub force: bool,
+    #[command(flatten)]
+    pub change: NodeChange,
+}
 
 pub async fn update(update: &NodeUpdate, session: &mut Session) -> Result<(), Report> {
     let request = update_request(update)?;

@@ -1,6 +1,7 @@
 //! `wardroom operator exposure`: lists the current values that an operator has set or could read before it lost
 //! access to them, and rotates those that need no person.
 
+use clap::Args;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, schedule};
 use wardroom_api::{ClusterView, SOURCE};
@@ -9,7 +10,6 @@ use wardroom_view::access::history::{former_operators, history};
 use wardroom_view::exposure::known_values::{Knowledge, PastAccess};
 use wardroom_view::format::count;
 
-use crate::arguments::OperatorExposure;
 use crate::batch;
 use crate::output::Ask;
 use crate::output::Plan;
@@ -17,6 +17,15 @@ use crate::output::check_runnable;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::time;
+
+#[derive(Debug, Args)]
+pub struct OperatorExposure {
+    /// Name of an operator or runner that was removed, or has left a team
+    pub name: String,
+    /// Rotate those of the values that the managers can generate
+    #[arg(long)]
+    pub rotate: bool,
+}
 
 struct KnownValue {
     secret: v1::Secret,

@@ -1,15 +1,20 @@
-//! `wardroom operator`: adds, changes, renews and removes operators. Their private keys are generated on this
+//! `wardroom operator`: adds and renews operators. Their private keys are generated on this
 //! machine, and only the bundle stores them. The cluster receives only the certificate request.
 
 pub mod access;
 pub mod exposure;
 pub mod list;
 mod plans;
+mod runner;
 pub mod teams;
+pub(crate) mod update;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{Host, Word};
@@ -19,16 +24,134 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_sources::job_identity;
 use wardroom_spec::duration;
 
-use crate::arguments::{OperatorAdd, OperatorRenew, OperatorUpdate};
-use crate::batch;
+use self::runner::add_runner;
+use crate::arguments::Choice;
+use crate::arguments::List;
+use crate::arguments::References;
+use crate::arguments::choice;
+use crate::command::{Command, command};
 use crate::connection::context_store;
 use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
 use crate::input::text_file;
+use crate::nouns::operator::exposure::OperatorExposure;
+use crate::nouns::operator::update::OperatorUpdate;
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Outcome;
 use crate::session::Session;
 use crate::time;
+
+#[derive(Debug, Subcommand)]
+pub enum Operator {
+    Add(Box<OperatorAdd>),
+    Ls(List),
+    Inspect {
+        /// Id, name or unique id prefix
+        #[arg(value_name = "OPERATOR")]
+        reference: String,
+    },
+    Update(OperatorUpdate),
+    Renew(OperatorRenew),
+    Rm(References),
+    Exposure(OperatorExposure),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("operator", "add", "Give a role to a person or program").key("3 3 n").changing(),
+    command("operator", "ls", "List operators and their certificates").key("3 3").alias("list"),
+    command("operator", "inspect", "Show an operator, and the secrets that it can read").key("3 3"),
+    command("operator", "update", "Change the team of an operator, or the role of a Unix user").key("3 3 e").changing(),
+    command("operator", "renew", "Replace a certificate or token, and reject the old one")
+        .key("3 3 r").changing().asking(),
+    command("operator", "rm", "Remove operators and reject their certificates")
+        .key("3 3 x").alias("remove").changing().asking().destroying(),
+    command("operator", "exposure", "List or rotate the values that a removed operator could read")
+        .changing_with("rotate").asking(),
+];
+
+pub async fn dispatch(command: &Operator, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Operator::Add(it) => add(it, session).await,
+        Operator::Ls(it) => list::list(it, session).await,
+        Operator::Inspect { reference } => access::of_operator(reference, session).await,
+        Operator::Update(it) => update::update(it, session).await,
+        Operator::Renew(it) => renew(it, session).await,
+        Operator::Rm(it) => update::remove(&it.references, session).await,
+        Operator::Exposure(it) => exposure::run(it, session).await,
+    }
+}
+
+const OPERATOR_ROLES: &[Choice<v1::OperatorRole>] = &[
+    Choice { word: "viewer", help: "Read the state of the cluster", value: v1::OperatorRole::Viewer },
+    Choice { word: "operator", help: "Also change secrets and services", value: v1::OperatorRole::Operator },
+    Choice { word: "admin", help: "Change everything", value: v1::OperatorRole::Admin },
+    Choice {
+        word: "runner",
+        help: "Run programs with some secrets, in CI jobs for example",
+        value: v1::OperatorRole::Runner,
+    },
+];
+
+#[derive(Debug, Default, Args)]
+pub struct OperatorAdd {
+    /// Name of the operator, also in audit records
+    pub name: String,
+    /// Set the permissions of the operator
+    #[arg(long, value_parser = choice(OPERATOR_ROLES))]
+    pub role: v1::OperatorRole,
+    /// Limit the operator to what this team owns
+    #[arg(long, value_name = "TEAM")]
+    pub team: Option<String>,
+    /// Give the role to this user at the managers' sockets, without a certificate
+    #[arg(long, value_name = "USER")]
+    #[arg(conflicts_with_all = ["out", "expiry", "save_context", "secrets", "issuer", "ttl"])]
+    pub unix_user: Option<String>,
+    /// Write the key and certificate to this file (default NAME.bundle)
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+    /// Set the validity of the certificate (default: as for nodes)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub expiry: Option<Duration>,
+    /// Also create a context (default name: the name of the operator)
+    // An empty value stands for the operator's name.
+    #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    pub save_context: Option<String>,
+    /// Allow a runner these secrets; * stands for any text (repeatable)
+    #[arg(long = "secret", value_name = "PATTERN")]
+    pub secrets: Vec<String>,
+    /// Let only jobs of the CI system at this address use the token
+    #[arg(long, value_name = "URL", requires = "claims")]
+    pub issuer: Option<String>,
+    /// Also trust the CA in this PEM file when the issuer's keys are read
+    #[arg(long, value_name = "FILE", requires = "issuer")]
+    pub ca_file: Option<PathBuf>,
+    /// Set the audience of the jobs' identity tokens
+    #[arg(long, value_name = "NAME", default_value = "wardroom")]
+    pub audience: String,
+    /// Let only jobs with this claim use the token; * stands for any text (repeatable)
+    #[arg(long = "claim", value_name = "NAME=PATTERN", requires = "issuer")]
+    pub claims: Vec<String>,
+    /// Set how long the token of a runner is valid (default 1d, at most 90d)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub ttl: Option<Duration>,
+}
+
+#[derive(Debug, Args)]
+pub struct OperatorRenew {
+    /// Id, name or unique id prefix
+    #[arg(value_name = "OPERATOR")]
+    pub reference: String,
+    /// Give a person another role
+    #[arg(long, value_parser = choice(OPERATOR_ROLES))]
+    pub role: Option<v1::OperatorRole>,
+    /// Write the new key and certificate to this file (default NAME.bundle)
+    #[arg(long, value_name = "FILE")]
+    pub out: Option<PathBuf>,
+    /// Set how long the certificate or token is valid (default: as long as before)
+    #[arg(long, visible_alias = "ttl", value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub expiry: Option<Duration>,
+}
 
 /// Whether a certificate or token is for a new operator, or replaces that of a known one.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -193,135 +316,6 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
     Ok(())
 }
 
-pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<(), Report> {
-    check_not_empty([&update.team])?;
-    let team = update.team.clone().or_else(|| update.no_team.then(String::new));
-    if team.is_none() && update.role.is_none() {
-        return Err(Report::usage("nothing to change").hint("give --team, --no-team or --role"));
-    }
-    session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
-    let reference = &update.reference;
-    let role = update.role.unwrap_or_default().into();
-    let message = v1::UpdateOperatorRequest { reference: reference.clone(), team, role };
-    if !session.approve(Ask::Never, plans::update(&message, session)).await? {
-        return Ok(());
-    }
-    let sentence = format!("{reference} is now {}", plans::new_position(&message));
-    let answer = session.call_about(message, Kind::Operator, reference).await?;
-    session.output.done(sentence);
-    session.output.line_or_json(reference, &json!({ "id": answer.id, "index": answer.index }))?;
-    session.output.flush()?;
-    // The change is made, also if an admin has taken its own rights away.
-    let Ok(operator) = session.find::<v1::Operator>(&answer.id).await else { return Ok(()) };
-    if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
-        let _ = exposure::mention(&[&operator.name], session).await;
-    } else if operator.role() == v1::OperatorRole::Operator {
-        session.output.note(&format!("no team limits {}, who can now read every value", operator.name));
-    }
-    Ok(())
-}
-
-/// Adds a runner, and prints its token, which is stored nowhere.
-async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session) -> Result<(), Report> {
-    if add.secrets.is_empty() && add.team.is_none() {
-        return Err(Report::usage("a runner needs the names of its secrets")
-            .hint("add --secret NAME, --secret 'prod.*' or --team TEAM"));
-    }
-    let secrets = runner_patterns(add);
-    if add.out.is_some() || add.expiry.is_some() || add.save_context.is_some() {
-        return Err(Report::usage("a runner has a token instead of a certificate").hint("use only --secret and --ttl"));
-    }
-    let identity = identity(add)?;
-    let message = v1::AddOperatorRequest {
-        name: add.name.clone(),
-        role: add.role.into(),
-        life_ms: add.ttl.map_or(0, duration::millis),
-        renews: occasion == Occasion::Renewal,
-        secrets: secrets.clone(),
-        team: add.team.clone().unwrap_or_default(),
-        identity: identity.clone(),
-        issuer_ca_pem: add
-            .ca_file
-            .as_deref()
-            .map(|file| text_file::read(file, &session.input))
-            .transpose()?
-            .map(|pem| pem.to_string())
-            .unwrap_or_default(),
-        ..Default::default()
-    };
-    let answer = session.call(message).await?;
-    let join = JoinToken::parse(answer.token.as_ref().map_or(&[][..], |token| token.bytes.as_slice()));
-    let join = join.map_err(|_| Report::failure("the manager returned no valid token").hint("upgrade the managers"))?;
-    let needs_identity = add.issuer.is_some();
-    let text = RunnerToken { managers: answer.managers, join, needs_identity }.text();
-    session.output.created(CreatedKind::Operator, &add.name, format!("runner {} has a new token", add.name));
-    session.output.frontend.report(Outcome::RunnerToken(v1::Confidential::new(text.expose().to_vec())));
-    let token = std::str::from_utf8(text.expose()).unwrap_or_default();
-    if session.output.is_json() {
-        return session.output.json(&json!({
-            "id": answer.id,
-            "name": add.name,
-            "role": add.role.word(),
-            "secrets": secrets,
-            "claims": identity.as_ref().map(|identity| &identity.claims),
-            "token": token,
-            "index": answer.index,
-        }));
-    }
-    session.output.line(token)?;
-    session.output.flush()?;
-    if let Some(identity) = &identity {
-        let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();
-        session.output.info(&format!("A job needs all of these claims of {}: {}", identity.issuer, claims.join(", ")));
-        if identity.takes_tag_for_branch() {
-            session.output.warn(
-                "ref also matches a tag with that name; use --claim ref_path=refs/heads/NAME and \
-                 --claim ref_protected=true instead",
-            );
-        }
-        session.output.info(
-            "This token is no secret, because jobs also have to prove their identity. Set it as the variable \
-             WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
-        );
-        return Ok(());
-    }
-    session.output.info(&format!(
-        "This token is shown only once. Whoever has it gets the secrets of runner {}. Store it as a secret variable \
-         WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
-        add.name
-    ));
-    Ok(())
-}
-
-/// Without patterns, a runner gets all that its team owns.
-fn runner_patterns(add: &OperatorAdd) -> Vec<String> {
-    if add.secrets.is_empty() { vec!["*".to_owned()] } else { add.secrets.clone() }
-}
-
-/// The jobs that may use the token, if they have to prove their identity.
-fn identity(add: &OperatorAdd) -> Result<Option<v1::JobIdentity>, Report> {
-    let Some(issuer) = &add.issuer else { return Ok(None) };
-    if !job_identity::is_issuer(issuer) {
-        return Err(Report::usage(format!("{} is not the address of a CI system", sanitize(issuer)))
-            .hint("write --issuer https://HOST; for GitHub https://token.actions.githubusercontent.com"));
-    }
-    let mut claims = BTreeMap::new();
-    for text in &add.claims {
-        let pair = text.split_once('=').filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
-        let (name, pattern) = pair.ok_or_else(|| {
-            Report::usage(format!("{} is not a claim", sanitize(text))).hint("write --claim NAME=PATTERN")
-        })?;
-        if claims.insert(name.to_owned(), pattern.to_owned()).is_some() {
-            return Err(Report::usage(format!(
-                "the claim {} is named twice, but has only one pattern",
-                sanitize(name)
-            ))
-            .hint("write one pattern with both conditions, or add a runner for each"));
-        }
-    }
-    Ok(Some(v1::JobIdentity { issuer: issuer.clone(), audience: add.audience.clone(), claims }))
-}
-
 /// Checks, before the key is generated, that the bundle can be written without replacing a file.
 fn free_file(add: &OperatorAdd) -> Result<PathBuf, Report> {
     let plain = |name: &str| !name.contains('/') && !name.starts_with('.') && !name.chars().any(char::is_control);
@@ -405,22 +399,6 @@ fn print_result(
         session.output.info("`wardroom context rm NAME` first removes a context that has the old certificate.");
     }
     Ok(())
-}
-
-pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
-    batch::change(references, session, async |session, reference| {
-        if !session.approve(Ask::OnTerminal, plans::remove(reference, session)).await? {
-            return Ok(None);
-        }
-        let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);
-        let message = v1::RemoveOperatorRequest { reference: reference.to_owned() };
-        session.call_about(message, Kind::Operator, reference).await?;
-        session.output.done(format!("{reference} is removed"));
-        // The removal is done, also if an admin has removed itself and may read nothing more.
-        let _ = exposure::mention(&[&name.unwrap_or_default()], session).await;
-        Ok(Some(reference.to_owned()))
-    })
-    .await
 }
 
 #[cfg(test)]

@@ -17,7 +17,8 @@ use wardroom_view::exposure::known_values::PastAccess;
 use wardroom_view::format::{count, service_name};
 use wardroom_view::{copies, members, time};
 
-use crate::arguments::{OperatorAdd, OperatorRenew};
+use crate::nouns::operator::OperatorAdd;
+use crate::nouns::operator::OperatorRenew;
 use crate::output::Plan;
 use crate::session::Session;
 
@@ -80,7 +81,7 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
     let operator = v1::Operator {
         role: add.role.into(),
         team: add.team.clone().unwrap_or_default(),
-        secrets: super::runner_patterns(add),
+        secrets: super::runner::runner_patterns(add),
         ..Default::default()
     };
     Access::default().add_difference(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);

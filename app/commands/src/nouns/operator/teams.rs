@@ -1,5 +1,7 @@
 //! `wardroom team`: creates, lists, changes and removes teams.
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
 use wardroom_api::teams::owns;
@@ -9,12 +11,60 @@ use wardroom_view::format::{count, service_name};
 use wardroom_view::{access, copies};
 
 use super::plans;
-use crate::arguments::TeamUpdate;
 use crate::batch;
+use crate::command::{Command, command};
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Team {
+    Create {
+        /// Name of the team
+        name: String,
+        /// Names that it owns, such as 'shop_*', or paths such as 'vault:kv/shop/*'
+        #[arg(value_name = "PATTERN", required = true)]
+        patterns: Vec<String>,
+    },
+    Ls,
+    Update(TeamUpdate),
+    Rm {
+        /// Names of teams
+        #[arg(value_name = "TEAM", required = true)]
+        names: Vec<String>,
+    },
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("team", "create", "Create a team from the patterns of its names").key("3 3 3 n").changing(),
+    command("team", "ls", "List teams with their patterns, members and nodes").key("3 3 3").alias("list"),
+    command("team", "update", "Add or remove patterns of a team").key("3 3 3 e").changing(),
+    command("team", "rm", "Remove teams without members").key("3 3 3 x").alias("remove").changing().destroying(),
+];
+
+pub async fn dispatch(command: &Team, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Team::Create { name, patterns } => create(name, patterns, session).await,
+        Team::Ls => list(session).await,
+        Team::Update(it) => update(it, session).await,
+        Team::Rm { names } => remove(names, session).await,
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct TeamUpdate {
+    /// Name of the team
+    #[arg(value_name = "TEAM")]
+    pub name: String,
+    /// Add a pattern (repeatable)
+    #[arg(long, value_name = "PATTERN")]
+    pub add: Vec<String>,
+    /// Remove a pattern (repeatable)
+    #[arg(long = "rm", value_name = "PATTERN")]
+    pub remove: Vec<String>,
+}
 
 const FEATURE: &str = "teams";
 

@@ -1,5 +1,7 @@
 //! `wardroom rotation`: lists, shows, pauses, resumes and cancels rotations.
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::Word;
 use wardroom_api::v1::PlanAction;
@@ -8,7 +10,9 @@ use wardroom_report::{Exit, Report};
 use wardroom_view::format::count;
 use wardroom_view::rotations::{self, Count};
 
-use crate::arguments::{Inspect, RotationLs};
+use crate::arguments::Inspect;
+use crate::arguments::References;
+use crate::command::{Command, command};
 use crate::follow::rotation::ExpectedEnd;
 use crate::output::Ask;
 use crate::output::Change;
@@ -17,6 +21,53 @@ use crate::output::Table;
 use crate::session::Session;
 use crate::{batch, follow};
 use crate::{inspect, time};
+
+#[derive(Debug, Subcommand)]
+pub enum Rotation {
+    Ls(RotationLs),
+    Inspect(Inspect),
+    Pause(References),
+    Resume(References),
+    Cancel {
+        /// Return without waiting for the previous version to be restored
+        #[arg(short, long)]
+        detach: bool,
+        /// Secret, or id of the rotation
+        #[arg(value_name = "SECRET|ID")]
+        reference: String,
+    },
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("rotation", "ls", "List rotations and their progress").key("8").alias("list"),
+    command("rotation", "inspect", "Show details of rotations").key("8 enter"),
+    command("rotation", "pause", "Pause rotations").key("8 p").changing(),
+    command("rotation", "resume", "Resume rotations").key("8 p").changing(),
+    command("rotation", "cancel", "Cancel a rotation and return to the previous version").key("8 x").changing(),
+];
+
+pub async fn dispatch(command: &Rotation, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Rotation::Ls(it) => list(it, session).await,
+        Rotation::Inspect(it) => inspect(it, session).await,
+        Rotation::Pause(it) => steer(&it.references, RotationAction::Pause, session).await,
+        Rotation::Resume(it) => steer(&it.references, RotationAction::Resume, session).await,
+        Rotation::Cancel { reference, detach } => cancel(reference, *detach, session).await,
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct RotationLs {
+    /// Print only ids
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Show only unfinished rotations
+    #[arg(short, long)]
+    pub running: bool,
+    /// Secret whose rotations are listed (default: all)
+    pub secret: Option<String>,
+}
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
     let describe =

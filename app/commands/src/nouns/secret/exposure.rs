@@ -3,7 +3,9 @@
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::Path;
+use std::path::PathBuf;
 
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::Word;
 use wardroom_api::v1::{self, AuditFilter, AuditRecord, Kind};
@@ -13,12 +15,21 @@ use wardroom_view::backups::{self, Containing};
 use wardroom_view::exposure::{self, Exposure, Holder, Leaked, Step};
 use wardroom_view::members;
 
-use crate::arguments::SecretExposure;
+use crate::nouns::secret::requests::{no_version, split_version};
 use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
-use crate::requests::secret::{no_version, split_version};
 use crate::session::Session;
 use crate::time;
+
+#[derive(Debug, Args)]
+pub struct SecretExposure {
+    /// Secret, or one version of it as NAME@N (default: the current one)
+    #[arg(value_name = "NAME[@N]")]
+    pub name: String,
+    /// Write the report as Markdown to this new file (- for stdout)
+    #[arg(long, value_name = "FILE|-")]
+    pub report: Option<PathBuf>,
+}
 
 pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
     let (name, number) = split_version(&arguments.name)?;

@@ -1,111 +1,113 @@
-//! `wardroom secret`: creates, lists, shows, updates and removes secrets. [`rotate`] and [`revoke`] have their own
-//! files; `prune` is in [`policy`], and `write-off` in [`open_copies`].
+//! `wardroom secret`: lists and shows secrets. The changes have their own files; `update` and `prune` are in
+//! `policy`, and `write-off` is in `open_copies`.
 
+pub(crate) mod create;
 pub mod exposure;
-mod holders;
+pub(crate) mod holders;
 pub mod open_copies;
 pub mod policy;
 pub mod remove;
+pub mod requests;
 pub mod revoke;
 pub mod rotate;
 
-use serde_json::{Value, json};
-use wardroom_api::v1::PlanAction;
+use clap::Args;
+use clap::Subcommand;
+use serde_json::Value;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterObject, SOURCE, Word};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::config_name::CONFIG;
 use wardroom_spec::duration;
-use wardroom_view::copies::{self, Copies};
+use wardroom_view::copies::Copies;
 use wardroom_view::secrets::ends_at_ms;
 use wardroom_view::states::States;
 
-use crate::arguments::Source;
-use crate::arguments::{Inspect, List, SecretCreate, SecretUpdate};
+use crate::arguments::References;
+use crate::arguments::{Inspect, List};
 use crate::batch;
+use crate::command::{Command, command};
 use crate::filter::Filters;
-use crate::input::secret_value;
-use crate::output::Ask;
-use crate::output::CreatedKind;
-use crate::output::Plan;
+use crate::nouns::secret::create::SecretCreate;
+use crate::nouns::secret::exposure::SecretExposure;
+use crate::nouns::secret::open_copies::SecretWriteOff;
+use crate::nouns::secret::policy::SecretPrune;
+use crate::nouns::secret::policy::SecretUpdate;
+use crate::nouns::secret::revoke::SecretRevoke;
+use crate::nouns::secret::rotate::SecretRollback;
+use crate::nouns::secret::rotate::SecretRotate;
 use crate::output::{Output, PrintedPages, Table, natural_order};
-use crate::requests::secret::{create_request, source_path, update_request};
 use crate::session::id_prefix::SelectedObject;
 use crate::session::{Pages, Session};
 use crate::{inspect, object, time};
 
+#[derive(Debug, Subcommand)]
+pub enum Secret {
+    Create(SecretCreate),
+    Ls(List),
+    Inspect(Inspect),
+    Update(SecretUpdate),
+    Rm(References),
+    Rotate(SecretRotate),
+    Rollback(SecretRollback),
+    Revoke(SecretRevoke),
+    Versions(OneSecret),
+    Holders(OneSecret),
+    Access(OneSecret),
+    Exposure(SecretExposure),
+    Prune(SecretPrune),
+    WriteOff(SecretWriteOff),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("secret", "create", "Create a secret from a file, standard input or a source").key("4 n").changing(),
+    command("secret", "ls", "List secrets").alias("list").key("4"),
+    command("secret", "inspect", "Show details of secrets, without their values").key("4 enter"),
+    command("secret", "update", "Update the labels and policy of a secret").key("4 e").changing(),
+    command("secret", "rm", "Remove secrets that no service uses")
+        .key("4 .").alias("remove").changing().asking().destroying(),
+    command("secret", "rotate", "Give a secret a new value").key("4 r").changing().asking(),
+    command("secret", "rollback", "Make a kept value of a secret current again").key("4 b").changing().asking(),
+    command("secret", "revoke", "Revoke a secret and erase it from all workers")
+        .key("4 x").changing().asking().destroying(),
+    command("secret", "versions", "List the versions of a secret").key("4 enter"),
+    command("secret", "holders", "List the tasks that hold a secret in memory").key("4 enter"),
+    command("secret", "access", "List the people and runners who can read a secret").key("4 ."),
+    command("secret", "exposure", "Show who had a leaked value, and the steps that close the leak").key("4 ."),
+    command("secret", "prune", "Delete old versions that no task uses").key("4 .").changing().asking().destroying(),
+    command("secret", "write-off", "Stop reporting copies that nobody can erase")
+        .key("4 .").changing().asking().destroying(),
+];
+
+pub async fn dispatch(command: &Secret, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Secret::Create(it) => create::create(it, session).await,
+        Secret::Ls(it) => list(it, session).await,
+        Secret::Inspect(it) => inspect(it, session).await,
+        Secret::Update(it) => policy::update(it, session).await,
+        Secret::Rm(it) => remove::run(&it.references, session).await,
+        Secret::Rotate(it) => rotate::run(it, session).await,
+        Secret::Rollback(it) => rotate::roll_back(&it.name, it, session).await,
+        Secret::Exposure(it) => exposure::run(it, session).await,
+        Secret::Revoke(it) => revoke::run(it, session).await,
+        Secret::WriteOff(it) => open_copies::write_off(it, session).await,
+        Secret::Prune(it) => policy::prune(it, session).await,
+        Secret::Versions(it) => versions(&it.name, session).await,
+        Secret::Holders(it) => holders(&it.name, session).await,
+        Secret::Access(it) => crate::nouns::operator::access::of_secret(&it.name, session).await,
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct OneSecret {
+    /// Id, name or unique id prefix
+    pub name: String,
+}
+
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
     let describe = async |session: &Session, reference: &str| Ok(inspect::secret(&session.look_up(reference).await?));
     batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
-}
-
-pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
-    let request = create_request(create)?;
-    check_can_expire(create.expires, session).await?;
-    if create.next.from.is_some() && session.target.is_swarm() {
-        return Err(Session::not_on_docker_swarm("sources"));
-    }
-    let from = source_path(create);
-    if from.is_some() && (create.source.file.is_some() || create.source.generate.is_some()) {
-        return Err(Report::usage("a file and --from cannot be used together").hint("remove one of them"));
-    }
-    let value = match &from {
-        Some(from) => Some(v1::Value::at_source(from)),
-        None if is_typed_later(&create.source, session) => None,
-        None => Some(secret_value::read(&create.source, &session.input, &session.output)?),
-    };
-    if let Some(value) = &value {
-        secret_value::note_certificate(value, session.target.is_swarm(), &session.output);
-    }
-    note_past(create.expires, &session.output);
-    if !session.approve(Ask::Never, creation_plan(create, &request, session)).await? {
-        return Ok(());
-    }
-    let response = session.call(v1::CreateSecretRequest { value, ..request }).await?;
-    let name = &create.name;
-    session.output.created(CreatedKind::Secret, name, format!("secret {name} is encrypted and stored"));
-    let document = json!({
-        "id": response.id,
-        "name": create.name,
-        "version": 1,
-        "version_id": response.version_id,
-        "index": response.index,
-    });
-    session.output.line_or_json(&response.id, &document)
-}
-
-/// Whether the command only makes a plan, for a value that a person would have to type.
-fn is_typed_later(source: &Source, session: &Session) -> bool {
-    session.only_plans() && source.file.as_ref().is_some_and(|file| session.input.is_typed_later(file))
-}
-
-async fn creation_plan(
-    create: &SecretCreate,
-    request: &v1::CreateSecretRequest,
-    session: &Session,
-) -> Result<Plan, Report> {
-    let name = &create.name;
-    let mut plan = Plan::new(format!("New secret {name}"), "create it", name);
-    let value = match create.source.generate {
-        Some(length) => format!("v1 with {length} random characters"),
-        None => "v1".to_owned(),
-    };
-    plan.step(PlanAction::Create, name, format!("{value}, encrypted on every manager's disk"));
-    plan.step(PlanAction::Keep, "services", "cannot read it until it is granted");
-    if session.target.is_swarm() && (request.schedule.is_some() || request.max_age_ms > 0) {
-        plan.refuse("a Docker Swarm has no schedules; this needs a wardroom cluster");
-    }
-    check_new_name(name, &mut plan, session).await?;
-    Ok(plan)
-}
-
-/// Refuses the plan of a new secret or config whose name is taken, and fails if the managers would refuse the name.
-pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> Result<(), Report> {
-    if session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name.eq_ignore_ascii_case(name)) {
-        plan.refuse(format!("the name {} is taken: rotate that one, or choose another name", plan.name));
-        return Ok(());
-    }
-    session.check_new_secrets([name]).await
 }
 
 /// Refuses `--expires` for a cluster that would ignore it.
@@ -196,42 +198,6 @@ fn list_table(secrets: &[v1::Secret], is_swarm: bool, now_ms: i64) -> Table {
 fn state(secret: &v1::Secret) -> &'static str {
     let version = secret.current_version().or(secret.versions.last());
     version.map_or("empty", |version| version.state().word())
-}
-
-pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
-    check_can_expire(update.expires, session).await?;
-    let message = update_request(update)?;
-    let secret = whole_secret(&update.reference, session).await?;
-    if !session.approve_plan(Ask::Never, policy::update_plan(&secret, &message)).await? {
-        return Ok(());
-    }
-    let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
-    session.output.done(format!("the settings of {} are saved", secret.name));
-    note_past(update.expires, &session.output);
-    for (what, span) in
-        [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
-    {
-        if let Some(span_ms) = span.and_then(|span| i64::try_from(span.as_millis()).ok()).filter(|span_ms| *span_ms > 0)
-        {
-            session.output.info(&format!("{what}: {}", wardroom_view::time::long(span_ms)));
-        }
-    }
-    if update.lease.is_some() {
-        warn_of_unreachable_holders(&answer.id, session).await?;
-    }
-    session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))
-}
-
-/// A worker that is down keeps its files under the lease that it knows.
-async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
-    let view = session.view(&[Kind::Node, Kind::Holding]).await?;
-    let is_down = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down);
-    let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
-    if !places.is_empty() {
-        let places = copies::list(&places);
-        session.output.warn(&format!("the new lease does not reach {places} while its node is down"));
-    }
-    Ok(())
 }
 
 /// Returns the secret that the reference names. A version's name is refused, so that a typing error does not change or

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use clap::Args;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CONFIG, ClusterView};
@@ -10,13 +11,25 @@ use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, Erasure};
 use wardroom_view::{old_values, secrets};
 
-use crate::arguments::SecretWriteOff;
 use crate::follow::wait::{self, Observation};
+use crate::nouns::secret::requests::write_off_request;
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::requests::secret::write_off_request;
 use crate::session::Session;
 use crate::time;
+
+#[derive(Debug, Args)]
+pub struct SecretWriteOff {
+    /// Write off only the copies on the machine with this name
+    #[arg(long, value_name = "HOSTNAME")]
+    pub node: Option<String>,
+    /// Record why in the audit chain
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<String>,
+    /// Name of a secret, also of a removed one; NAME@N for one version. Without it, every secret on that machine
+    #[arg(required_unless_present = "node")]
+    pub name: Option<String>,
+}
 
 /// How long replaced tasks may take to stop and to confirm the erasure of an old value.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(30);

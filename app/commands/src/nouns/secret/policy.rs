@@ -1,17 +1,72 @@
-//! Describes a secret's rotation schedule, plans a change of its policy, and implements `secret prune`.
+//! Describes a secret's rotation schedule, and implements `secret update` and `prune`.
 
+use std::time::Duration;
+
+use clap::Args;
 use serde_json::json;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, schedule};
 use wardroom_report::Report;
 use wardroom_spec::duration;
+use wardroom_view::copies;
+use wardroom_view::copies::Copies;
 use wardroom_view::format::count;
 
-use crate::arguments::SecretPrune;
+use super::create::RotationSchedule;
+use super::requests::update_request;
+use super::{check_can_expire, holders, note_past, whole_secret};
+use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::requests::secret::prune_request;
 use crate::session::Session;
+use crate::time::End;
+
+/// The labels and policy to change. Omitted options change nothing.
+#[derive(Debug, Args)]
+pub struct SecretUpdate {
+    /// Add or change a label (repeatable)
+    #[arg(long, value_name = "k=v")]
+    pub label_add: Vec<String>,
+    /// Remove a label (repeatable)
+    #[arg(long, value_name = "k")]
+    pub label_rm: Vec<String>,
+    /// Warn about or rotate a version that is older, e.g. 90d; 0 for never
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub max_age: Option<Duration>,
+    /// Set when the current value ends, e.g. 2027-03-01, 90d or never
+    #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
+    pub expires: Option<End>,
+    /// Set the number of old versions to keep for a rollback
+    #[arg(long, value_name = "N")]
+    pub keep: Option<u32>,
+    /// Destroy old versions after this time, e.g. 30d; 0 for never
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub keep_for: Option<Duration>,
+    #[command(flatten)]
+    pub next: RotationSchedule,
+    /// Turn automatic rotation off
+    #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "from"])]
+    pub rotate_off: bool,
+    /// Erase it on a worker that is disconnected for this long
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub lease: Option<Duration>,
+    /// Id, name or unique id prefix
+    #[arg(value_name = "NAME")]
+    pub reference: String,
+}
+
+#[derive(Debug, Args)]
+pub struct SecretPrune {
+    /// Keep the N newest of the old versions
+    #[arg(long, value_name = "N")]
+    pub keep: Option<u32>,
+    /// Delete only versions that were replaced longer ago, e.g. 30d
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub older_than: Option<Duration>,
+    /// Ids or names of secrets (default: all)
+    #[arg(value_name = "SECRET")]
+    pub references: Vec<String>,
+}
 
 /// The schedule in short: `90d by hook vault`, `at most 90d`, or nothing.
 pub fn rotates(secret: &v1::Secret) -> String {
@@ -83,7 +138,7 @@ fn pruned(destroyed: &[String], only: Option<&v1::Secret>) -> String {
 }
 
 /// Lists the settings that the request changes.
-pub fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
+fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     let mut plan = Plan::new(format!("Edit {}", secret.name), "save it", &secret.name);
     let span = |ms: u64| if ms == 0 { "none".to_owned() } else { days(ms) };
     let spans = [
@@ -123,10 +178,46 @@ pub fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Pl
     plan
 }
 
+pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
+    check_can_expire(update.expires, session).await?;
+    let message = update_request(update)?;
+    let secret = whole_secret(&update.reference, session).await?;
+    if !session.approve_plan(Ask::Never, update_plan(&secret, &message)).await? {
+        return Ok(());
+    }
+    let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
+    session.output.done(format!("the settings of {} are saved", secret.name));
+    note_past(update.expires, &session.output);
+    for (what, span) in
+        [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
+    {
+        if let Some(span_ms) = span.and_then(|span| i64::try_from(span.as_millis()).ok()).filter(|span_ms| *span_ms > 0)
+        {
+            session.output.info(&format!("{what}: {}", wardroom_view::time::long(span_ms)));
+        }
+    }
+    if update.lease.is_some() {
+        warn_of_unreachable_holders(&answer.id, session).await?;
+    }
+    session.output.line_or_json(&update.reference, &json!({ "id": answer.id, "index": answer.index }))
+}
+
+/// A worker that is down keeps its files under the lease that it knows.
+async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
+    let view = session.view(&[Kind::Node, Kind::Holding]).await?;
+    let is_down = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down);
+    let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
+    if !places.is_empty() {
+        let places = copies::list(&places);
+        session.output.warn(&format!("the new lease does not reach {places} while its node is down"));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
-    use crate::arguments::RotationSchedule;
-    use crate::requests::secret::schedule;
+    use crate::nouns::secret::create::RotationSchedule;
+    use crate::nouns::secret::requests::schedule;
 
     use super::*;
 

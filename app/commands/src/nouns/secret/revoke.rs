@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
 use wardroom_api::audit::Event;
@@ -14,17 +15,29 @@ use wardroom_view::copies::{self, Erasure};
 use wardroom_view::reads;
 
 use super::{holders, open_copies};
-use crate::arguments::SecretRevoke;
 use crate::follow;
 use crate::follow::keys::{KeyProgress, KeyTarget, ManagerProgress, Stage};
 use crate::follow::wait::{self, Observation};
 use crate::nouns::secret;
+use crate::nouns::secret::requests::split_version;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
-use crate::requests::secret::split_version;
 use crate::session::Session;
 use crate::time;
+
+#[derive(Debug, Args)]
+pub struct SecretRevoke {
+    /// Secret, or one version of it as NAME@N
+    #[arg(value_name = "NAME[@N]")]
+    pub name: String,
+    /// Also make old copies on the managers' disks unreadable
+    #[arg(long)]
+    pub shred: bool,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
+}
 
 /// The time in which a container of a Docker Swarm must stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,6 +1,7 @@
 //! `wardroom secret rotate` and `rollback`: show the plan, ask for confirmation, rotate the secret, and wait for the
 //! tasks. They succeed once every task has confirmed the new version. Otherwise the error names those that have not.
 
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::{Report, sanitize};
@@ -12,18 +13,53 @@ use wardroom_view::secrets;
 
 use super::note_past;
 use super::open_copies::{self, OldValue};
-use crate::arguments::{SecretRollback, SecretRotate};
+use crate::arguments::Source;
 use crate::follow;
 use crate::follow::proof::Proof;
 use crate::follow::rotation::{ExpectedEnd, RotationState};
 use crate::input::{config_data, secret_value};
 use crate::inspect;
 use crate::nouns::secret;
+use crate::nouns::secret::requests::{followed, rollback_version, rotate_request};
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
-use crate::requests::secret::{followed, rollback_version, rotate_request};
 use crate::session::Session;
+use crate::time::End;
+
+#[derive(Debug, Args)]
+pub struct SecretRotate {
+    /// Id, name or unique id prefix
+    pub name: String,
+    #[command(flatten)]
+    pub source: Source,
+    /// Destroy the old version once all tasks have the new one
+    #[arg(long)]
+    pub erase_old: bool,
+    /// Set when the value ends (default: as its certificate says)
+    #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
+    pub expires: Option<End>,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct SecretRollback {
+    /// Id, name or unique id prefix
+    pub name: String,
+    /// Return to this version (default: the one before the current)
+    #[arg(long, value_name = "N", value_parser = version_number)]
+    pub to: Option<u32>,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
+}
+
+/// Accepts `3`, and `v3` as lists print it.
+fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
+    text.trim_start_matches('v').parse().map(std::num::NonZeroU32::get)
+}
 
 pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
     // First, because the rotation of a missing secret needs no confirmation.
@@ -38,7 +74,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     // The plan has the value, because the managers refuse some. But a source would make a login for it.
     request.value = match &arguments.source.file {
         None if followed.is_some() || (!is_given && session.only_plans()) => None,
-        Some(_) if secret::is_typed_later(&arguments.source, session) => None,
+        Some(_) if secret::create::is_typed_later(&arguments.source, session) => None,
         Some(file) if secret.name.starts_with(CONFIG) => {
             Some(config_data::read(file, &session.input, &session.output)?)
         }

@@ -9,15 +9,28 @@ use std::process::{Command, Stdio};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use clap::Args;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use wardroom_agent::one_off::resolve_image;
 use wardroom_api::v1::{self, Confidential, Executor};
 use wardroom_report::Report;
 
-use crate::arguments::ImageOptions;
 use crate::connection::endpoint::{self, Variable};
 use crate::session::Session;
+
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub struct ImageOptions {
+    /// Set the image
+    #[arg(long, value_name = "IMAGE")]
+    pub image: Option<String>,
+    /// Send your registry login to the workers
+    #[arg(long)]
+    pub with_registry_auth: bool,
+    /// Keep the image's tag; each worker looks it up
+    #[arg(long)]
+    pub no_resolve_image: bool,
+}
 
 /// The login for the new image or the service's current one, if `--with-registry-auth` is set.
 pub async fn login(

@@ -3,6 +3,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
+use clap::Args;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -12,10 +13,60 @@ use wardroom_api::{ClusterView, LogFeed};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::duration;
 
-use crate::arguments::{ServiceLogs, Tail};
+use crate::arguments::ValueError;
 use crate::session::{ServiceOrTask, Session};
 use crate::tasks;
 use crate::time;
+
+#[derive(Debug, Default, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
+pub struct ServiceLogs {
+    /// Follow log output
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Show only the last N lines of each task
+    #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = tail)]
+    pub tail: Tail,
+    /// Show logs since a time (2026-01-02T03:04:05Z) or for a duration (42m)
+    #[arg(long, value_name = "T")]
+    pub since: Option<String>,
+    /// Show timestamps
+    #[arg(short, long)]
+    pub timestamps: bool,
+    /// Hide task ids
+    #[arg(long)]
+    pub no_task_ids: bool,
+    /// Show ids instead of names
+    #[arg(long)]
+    pub no_resolve: bool,
+    /// Show full ids
+    #[arg(long)]
+    pub no_trunc: bool,
+    /// Print only the lines, without a prefix
+    #[arg(long)]
+    pub raw: bool,
+    /// Also show the ids of the node and the task
+    #[arg(long)]
+    pub details: bool,
+    /// Service or task
+    #[arg(value_name = "SERVICE|TASK")]
+    pub reference: String,
+}
+
+/// How many of the last lines to print.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Tail {
+    #[default]
+    All,
+    Last(u32),
+}
+
+pub fn tail(text: &str) -> Result<Tail, ValueError> {
+    match text {
+        "all" => Ok(Tail::All),
+        text => text.parse().map(Tail::Last).map_err(|_| ValueError::Tail(text.to_owned())),
+    }
+}
 
 pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Report> {
     let since_ms = match &logs.since {

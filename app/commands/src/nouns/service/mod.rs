@@ -2,14 +2,21 @@
 
 pub mod edit;
 pub mod image;
-mod inspect_pretty;
+pub(crate) mod inspect_pretty;
 pub mod list;
 pub mod logs;
 pub mod remove;
-mod retry_on_conflict;
+pub mod requests;
+pub(crate) mod retry_on_conflict;
+pub(crate) mod settings;
 pub mod update;
 
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::Subcommand;
 use serde_json::json;
+use wardroom_api::v1::Executor;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self};
 use wardroom_report::Report;
@@ -17,15 +24,129 @@ use wardroom_spec::compose::Problems;
 use wardroom_view::format::count;
 use wardroom_view::format::service_name;
 
-use crate::arguments::{Inspect, ServiceCreate};
+use crate::arguments::Choice;
+use crate::arguments::Inspect;
+use crate::arguments::List;
+use crate::arguments::References;
+use crate::arguments::TaskListing;
+use crate::arguments::Waiting;
+use crate::arguments::choice;
 use crate::batch;
+use crate::command::{Command, command};
 use crate::connection::endpoint;
 use crate::follow::service::{ServiceChange, ServiceWatch};
 use crate::inspect;
+use crate::nouns::service::image::ImageOptions;
+use crate::nouns::service::logs::ServiceLogs;
+use crate::nouns::service::requests::{create_spec, parse_options};
+use crate::nouns::service::settings::GivenSettings;
+use crate::nouns::service::update::ServiceRollback;
+use crate::nouns::service::update::ServiceScale;
+use crate::nouns::service::update::ServiceUpdate;
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::requests::service::{create_spec, parse_options};
 use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Service {
+    Create(Box<ServiceCreate>),
+    Ls(List),
+    Ps {
+        /// Id, name or unique id prefix
+        #[arg(value_name = "SERVICE", required = true)]
+        references: Vec<String>,
+        #[command(flatten)]
+        listing: TaskListing,
+    },
+    Inspect(Inspect),
+    Update(Box<ServiceUpdate>),
+    Rollback(ServiceRollback),
+    Scale(ServiceScale),
+    Logs(ServiceLogs),
+    Rm(References),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("service", "create", "Create a service and grant it secrets").key("5 n").changing(),
+    command("service", "ls", "List services").alias("list").key("5"),
+    command("service", "ps", "List the tasks of services").key("5 enter"),
+    command("service", "inspect", "Show details of services").key("5 enter"),
+    command("service", "update", "Update a service").key("5 a").changing(),
+    command("service", "rollback", "Roll a service back to its previous configuration").key("5 b").changing(),
+    command("service", "scale", "Set the number of replicas of services").key("5 s").changing(),
+    command("service", "logs", "Show the logs of a service or task").key("5 l"),
+    command("service", "rm", "Remove services and erase their secret files")
+        .alias("remove").key("5 x").changing().destroying(),
+];
+
+pub async fn dispatch(command: &Service, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Service::Create(it) => create(it, session).await,
+        Service::Ls(it) => list::list(it, session).await,
+        Service::Ps { references, listing } => list::tasks(references, listing, session).await,
+        Service::Inspect(it) => inspect(it, session).await,
+        Service::Update(it) => Box::pin(update::update(it, session)).await,
+        Service::Rollback(it) => update::roll_back(it, session).await,
+        Service::Scale(it) => Box::pin(update::scale(it, session)).await,
+        Service::Logs(it) => logs::logs(it, session).await,
+        Service::Rm(it) => remove::run(&it.references, session).await,
+    }
+}
+
+const EXECUTORS: &[Choice<Executor>] = &[
+    Choice { word: "container", help: "Run a container", value: Executor::Container },
+    Choice { word: "process", help: "Run a program on the worker", value: Executor::Process },
+    Choice { word: "files", help: "Provide only files, and run nothing", value: Executor::Files },
+];
+
+#[derive(Debug, Default, Args)]
+pub struct ServiceCreate {
+    // Accept a name that begins with a hyphen here, so that the manager refuses it with its message about names.
+    /// Set the name (default: a random name)
+    #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
+    pub name: Option<String>,
+    /// Set what runs the tasks (default: container, or process after --)
+    #[arg(long, value_parser = choice(EXECUTORS))]
+    pub executor: Option<Executor>,
+    /// Read variables from a file, one a line (repeatable)
+    #[arg(long = "env-file", value_name = "FILE")]
+    pub env_files: Vec<PathBuf>,
+    #[command(flatten)]
+    pub image: ImageOptions,
+    #[command(flatten)]
+    pub settings: GivenSettings<false>,
+    #[command(flatten)]
+    pub reload: ReloadHook,
+    #[command(flatten)]
+    pub waiting: Waiting,
+    /// Image and its arguments, as in Docker
+    #[arg(value_name = "IMAGE [COMMAND] [ARG...]", allow_hyphen_values = true)]
+    pub words: Vec<String>,
+    /// Program and arguments of a process, after --
+    #[arg(last = true, value_name = "CMD")]
+    pub command: Vec<String>,
+}
+
+/// How programs of the host learn that their files have changed. Only one way can be set.
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub struct ReloadHook {
+    /// Files executor: signal the process whose id is in this file
+    #[arg(long, value_name = "FILE")]
+    pub reload_pidfile: Option<String>,
+    /// Set the signal for --reload-pidfile (default SIGHUP)
+    #[arg(long, value_name = "SIGNAL", requires = "reload_pidfile")]
+    pub reload_signal: Option<String>,
+    /// Files executor: reload this systemd unit
+    #[arg(long, value_name = "UNIT", conflicts_with = "reload_pidfile")]
+    pub reload_unit: Option<String>,
+    /// Files executor: stop this systemd unit before the files change, and start it afterwards
+    #[arg(long, value_name = "UNIT", conflicts_with_all = ["reload_pidfile", "reload_unit", "reload_cmd"])]
+    pub restart_unit: Option<String>,
+    /// Files executor: run this command
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["reload_pidfile", "reload_unit"])]
+    pub reload_cmd: Option<String>,
+}
 
 pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(), Report> {
     let mut spec = create_spec::spec(create)?;

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
@@ -10,15 +11,71 @@ use wardroom_view::format::service_name;
 
 use super::image;
 use super::retry_on_conflict::update_with_retry;
-use crate::arguments::{ServiceRollback, ServiceScale, ServiceUpdate, SpecChanges, Waiting};
+use crate::arguments::Waiting;
 use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::nouns::service::ReloadHook;
+use crate::nouns::service::image::ImageOptions;
+use crate::nouns::service::requests::scale::{resized, size};
+use crate::nouns::service::requests::update_spec;
+use crate::nouns::service::settings::GivenSettings;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
-use crate::requests::service::scale::{resized, size};
-use crate::requests::service::update_spec;
 use crate::session::Session;
 use crate::{batch, follow};
+
+#[derive(Debug, Default, Args)]
+pub struct ServiceUpdate {
+    #[command(flatten)]
+    pub changes: SpecChanges,
+    /// Replace the tasks even if nothing has changed
+    #[arg(long)]
+    pub force: bool,
+    /// Return to the previous configuration
+    #[arg(long)]
+    pub rollback: bool,
+    #[command(flatten)]
+    pub waiting: Waiting,
+    /// Id, name or unique id prefix
+    #[arg(value_name = "SERVICE")]
+    pub reference: String,
+}
+
+/// The changes of a spec.
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub struct SpecChanges {
+    /// Remove a secret, by name or id (repeatable)
+    #[arg(long, value_name = "SECRET")]
+    pub secret_rm: Vec<String>,
+    /// Set the command of a process, or the arguments of a container
+    #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
+    pub args: Option<String>,
+    #[command(flatten)]
+    pub image: ImageOptions,
+    #[command(flatten)]
+    pub settings: GivenSettings<true>,
+    #[command(flatten)]
+    pub reload: ReloadHook,
+}
+
+#[derive(Debug, Args)]
+pub struct ServiceRollback {
+    #[command(flatten)]
+    pub waiting: Waiting,
+    /// Id, name or unique id prefix
+    #[arg(value_name = "SERVICE")]
+    pub reference: String,
+}
+
+#[derive(Debug, Args)]
+pub struct ServiceScale {
+    /// Return without waiting for the tasks to run
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Services, each with its number of replicas
+    #[arg(value_name = "SERVICE=REPLICAS", required = true)]
+    pub sizes: Vec<String>,
+}
 
 pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(), Report> {
     if update.rollback {

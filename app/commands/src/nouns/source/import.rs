@@ -2,21 +2,35 @@
 //! field becomes a secret.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use clap::Args;
 use serde_json::json;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Follow, schedule};
 use wardroom_report::{Exit, Report, sanitize};
+use wardroom_spec::duration;
 use wardroom_spec::duration::millis;
 
 use super::{call_test, test_request};
-use crate::arguments::SourceImport;
 use crate::batch;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::Table;
-use crate::requests;
 use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct SourceImport {
+    /// Source, and the path whose values are imported
+    #[arg(value_name = "SOURCE:PREFIX")]
+    pub from: String,
+    /// Put this text before the names of the secrets
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub prefix: String,
+    /// Set how often the source is checked
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub check_every: Option<Duration>,
+}
 
 /// A limit that detects a wrong prefix. The managers do not list more values either.
 const VALUES_MAX: usize = 1_000;
@@ -39,7 +53,7 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
         .hint("use a longer prefix, and import the parts one after another"));
     }
     let secrets = session.secrets().await?;
-    let followed = secrets.iter().filter_map(requests::secret::followed);
+    let followed = secrets.iter().filter_map(crate::nouns::secret::requests::followed);
     let followed: BTreeSet<String> = followed.map(|follow| follow.from.clone()).collect();
     let mut found: BTreeMap<String, String> = BTreeMap::new();
     let mut missed = Vec::new();

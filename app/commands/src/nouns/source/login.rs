@@ -7,9 +7,9 @@ use wardroom_report::Report;
 use wardroom_sources::{Definition, Key, Kind};
 use zeroize::Zeroizing;
 
-use crate::arguments::SourceAdd;
 use crate::input::Input;
 use crate::input::text_file;
+use crate::nouns::source::SourceAdd;
 
 type Text = Zeroizing<String>;
 

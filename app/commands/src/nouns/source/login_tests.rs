@@ -6,7 +6,9 @@ use std::fs;
 use clap::Parser;
 
 use super::*;
-use crate::arguments::{Arguments, Noun, Sources};
+use crate::nouns::grammar::Arguments;
+use crate::nouns::grammar::Noun;
+use crate::nouns::source::Sources;
 
 fn add(line: &str) -> SourceAdd {
     let words = ["wardroom", "source", "add"].into_iter().chain(line.split(' '));

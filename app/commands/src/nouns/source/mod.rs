@@ -5,23 +5,165 @@ pub mod import;
 mod login;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::json;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::{SOURCE, v1};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_sources::Key;
+use wardroom_sources::Kind;
 use wardroom_view::copies;
 use wardroom_view::sources::{self, ADDRESS_LABEL, KIND_LABEL};
 
-use crate::arguments::{List, SourceAdd};
+use crate::arguments::Choice;
+use crate::arguments::List;
+use crate::arguments::References;
+use crate::arguments::choice;
 use crate::batch;
+use crate::command::{Command, command};
 use crate::filter::{Filters, NAMED};
+use crate::nouns::source::import::SourceImport;
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::Plan;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
+
+#[derive(Debug, Subcommand)]
+pub enum Sources {
+    Add(Box<SourceAdd>),
+    Ls(List),
+    Test(References),
+    Import(SourceImport),
+    Ca {
+        /// Name of a source of the kind certificate
+        name: String,
+    },
+    Rm(References),
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("source", "add", "Add a source, with the login found on this machine").key(":sources n").changing(),
+    command("source", "ls", "List sources and the secrets that follow them").key(":sources").alias("list"),
+    command("source", "test", "Test the login to a source, or read a value and show its size").key(":sources t"),
+    command("source", "import", "Create a secret for each value below a path in a source")
+        .key(":sources i").changing().asking(),
+    command("source", "ca", "Print the CA certificate of a source"),
+    command("source", "rm", "Remove sources that no secret follows")
+        .key(":sources x").alias("remove").changing().destroying(),
+];
+
+pub async fn dispatch(command: &Sources, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Sources::Add(it) => add(it, session).await,
+        Sources::Ls(it) => list(it, session).await,
+        Sources::Test(it) => test(&it.references, session).await,
+        Sources::Import(it) => import::run(it, session).await,
+        Sources::Ca { name } => certificate(name, session).await,
+        Sources::Rm(it) => remove(&it.references, session).await,
+    }
+}
+
+const KINDS: &[Choice<Kind>] = &[
+    Choice { word: "vault", help: "Vault or OpenBao, with the login of their own command line", value: Kind::Vault },
+    Choice {
+        word: "aws-sm",
+        help: "AWS Secrets Manager, with the login of the environment or a profile",
+        value: Kind::AwsSm,
+    },
+    Choice { word: "aws-ssm", help: "AWS Systems Manager Parameter Store, with the same login", value: Kind::AwsSsm },
+    Choice {
+        word: "azure-kv",
+        help: "Azure Key Vault, with the application login in the variables AZURE_...",
+        value: Kind::AzureKv,
+    },
+    Choice { word: "exec", help: "Program in the managers' hooks folder", value: Kind::Exec },
+    Choice {
+        word: "postgres",
+        help: "PostgreSQL; creates logins for a role, with two alternating accounts",
+        value: Kind::Postgres,
+    },
+    Choice { word: "mariadb", help: "MariaDB; creates logins in the same way", value: Kind::Mariadb },
+    Choice { word: "certificate", help: "CA that issues certificates for services", value: Kind::Certificate },
+];
+
+#[derive(Debug, Args)]
+pub struct SourceAdd {
+    /// Name of the source, for --from NAME:PATH
+    pub name: String,
+    /// What the source is
+    #[arg(value_name = "KIND", value_parser = choice(KINDS))]
+    pub kind: Kind,
+    #[arg(
+        long,
+        value_name = "URL|HOST",
+        help = "Set the address: https://vault.example:8200, or a database's HOST:PORT"
+    )]
+    pub endpoint: Option<String>,
+    /// Trust only the CA certificates in this file
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
+    /// Vault: set the namespace
+    #[arg(long, value_name = "NAME")]
+    pub namespace: Option<String>,
+    /// Vault: set the version of the KV store, if the login cannot read it
+    #[arg(long, value_name = "VERSION", value_parser = ["1", "2"])]
+    pub kv: Option<String>,
+    /// Vault: read the token from a file (- for stdin)
+    #[arg(long, value_name = "FILE|-")]
+    pub token_file: Option<PathBuf>,
+    /// Vault: log in with AppRole, as this role
+    #[arg(long, value_name = "ID", requires = "secret_id_file")]
+    pub role_id: Option<String>,
+    /// Vault: read the secret id of the role from a file (- for stdin)
+    #[arg(long, value_name = "FILE|-", requires = "role_id")]
+    pub secret_id_file: Option<PathBuf>,
+    /// Vault: log in with the certificate in this file
+    #[arg(long, value_name = "FILE", requires = "key_file")]
+    pub cert_file: Option<PathBuf>,
+    /// Vault: read the key of the certificate from this file
+    #[arg(long, value_name = "FILE", requires = "cert_file")]
+    pub key_file: Option<PathBuf>,
+    /// AWS: set the region
+    #[arg(long, value_name = "REGION")]
+    pub region: Option<String>,
+    /// AWS: use the keys of this profile
+    #[arg(long, value_name = "NAME")]
+    pub profile: Option<String>,
+    /// AWS and Azure: use the role of the manager's instance or container
+    #[arg(
+        long,
+        value_name = "instance|container",
+        value_parser = ["instance", "container"],
+        conflicts_with = "profile"
+    )]
+    pub role: Option<String>,
+    /// Set the address that provides the logins of --role
+    #[arg(long, value_name = "URL", requires = "role")]
+    pub role_endpoint: Option<String>,
+    /// Databases: log in as this user, who may create other users
+    #[arg(long, value_name = "NAME")]
+    pub user: Option<String>,
+    /// Databases: read the password from a file (- for stdin)
+    #[arg(long, value_name = "FILE|-")]
+    pub password_file: Option<PathBuf>,
+    /// Databases: connect to this database
+    #[arg(long, value_name = "NAME")]
+    pub database: Option<String>,
+    /// Databases: connect without TLS, for private networks only
+    #[arg(long, conflicts_with = "ca_file")]
+    pub no_tls: bool,
+    /// Exec: run this program
+    #[arg(long, value_name = "NAME")]
+    pub program: Option<String>,
+    /// Replace the login of an existing source
+    #[arg(long)]
+    pub replace: bool,
+}
 
 /// The label with the certificate of a CA.
 const CERTIFICATE: &str = "certificate";

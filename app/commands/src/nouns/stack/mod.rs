@@ -13,7 +13,11 @@ mod steps;
 mod swarm_versions;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
+use clap::ArgAction;
+use clap::Args;
+use clap::Subcommand;
 use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
@@ -21,7 +25,9 @@ use wardroom_report::Report;
 use wardroom_spec::compose::{NAMESPACE, absolute_paths, emit, escape, is_name, shape};
 use wardroom_view::format::service_name;
 
-use crate::arguments::{StackConfig, StackDeploy};
+use crate::arguments::List;
+use crate::arguments::TaskListing;
+use crate::command::{Command, command};
 use crate::connection::endpoint::EndpointKind;
 use crate::input::Input;
 use crate::output::CreatedKind;
@@ -31,6 +37,93 @@ use crate::output::{Output, Table, natural_order};
 use crate::session::Session;
 
 pub(crate) use self::deploy::note_deployed;
+
+#[derive(Debug, Subcommand)]
+pub enum Stack {
+    Deploy(StackDeploy),
+    Config(StackConfig),
+    Ls,
+    Services {
+        /// Name of the stack
+        #[arg(value_name = "STACK")]
+        name: String,
+        #[command(flatten)]
+        listing: List,
+    },
+    Ps {
+        /// Name of the stack
+        #[arg(value_name = "STACK")]
+        name: String,
+        #[command(flatten)]
+        listing: TaskListing,
+    },
+    Rm {
+        /// Names of stacks
+        #[arg(value_name = "STACK", required = true)]
+        names: Vec<String>,
+    },
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("stack", "deploy", "Deploy or update a stack from compose files").key("5 5 n").alias("up").changing(),
+    command("stack", "config", "Print the merged compose files, without secret values"),
+    command("stack", "ls", "List stacks").key("5 5").alias("list"),
+    command("stack", "services", "List the services of a stack").key("5 5 enter"),
+    command("stack", "ps", "List the tasks of a stack"),
+    command("stack", "rm", "Remove stacks with their services and secrets")
+        .key("5 5 x").alias("remove").changing().asking().destroying(),
+];
+
+pub async fn dispatch(command: &Stack, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Stack::Deploy(it) => deploy(it, session).await,
+        Stack::Ls => list::stacks(session).await,
+        Stack::Services { name, listing } => list::services(name, listing, session).await,
+        Stack::Ps { name, listing } => list::tasks(name, listing, session).await,
+        Stack::Rm { names } => remove::run(names, session).await,
+        Stack::Config(it) => config(it, &session.input, &session.output),
+    }
+}
+
+/// The compose files of a stack.
+#[derive(Debug, Args)]
+pub struct Files {
+    /// Read a compose file (- for stdin); later files override earlier ones
+    #[arg(short = 'c', long = "compose-file", value_name = "FILE|-", required = true)]
+    pub paths: Vec<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub struct StackDeploy {
+    #[command(flatten)]
+    pub files: Files,
+    /// Remove services and unused secrets that the files no longer name
+    #[arg(long)]
+    pub prune: bool,
+    /// Return without waiting for the tasks to run; --detach=false waits
+    #[arg(short, long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set,
+        num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub detach: bool,
+    /// Send your registry logins to the workers
+    #[arg(long)]
+    pub with_registry_auth: bool,
+    /// Accept Docker's option; workers look up a tag if the image is missing
+    #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"], hide = true)]
+    pub resolve_image: Option<String>,
+    /// Name of the stack, which begins the names of its services and secrets
+    #[arg(value_name = "STACK")]
+    pub name: String,
+}
+
+#[derive(Debug, Args)]
+pub struct StackConfig {
+    #[command(flatten)]
+    pub files: Files,
+    /// Leave variables unexpanded
+    #[arg(long)]
+    pub skip_interpolation: bool,
+}
 
 /// On a Docker Swarm, Docker's client handles the whole deployment, because a stack file can contain everything that
 /// Docker knows.

@@ -8,7 +8,7 @@ use wardroom_view::{alerts, format};
 
 use crate::advice::Advice;
 use crate::output::Table;
-use crate::{advice, object, time};
+use crate::{object, time};
 
 /// The findings that ask for attention, without the advice.
 pub fn attention<'a>(view: &'a ClusterView, findings: &'a [Attention]) -> impl Iterator<Item = &'a Attention> {

@@ -8,21 +8,51 @@ pub mod version;
 
 use std::fmt::Write as _;
 
+use clap::Args;
+use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, HoldingState, Kind, NodeState, VersionState};
 use wardroom_api::{Client, ClusterView, NO_LEADER};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::enum_names;
+use wardroom_view::attention::Severity;
 use wardroom_view::attention::{self, Attention};
 use wardroom_view::managers::Quorum;
 use wardroom_view::states::States;
 use wardroom_view::{copies, members, rotations};
 
-use crate::arguments::Status;
+use crate::arguments::Choice;
+use crate::arguments::choice;
+use crate::command::{Command, command};
 use crate::nouns::swarm;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::{object, time};
+
+#[derive(Debug, Subcommand)]
+pub enum Raft {
+    Status,
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const RAFT_COMMANDS: &[Command] = &[
+    command("raft", "status", "Show the Raft state of every manager").key("2"),
+];
+
+const SEVERITIES: &[Choice<Severity>] = &[
+    Choice { word: "warning", help: "Something will fail or is unsafe, or worse", value: Severity::Warning },
+    Choice { word: "failure", help: "Something does not work now", value: Severity::Failure },
+];
+
+#[derive(Debug, Args)]
+pub struct Status {
+    /// Show the whole checklist, also what is met or muted
+    #[arg(short, long)]
+    pub all: bool,
+    /// Exit with 1 if a finding that is not muted has this severity
+    #[arg(long, value_name = "SEVERITY", value_parser = choice(SEVERITIES))]
+    pub fail_on: Option<Severity>,
+}
 
 #[derive(Debug, Default)]
 pub struct ClusterStatus {

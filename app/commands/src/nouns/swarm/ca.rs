@@ -1,6 +1,9 @@
 //! `wardroom swarm ca`: shows the root certificate, or replaces it and waits for the nodes. Nodes that are down are
 //! named, but not waited for. They get new certificates when they return.
 
+use std::time::Duration;
+
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::v1::{self, Kind, NodeState};
 use wardroom_api::{ClusterView, WatchFeed};
@@ -8,13 +11,28 @@ use wardroom_ca::key_id_of;
 use wardroom_report::Report;
 use wardroom_spec::duration;
 
-use crate::arguments::SwarmCa;
 use crate::follow::wait::next_message;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::session::Session;
 use crate::time;
+
+#[derive(Debug, Default, Args)]
+pub struct SwarmCa {
+    /// Replace the root certificate without disconnecting nodes
+    #[arg(long)]
+    pub rotate: bool,
+    /// With --rotate: set the validity of node certificates, at least 1h
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub cert_expiry: Option<Duration>,
+    /// Return without waiting for the nodes to get new certificates
+    #[arg(short, long)]
+    pub detach: bool,
+    /// Hide progress output and the new root certificate
+    #[arg(short, long)]
+    pub quiet: bool,
+}
 
 const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node, Kind::Operator];
 

@@ -2,6 +2,7 @@
 //! encrypts. The facts come from the managers themselves. For managers that do not answer, they come from the cluster's
 //! last record.
 
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind, Role};
@@ -9,7 +10,6 @@ use wardroom_report::Report;
 use wardroom_spec::enum_names;
 use wardroom_view::format::size;
 
-use crate::arguments::SwarmDek;
 use crate::follow;
 use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
@@ -19,6 +19,16 @@ use crate::output::Plan;
 use crate::output::{Table, natural_order};
 use crate::session::Session;
 use crate::{object, time};
+
+#[derive(Debug, Args)]
+pub struct SwarmDek {
+    /// Replace the key of every manager and destroy the old one
+    #[arg(long)]
+    pub rotate: bool,
+    /// Return without waiting for the managers
+    #[arg(short, long, requires = "rotate")]
+    pub detach: bool,
+}
 
 pub async fn run(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     if dek.rotate {

@@ -1,19 +1,72 @@
 //! `wardroom swarm init`, `join` and `leave`: call the daemon of this machine.
 
 use std::path::Path;
+use std::path::PathBuf;
+use std::time::Duration;
 
+use clap::Args;
 use serde_json::json;
 use wardroom_api::{Word, manager_address, v1};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::duration;
 
 use super::{join_token, unlock_key};
-use crate::arguments::{SwarmInit, SwarmJoin};
+use crate::arguments::AVAILABILITIES;
+use crate::arguments::Addresses;
+use crate::arguments::choice;
 use crate::input::Input;
 use crate::input::{extract_key, password_prompt};
 use crate::nouns::swarm;
 use crate::output::Ask;
 use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct SwarmInit {
+    #[command(flatten)]
+    pub addresses: Addresses,
+    /// Require an unlock key after each restart of a manager, and print it
+    #[arg(long, conflicts_with = "force_new_cluster")]
+    pub autolock: bool,
+    /// Set the node's availability: active, pause or drain
+    #[arg(long, value_parser = choice(AVAILABILITIES), default_value = "active")]
+    pub availability: v1::Availability,
+    /// Set the validity of node certificates, at least 1h (default 2160h)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub cert_expiry: Option<Duration>,
+    /// Set the heartbeat interval of workers (default 5s)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub dispatcher_heartbeat: Option<Duration>,
+    /// Set the number of finished tasks kept per slot (default 5)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub task_history_limit: Option<u32>,
+    /// Set the number of log entries between snapshots (default 10000)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub snapshot_interval: Option<u64>,
+    /// Recover a cluster that lost its quorum, from this manager's state
+    #[arg(long)]
+    pub force_new_cluster: bool,
+    /// Set the name of the cluster (default: default)
+    #[arg(long, value_name = "NAME", conflicts_with = "force_new_cluster")]
+    pub name: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct SwarmJoin {
+    /// Join with this token; other users can see it, so prefer --token-file
+    #[arg(long, value_name = "TOKEN", conflicts_with = "token_file")]
+    pub token: Option<String>,
+    /// Read the join token from a file (- for stdin)
+    #[arg(long, value_name = "FILE|-")]
+    pub token_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub addresses: Addresses,
+    /// Set the node's availability: active, pause or drain
+    #[arg(long, value_parser = choice(AVAILABILITIES), default_value = "active")]
+    pub availability: v1::Availability,
+    /// Addresses of managers, tried in turn (default port 2377)
+    #[arg(value_name = "HOST:PORT", required = true)]
+    pub remotes: Vec<String>,
+}
 
 /// Longer than every join token.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;

@@ -1,16 +1,39 @@
 //! `wardroom swarm join-token`: shows the command that joins a machine, or rotates the token.
 
+use std::time::Duration;
+
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::{Word, v1};
 use wardroom_report::{Report, sanitize};
+use wardroom_spec::duration;
 use wardroom_spec::enum_names;
 
 use super::text_of;
-use crate::arguments::SwarmJoinToken;
+use crate::nouns::swarm::requests::{role, rotate_join_token_request};
 use crate::output::Ask;
-use crate::requests::swarm::{role, rotate_join_token_request};
 use crate::session::Session;
 use crate::time;
+
+#[derive(Debug, Args)]
+pub struct SwarmJoinToken {
+    /// Create a new token and reject the old one
+    #[arg(long)]
+    pub rotate: bool,
+    /// Expire the new token after this time
+    #[arg(long, value_name = "DURATION", requires = "rotate", value_parser = duration::parse_positive)]
+    pub ttl: Option<Duration>,
+    /// Limit how many nodes can join with the new token
+    #[arg(long, value_name = "N", requires = "rotate", value_parser = clap::value_parser!(u32).range(1..))]
+    pub max_uses: Option<u32>,
+    /// Print only the token
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Role of the machines that join with the token
+    // A string, because a wrong role gets Docker's error message instead of clap's.
+    #[arg(value_name = "worker|manager")]
+    pub role: String,
+}
 
 pub async fn run(arguments: &SwarmJoinToken, session: &mut Session) -> Result<(), Report> {
     let role = role(&arguments.role)?;

@@ -7,20 +7,90 @@ pub mod info;
 pub mod init_join_leave;
 pub mod join_token;
 pub mod plans;
+pub mod requests;
 pub mod unlock;
 pub mod unlock_key;
 mod unlock_key_input;
 pub mod update;
 
+use clap::Subcommand;
 use serde_json::json;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
 use wardroom_spec::enum_names;
 
+use crate::command::Review;
+use crate::command::{Command, command};
+use crate::nouns::swarm::ca::SwarmCa;
+use crate::nouns::swarm::dek::SwarmDek;
+use crate::nouns::swarm::init_join_leave::SwarmInit;
+use crate::nouns::swarm::init_join_leave::SwarmJoin;
+use crate::nouns::swarm::join_token::SwarmJoinToken;
+use crate::nouns::swarm::unlock::SwarmUnlock;
+use crate::nouns::swarm::unlock_key::SwarmUnlockKey;
+use crate::nouns::swarm::update::SwarmUpdate;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::session::{LONG_DEADLINE, Session};
+
+#[derive(Debug, Subcommand)]
+pub enum Swarm {
+    Init(SwarmInit),
+    Join(SwarmJoin),
+    JoinToken(SwarmJoinToken),
+    Leave {
+        /// Leave even if this node is a manager
+        #[arg(short, long)]
+        force: bool,
+    },
+    Update(SwarmUpdate),
+    Unlock(SwarmUnlock),
+    UnlockKey(SwarmUnlockKey),
+    Lock,
+    Dek(SwarmDek),
+    Ca(SwarmCa),
+    StepDown {
+        /// New leader (default: the manager with the most complete log)
+        #[arg(value_name = "NODE")]
+        to: Option<String>,
+    },
+    Info,
+}
+
+#[rustfmt::skip] // a table reads by its rows
+pub const COMMANDS: &[Command] = &[
+    command("swarm", "init", "Create a cluster with this machine as its first manager").changing().review(Review::None),
+    command("swarm", "join", "Join this machine to a cluster").changing().review(Review::None),
+    command("swarm", "join-token", "Show or rotate a join token").key("6 6 enter").changing_with("rotate"),
+    command("swarm", "leave", "Leave the cluster and erase the state and secrets of this machine").changing(),
+    command("swarm", "update", "Update the settings of the cluster").key("3 .").changing().asking(),
+    command("swarm", "unlock", "Unlock the managers on this machine").changing().review(Review::None),
+    command("swarm", "unlock-key", "Show or rotate the unlock key").key("3 r").changing_with("rotate").asking(),
+    command("swarm", "lock", "Lock the managers on this machine").key("3 .").changing().asking().destroying(),
+    command("swarm", "dek", "Show or rotate the keys that encrypt the managers' disks")
+        .key("3 .").changing_with("rotate").asking(),
+    command("swarm", "ca", "Show or rotate the root certificate").key("3 .").changing_with("rotate").asking(),
+    command("swarm", "step-down", "Hand leadership over to another manager").key("2 .").changing(),
+    command("swarm", "info", "Show the role and state of this machine in its cluster"),
+];
+
+pub async fn dispatch(command: &Swarm, session: &mut Session) -> Result<(), Report> {
+    match command {
+        Swarm::Init(it) => init_join_leave::init(it, session).await,
+        Swarm::Join(it) => init_join_leave::join(it, session).await,
+        Swarm::JoinToken(it) => join_token::run(it, session).await,
+        Swarm::Leave { force } => init_join_leave::leave(*force, session).await,
+        Swarm::Update(it) => update::run(it, session).await,
+        Swarm::Unlock(it) => unlock::run(it, session).await,
+        Swarm::UnlockKey(it) => unlock_key::run(it, session).await,
+        Swarm::Lock => unlock::lock(session).await,
+        Swarm::Dek(it) => dek::run(it, session).await,
+        Swarm::Ca(it) => ca::run(it, session).await,
+        Swarm::StepDown { to } => step_down(to.as_deref(), session).await,
+        Swarm::Info => info::run(session).await,
+    }
+}
 
 /// An unlock key, a share or a token as text. All of them are printable ASCII.
 pub fn text_of(key: &v1::Confidential) -> Result<&str, Report> {

@@ -2,19 +2,34 @@
 //! unlocked. Malformed keys, wrong keys, too many attempts and unlocked managers have different errors and exit codes.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
 
+use clap::Args;
 use serde_json::Value;
 use wardroom_api::{CallError, Cause, v1};
 use wardroom_report::sanitize::clean_lines;
 use wardroom_report::{Exit, Report};
 
 use super::unlock_key_input::KeySource;
-use crate::arguments::SwarmUnlock;
 use crate::output::Ask;
 use crate::output::Outcome;
 use crate::output::natural_order;
 use crate::session::{LONG_DEADLINE, Session};
 use crate::{object, time};
+
+#[derive(Debug, Default, Args)]
+pub struct SwarmUnlock {
+    /// Read the unlock key, or one share a line, from a file (- for stdin)
+    #[arg(long, value_name = "FILE|-", conflicts_with = "key_fd")]
+    pub key_file: Option<PathBuf>,
+    /// Read the unlock key from this open file descriptor
+    #[arg(long, value_name = "N")]
+    pub key_fd: Option<u16>,
+    // Accepts a key that was given as an argument, so that the error does not repeat it.
+    #[arg(hide = true)]
+    pub misplaced: Vec<OsString>,
+}
 
 /// Docker's error messages.
 const NOT_LOCKED: &str = "swarm is not locked";

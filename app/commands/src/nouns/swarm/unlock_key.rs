@@ -1,13 +1,13 @@
 //! `wardroom swarm unlock-key`: shows the unlock key, whole or in shares, or rotates it. Keys are written only to
 //! standard output.
 
+use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::CallError;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::{Exit, Report};
 use zeroize::Zeroizing;
 
-use crate::arguments::SwarmUnlockKey;
 use crate::connection::endpoint::ClusterEndpoint;
 use crate::follow;
 use crate::follow::keys::KeyTarget;
@@ -16,6 +16,28 @@ use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
 use crate::session::Session;
+
+#[derive(Debug, Default, Args)]
+pub struct SwarmUnlockKey {
+    /// Create a new unlock key for all managers
+    #[arg(long, conflicts_with = "epoch")]
+    pub rotate: bool,
+    /// Print only the key, or one share a line
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// Split the key into N shares
+    #[arg(long, value_name = "N", requires = "threshold", value_parser = clap::value_parser!(u32).range(2..=255))]
+    pub shares: Option<u32>,
+    /// Set the number of shares that unlock a manager
+    #[arg(long, value_name = "K", requires = "shares", value_parser = clap::value_parser!(u32).range(2..=255))]
+    pub threshold: Option<u32>,
+    /// Show the unlock key with this number
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub epoch: Option<u32>,
+    /// Return without waiting for all managers to use the new key
+    #[arg(short, long)]
+    pub detach: bool,
+}
 
 /// The note in JSON output that does not contain the new unlock key.
 pub const UNLOCK_KEY_NOTE: &str =

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use wardroom_keys::SecretBytes;
 use wardroom_report::{Report, sanitize};
 
-use crate::arguments::SwarmUnlock;
 use crate::input::{extract_key, password_prompt};
+use crate::nouns::swarm::unlock::SwarmUnlock;
 
 /// Longer than every key and share. A longer line is refused.
 const LINE_BYTES_MAX: usize = 1024;

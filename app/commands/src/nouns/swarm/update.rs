@@ -2,20 +2,64 @@
 //! protects against surprises: with autolock, each restarted manager needs the unlock key; without it, a stolen disk
 //! can be decrypted.
 
+use std::time::Duration;
+
+use clap::Args;
 use serde_json::json;
 use wardroom_api::v1::{self};
 use wardroom_report::Report;
+use wardroom_spec::duration;
 
 use super::unlock_key;
-use crate::arguments::SwarmUpdate;
 use crate::follow;
 use crate::follow::keys::KeyTarget;
 use crate::nouns::swarm;
+use crate::nouns::swarm::requests::update_request;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
-use crate::requests::swarm::update_request;
 use crate::session::Session;
+
+#[derive(Debug, Default, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
+pub struct SwarmUpdate {
+    /// Turn autolock on or off; when turned on, the unlock key is printed
+    #[arg(long, value_name = "true|false")]
+    pub autolock: Option<bool>,
+    /// Set the validity of node certificates, at least 1h
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub cert_expiry: Option<Duration>,
+    /// Set the heartbeat interval of workers
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub dispatcher_heartbeat: Option<Duration>,
+    /// Set the number of finished tasks kept per slot
+    #[arg(long, value_name = "N")]
+    pub task_history_limit: Option<u32>,
+    /// Set the number of log entries between snapshots
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub snapshot_interval: Option<u64>,
+    /// Refuse or allow `wardroom run --env`, because environments leak
+    #[arg(long, value_name = "true|false")]
+    pub refuse_env: Option<bool>,
+    /// Allow or refuse processes of operators on managers, where they can control the cluster
+    #[arg(long, value_name = "true|false")]
+    pub operators_on_managers: Option<bool>,
+    /// Make users of the socket's group admins unless an operator names them
+    #[arg(long, value_name = "true|false")]
+    pub group_admins: Option<bool>,
+    /// Allow runners, which get secrets with a token
+    #[arg(long, conflicts_with = "no_runners")]
+    pub runners: bool,
+    /// Refuse runners, and end those that are running
+    #[arg(long)]
+    pub no_runners: bool,
+    /// Confirm that the cluster from before a restore does not run any more
+    #[arg(long)]
+    pub old_cluster_gone: bool,
+    /// Return without waiting for all managers to apply the change
+    #[arg(short, long)]
+    pub detach: bool,
+}
 
 pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Report> {
     let mut request = update_request(update)?;

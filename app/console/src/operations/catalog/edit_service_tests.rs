@@ -3,8 +3,9 @@
 
 use clap::Parser;
 use wardroom_api::v1::{Service, ServiceSpec};
-use wardroom_commands::arguments::{self, Arguments, Noun};
-use wardroom_commands::requests::service::create_spec;
+use wardroom_commands::nouns::grammar::Arguments;
+use wardroom_commands::nouns::grammar::Noun;
+use wardroom_commands::nouns::service::requests::create_spec;
 use wardroom_spec::compose;
 
 use super::begin;
@@ -12,7 +13,8 @@ use super::begin;
 /// The spec that the command line creates.
 fn spec(line: &str) -> ServiceSpec {
     let words = shlex::split(&format!("wardroom service create {line}")).unwrap();
-    let Some(Noun::Service(arguments::Service::Create(create))) = Arguments::try_parse_from(words).unwrap().command
+    let Some(Noun::Service(wardroom_commands::nouns::service::Service::Create(create))) =
+        Arguments::try_parse_from(words).unwrap().command
     else {
         panic!("{line}")
     };

@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
 use wardroom_api::v1::schedule::Source;
-use wardroom_commands::requests::secret::followed;
+use wardroom_commands::nouns::secret::requests::followed;
 use wardroom_view::environments;
 use wardroom_view::keys;
 use wardroom_view::secrets::next_version;

@@ -4,9 +4,8 @@ mod suggestions;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Role;
-use wardroom_commands::arguments;
-use wardroom_commands::command::COMMANDS;
-use wardroom_commands::requests::secret::{exposed_version, split_version};
+use wardroom_commands::nouns::grammar::COMMANDS;
+use wardroom_commands::nouns::secret::requests::{exposed_version, split_version};
 use wardroom_spec::did_you_mean;
 use wardroom_view::sources;
 
@@ -21,6 +20,7 @@ use crate::operations::catalog::typed;
 use crate::operations::{LookupError, OperationError, OperationId, Pair, lookup};
 use crate::rows::{lists, selection, tabs};
 use suggestions::{names, nearest, suggest};
+use wardroom_commands::nouns::grammar;
 
 /// Opens the command line, with every command above it.
 pub fn open(model: &mut Model) {
@@ -84,7 +84,7 @@ fn command_key(model: &mut Model, mut open: Command, action: Option<Action>, key
 fn needs_name(model: &Model, line: &str) -> bool {
     let Some(command) = COMMANDS.iter().find(|command| command.path() == line) else { return false };
     let parts: Vec<&str> = line.split(' ').collect();
-    let lacks_arguments = || arguments::parser().try_get_matches_from(["wardroom"].iter().chain(&parts)).is_err();
+    let lacks_arguments = || grammar::parser().try_get_matches_from(["wardroom"].iter().chain(&parts)).is_err();
     // Without a name, these would act on all objects or on this machine.
     let names_one = matches!(command.noun, "secret" | "node") && matches!(command.verb, "prune" | "ps");
     (names_one || lacks_arguments()) && matches!(typed::form(&parts, &selection::all(model)), Ok(None))

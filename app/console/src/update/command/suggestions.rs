@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use nucleo_matcher::pattern::{AtomKind, CaseMatching, Normalization, Pattern};
 use nucleo_matcher::{Config, Matcher, Utf32Str};
-use wardroom_commands::command::{self, COMMANDS};
+use wardroom_commands::command::{self};
+use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_spec::compose::NAMESPACE;
 use wardroom_spec::did_you_mean;
 use wardroom_view::format;

@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use tokio::time::Instant;
 use wardroom_api::v1::{AuditRecord, Kind};
 use wardroom_api::{Backoff, ClusterView, WatchFeed};
@@ -19,9 +20,29 @@ use wardroom_report::{Exit, Report, sanitize};
 use self::progress::Progress;
 use self::sink::Sink;
 use super::records;
-use crate::arguments::AuditForward;
 use crate::follow::wait::next_message;
 use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct AuditForward {
+    #[arg(
+        value_name = "FILE|syslog|URL",
+        help = "File, syslog://HOST:PORT, URL of a webhook, or syslog for the local one"
+    )]
+    pub to: String,
+    /// Store the position of the last sent record in this file
+    #[arg(long, value_name = "FILE")]
+    pub position: Option<PathBuf>,
+    /// Webhook: sign messages with the key in this file
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// Webhook: trust only the CA certificates in this file
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
+    /// Report the position to the cluster under this name (default: host and kind)
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<String>,
+}
 
 /// The number of records that the cluster keeps.
 const UNSENT_MAX: usize = 10_000;

@@ -14,7 +14,7 @@ use wardroom_api::v1::AuditRecord;
 use wardroom_report::{Report, sanitize};
 use wardroom_sources::Webhook;
 
-use crate::arguments::AuditForward;
+use crate::nouns::audit::forward::AuditForward;
 use crate::nouns::audit::record_json;
 use crate::time;
 

@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::BackupRecord;
-use wardroom_commands::arguments::BACKUP_FOLDER;
+use wardroom_commands::nouns::backup::schedule::BACKUP_FOLDER;
 use wardroom_spec::duration;
 use wardroom_view::members;
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use wardroom_api::v1::AuditRecord;
-use wardroom_commands::requests::audit::{TermError, Terms};
+use wardroom_commands::nouns::audit::requests::{TermError, Terms};
 use wardroom_view::history::{self, index};
 use wardroom_view::{format, time};
 

@@ -5,7 +5,7 @@ use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
 
 use super::parse_options::{self, container_only};
-use crate::arguments::ServiceUpdate;
+use crate::nouns::service::update::ServiceUpdate;
 
 /// The changed spec, and a note for each element that could not be removed because it did not exist.
 #[derive(Debug)]

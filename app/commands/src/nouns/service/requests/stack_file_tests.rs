@@ -4,17 +4,18 @@
 use clap::Parser;
 use wardroom_api::v1::ServiceSpec;
 
-use crate::arguments::{Arguments, Noun};
+use crate::nouns::grammar::Arguments;
+use crate::nouns::grammar::Noun;
 
 /// The spec that the command line creates.
 fn spec(line: &str) -> ServiceSpec {
     let words = shlex::split(&format!("wardroom service create {line}")).unwrap();
-    let Some(Noun::Service(crate::arguments::Service::Create(create))) =
+    let Some(Noun::Service(crate::nouns::service::Service::Create(create))) =
         Arguments::try_parse_from(words).unwrap().command
     else {
         panic!("{line}")
     };
-    crate::requests::service::create_spec::spec(&create).unwrap()
+    crate::nouns::service::requests::create_spec::spec(&create).unwrap()
 }
 
 #[test]

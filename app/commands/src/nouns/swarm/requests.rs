@@ -4,7 +4,8 @@ use wardroom_api::v1;
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::duration;
 
-use crate::arguments::{SwarmJoinToken, SwarmUpdate};
+use crate::nouns::swarm::join_token::SwarmJoinToken;
+use crate::nouns::swarm::update::SwarmUpdate;
 
 /// The request for the given options. Omitted options change nothing.
 pub fn update_request(update: &SwarmUpdate) -> Result<v1::UpdateClusterRequest, Report> {

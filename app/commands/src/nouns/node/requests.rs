@@ -4,7 +4,7 @@ use wardroom_api::v1::{self, Role};
 use wardroom_report::Report;
 use wardroom_spec::labels;
 
-use crate::arguments::NodeUpdate;
+use crate::nouns::node::update::NodeUpdate;
 
 /// The request for the given options. Omitted options change nothing.
 pub fn update_request(update: &NodeUpdate) -> Result<v1::UpdateNodeRequest, Report> {

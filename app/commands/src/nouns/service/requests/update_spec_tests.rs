@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use clap::Parser;
 
 use super::*;
-use crate::arguments::{Arguments, Noun, Service, SpecChanges};
+use crate::nouns::grammar::Arguments;
+use crate::nouns::grammar::Noun;
+use crate::nouns::service::Service;
+use crate::nouns::service::update::SpecChanges;
 
 /// The changes that the options of a command line stand for.
 fn options(line: &str) -> SpecChanges {

@@ -15,8 +15,10 @@ use wardroom_spec::ports::{self, PortRange, expand_ports, protocol, short_ports}
 use wardroom_spec::setting_text::{put, remove, signal, texts};
 use wardroom_spec::{csv_option, did_you_mean, grant};
 
-use crate::arguments::{Edit, GivenSetting, ReloadHook};
 use crate::input::Input;
+use crate::nouns::service::ReloadHook;
+use crate::nouns::service::settings::Edit;
+use crate::nouns::service::settings::GivenSetting;
 
 const MOUNT_EXAMPLE: &str = "--mount type=bind,source=/srv/data,target=/data,readonly";
 const NETWORK_EXAMPLE: &str = "--network NAME, or --network name=NAME,alias=OTHER";

@@ -7,7 +7,10 @@ use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::{self, Problems};
 
 use super::create_spec;
-use crate::arguments::{Arguments, Noun, Service, parser};
+use crate::nouns::grammar::Arguments;
+use crate::nouns::grammar::Noun;
+use crate::nouns::grammar::parser;
+use crate::nouns::service::Service;
 
 fn made(line: &str) -> Result<v1::ServiceSpec, Report> {
     let line = format!("wardroom service create {line}");

@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn the_help_has_each_command_once_and_fits_a_terminal() {
-        let mut parser = crate::arguments::parser().term_width(80);
+        let mut parser = crate::nouns::grammar::parser().term_width(80);
         let shown = parser.get_subcommands().filter(|command| !command.is_hide_set());
         let mut known: Vec<String> = shown.map(|command| command.get_name().to_owned()).collect();
         let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();

@@ -4,6 +4,8 @@
 use clap::FromArgMatches;
 
 use super::*;
+use crate::nouns::service::logs::Tail;
+use crate::nouns::service::logs::tail;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     let matches = parser().try_get_matches_from(line.split(' '))?;

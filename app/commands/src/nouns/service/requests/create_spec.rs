@@ -7,7 +7,7 @@ use wardroom_report::Report;
 use wardroom_spec::did_you_mean;
 
 use super::parse_options::{self, container_only};
-use crate::arguments::ServiceCreate;
+use crate::nouns::service::ServiceCreate;
 
 pub fn spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
     let mut run = run_spec(create)?;
@@ -58,7 +58,7 @@ fn check_options(create: &ServiceCreate) -> Result<(), Report> {
     };
     let report = Report::usage(format!("unexpected argument '{word}' found"));
     let given = word.trim_start_matches('-').split('=').next().unwrap_or_default();
-    let known = crate::arguments::options(&["service", "create"]);
+    let known = crate::nouns::grammar::options(&["service", "create"]);
     Err(match did_you_mean::suggest(given, known.iter().map(String::as_str)) {
         Some(near) => report.hint(format!("a similar argument exists: --{near}")),
         None => report

@@ -1,0 +1,122 @@
+//! Collects the rows of all commands. The parser takes its help texts and aliases from them, and the console its
+//! palette and help.
+
+use std::sync::LazyLock;
+
+use crate::command::{Command, NounHelp, Review, command};
+use crate::nouns::{
+    alert, audit, backup, config, context, env, node, operator, rotation, secret, service, source, stack, status, swarm,
+};
+
+/// Every command, in the order of the help.
+pub static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
+    [
+        WITHOUT_NOUN,
+        swarm::COMMANDS,
+        secret::COMMANDS,
+        rotation::COMMANDS,
+        config::COMMANDS,
+        env::COMMANDS,
+        source::COMMANDS,
+        service::COMMANDS,
+        stack::COMMANDS,
+        node::COMMANDS,
+        operator::COMMANDS,
+        operator::teams::COMMANDS,
+        context::COMMANDS,
+        backup::COMMANDS,
+        status::RAFT_COMMANDS,
+        audit::COMMANDS,
+        alert::COMMANDS,
+    ]
+    .concat()
+});
+
+#[rustfmt::skip] // a table reads by its rows
+const WITHOUT_NOUN: &[Command] = &[
+    command("", "demo", "Start a temporary cluster with sample secrets and services"),
+    command("", "learn", "Learn with lessons on a temporary cluster"),
+    command("demo", "fault", "Cause or end a fault in a node of a running demo").changing(),
+    command("", "daemon", "Run the manager or worker of this machine"),
+    command("", "status", "Show the state of the cluster and what needs attention").key("1"),
+    command("", "doctor", "Check this machine: secret files, managers, clock, ports and disk"),
+    command("", "metrics", "Print or serve metrics for Prometheus"),
+    command("", "version", "Show the client and manager versions"),
+    command("", "info", "Show the connected manager and the size of its cluster"),
+    command("", "why", "Explain why a service can or cannot read a secret").key("5 w"),
+    command("", "settings", "Show the console's settings and where each is set"),
+    command("", "help", "Show help for a command, or a page of the manual").key("?"),
+    command("", "run", "Run a program or container with secrets").changing().review(Review::None),
+    command("", "build", "Build an image with secrets and check its layers for leaks").changing().review(Review::None),
+    command("", "render", "Render templates with secrets into files in memory").changing().review(Review::None),
+    command("", "scan", "Scan files, git history and images for leaked secret values"),
+];
+
+pub const NOUNS: &[NounHelp] = &[
+    NounHelp {
+        noun: "swarm",
+        about: "Manage the cluster: create, join, leave, lock and certificates",
+        page: "cluster",
+    },
+    NounHelp { noun: "secret", about: "Manage secrets", page: "secrets" },
+    NounHelp { noun: "rotation", about: "Manage rotations", page: "rotations" },
+    NounHelp { noun: "config", about: "Manage configs", page: "services" },
+    NounHelp { noun: "env", about: "Manage environments of secrets from .env files", page: "programs" },
+    NounHelp {
+        noun: "source",
+        about: "Manage secret sources: Vault, AWS, Azure, databases, CAs, programs",
+        page: "sources",
+    },
+    NounHelp { noun: "service", about: "Manage services", page: "services" },
+    NounHelp { noun: "stack", about: "Manage stacks from compose files", page: "stacks" },
+    NounHelp { noun: "node", about: "Manage nodes", page: "cluster" },
+    NounHelp { noun: "operator", about: "Manage the people and programs that have access", page: "cluster" },
+    NounHelp { noun: "team", about: "Manage teams, which keep secrets and services apart", page: "teams" },
+    NounHelp { noun: "context", about: "Manage contexts", page: "cluster" },
+    NounHelp { noun: "backup", about: "Create, schedule, verify and restore backups", page: "backups" },
+    NounHelp { noun: "raft", about: "Show the Raft status of the managers", page: "cluster" },
+    NounHelp { noun: "audit", about: "List, verify and forward audit records", page: "security" },
+    NounHelp { noun: "alert", about: "Manage alerts: their receivers, settings and mutes", page: "monitoring" },
+];
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// The paths of all commands that the parser knows.
+    fn parsed_paths() -> BTreeSet<String> {
+        let mut paths = BTreeSet::new();
+        for noun in crate::nouns::grammar::parser().get_subcommands() {
+            let leaves: Vec<String> =
+                noun.get_subcommands().map(|verb| format!("{} {}", noun.get_name(), verb.get_name())).collect();
+            // `demo` runs with or without a further word.
+            if !noun.is_subcommand_required_set() {
+                paths.insert(noun.get_name().to_owned());
+            }
+            paths.extend(leaves);
+        }
+        paths
+    }
+
+    #[test]
+    fn the_table_lists_exactly_the_parsed_commands() {
+        let table: BTreeSet<String> = COMMANDS.iter().map(Command::path).collect();
+        assert_eq!(table.len(), COMMANDS.len(), "the table lists a path twice");
+        assert_eq!(table, parsed_paths());
+    }
+
+    #[test]
+    fn the_parser_uses_the_help_texts_and_aliases_of_the_table() {
+        let parser = crate::nouns::grammar::parser();
+        for command in COMMANDS.iter().filter(|command| !command.noun.is_empty()) {
+            let verb = parser.find_subcommand(command.noun).unwrap().find_subcommand(command.verb).unwrap();
+            assert_eq!(verb.get_about().unwrap().to_string(), command.help);
+            let aliases: Vec<&str> = verb.get_visible_aliases().collect();
+            assert_eq!(aliases.first().copied().unwrap_or(""), command.alias);
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Adds a runner or renews its token, with the identity that its jobs have to prove.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+use wardroom_api::Word;
+use wardroom_api::v1;
+use wardroom_ca::{JoinToken, RunnerToken};
+use wardroom_report::Report;
+use wardroom_report::sanitize;
+use wardroom_sources::job_identity;
+use wardroom_spec::duration;
+
+use super::{Occasion, OperatorAdd};
+use crate::input::text_file;
+use crate::output::CreatedKind;
+use crate::output::Outcome;
+use crate::session::Session;
+
+/// Adds a runner, and prints its token, which is stored nowhere.
+pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session) -> Result<(), Report> {
+    if add.secrets.is_empty() && add.team.is_none() {
+        return Err(Report::usage("a runner needs the names of its secrets")
+            .hint("add --secret NAME, --secret 'prod.*' or --team TEAM"));
+    }
+    let secrets = runner_patterns(add);
+    if add.out.is_some() || add.expiry.is_some() || add.save_context.is_some() {
+        return Err(Report::usage("a runner has a token instead of a certificate").hint("use only --secret and --ttl"));
+    }
+    let identity = identity(add)?;
+    let message = v1::AddOperatorRequest {
+        name: add.name.clone(),
+        role: add.role.into(),
+        life_ms: add.ttl.map_or(0, duration::millis),
+        renews: occasion == Occasion::Renewal,
+        secrets: secrets.clone(),
+        team: add.team.clone().unwrap_or_default(),
+        identity: identity.clone(),
+        issuer_ca_pem: add
+            .ca_file
+            .as_deref()
+            .map(|file| text_file::read(file, &session.input))
+            .transpose()?
+            .map(|pem| pem.to_string())
+            .unwrap_or_default(),
+        ..Default::default()
+    };
+    let answer = session.call(message).await?;
+    let join = JoinToken::parse(answer.token.as_ref().map_or(&[][..], |token| token.bytes.as_slice()));
+    let join = join.map_err(|_| Report::failure("the manager returned no valid token").hint("upgrade the managers"))?;
+    let needs_identity = add.issuer.is_some();
+    let text = RunnerToken { managers: answer.managers, join, needs_identity }.text();
+    session.output.created(CreatedKind::Operator, &add.name, format!("runner {} has a new token", add.name));
+    session.output.frontend.report(Outcome::RunnerToken(v1::Confidential::new(text.expose().to_vec())));
+    let token = std::str::from_utf8(text.expose()).unwrap_or_default();
+    if session.output.is_json() {
+        return session.output.json(&json!({
+            "id": answer.id,
+            "name": add.name,
+            "role": add.role.word(),
+            "secrets": secrets,
+            "claims": identity.as_ref().map(|identity| &identity.claims),
+            "token": token,
+            "index": answer.index,
+        }));
+    }
+    session.output.line(token)?;
+    session.output.flush()?;
+    if let Some(identity) = &identity {
+        let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();
+        session.output.info(&format!("A job needs all of these claims of {}: {}", identity.issuer, claims.join(", ")));
+        if identity.takes_tag_for_branch() {
+            session.output.warn(
+                "ref also matches a tag with that name; use --claim ref_path=refs/heads/NAME and \
+                 --claim ref_protected=true instead",
+            );
+        }
+        session.output.info(
+            "This token is no secret, because jobs also have to prove their identity. Set it as the variable \
+             WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
+        );
+        return Ok(());
+    }
+    session.output.info(&format!(
+        "This token is shown only once. Whoever has it gets the secrets of runner {}. Store it as a secret variable \
+         WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
+        add.name
+    ));
+    Ok(())
+}
+
+/// Without patterns, a runner gets all that its team owns.
+pub fn runner_patterns(add: &OperatorAdd) -> Vec<String> {
+    if add.secrets.is_empty() { vec!["*".to_owned()] } else { add.secrets.clone() }
+}
+
+/// The jobs that may use the token, if they have to prove their identity.
+fn identity(add: &OperatorAdd) -> Result<Option<v1::JobIdentity>, Report> {
+    let Some(issuer) = &add.issuer else { return Ok(None) };
+    if !job_identity::is_issuer(issuer) {
+        return Err(Report::usage(format!("{} is not the address of a CI system", sanitize(issuer)))
+            .hint("write --issuer https://HOST; for GitHub https://token.actions.githubusercontent.com"));
+    }
+    let mut claims = BTreeMap::new();
+    for text in &add.claims {
+        let pair = text.split_once('=').filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
+        let (name, pattern) = pair.ok_or_else(|| {
+            Report::usage(format!("{} is not a claim", sanitize(text))).hint("write --claim NAME=PATTERN")
+        })?;
+        if claims.insert(name.to_owned(), pattern.to_owned()).is_some() {
+            return Err(Report::usage(format!(
+                "the claim {} is named twice, but has only one pattern",
+                sanitize(name)
+            ))
+            .hint("write one pattern with both conditions, or add a runner for each"));
+        }
+    }
+    Ok(Some(v1::JobIdentity { issuer: issuer.clone(), audience: add.audience.clone(), claims }))
+}

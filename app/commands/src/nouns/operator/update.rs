@@ -1,0 +1,74 @@
+//! `wardroom operator update` and `rm`: change or end the access of an operator.
+
+use clap::Args;
+use serde_json::json;
+use wardroom_api::v1;
+use wardroom_api::v1::Kind;
+use wardroom_report::Report;
+
+use super::{check_not_empty, exposure, plans};
+use crate::arguments::choice;
+use crate::batch;
+use crate::nouns::operator::OPERATOR_ROLES;
+use crate::output::Ask;
+use crate::session::Session;
+
+#[derive(Debug, Args)]
+pub struct OperatorUpdate {
+    /// Id, name or unique id prefix
+    #[arg(value_name = "OPERATOR")]
+    pub reference: String,
+    /// Set the role of a Unix user
+    #[arg(long, value_parser = choice(OPERATOR_ROLES))]
+    pub role: Option<v1::OperatorRole>,
+    /// Limit the operator to what this team owns
+    #[arg(long, value_name = "TEAM", conflicts_with = "no_team")]
+    pub team: Option<String>,
+    /// Let the operator reach what every team owns
+    #[arg(long)]
+    pub no_team: bool,
+}
+
+pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<(), Report> {
+    check_not_empty([&update.team])?;
+    let team = update.team.clone().or_else(|| update.no_team.then(String::new));
+    if team.is_none() && update.role.is_none() {
+        return Err(Report::usage("nothing to change").hint("give --team, --no-team or --role"));
+    }
+    session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
+    let reference = &update.reference;
+    let role = update.role.unwrap_or_default().into();
+    let message = v1::UpdateOperatorRequest { reference: reference.clone(), team, role };
+    if !session.approve(Ask::Never, plans::update(&message, session)).await? {
+        return Ok(());
+    }
+    let sentence = format!("{reference} is now {}", plans::new_position(&message));
+    let answer = session.call_about(message, Kind::Operator, reference).await?;
+    session.output.done(sentence);
+    session.output.line_or_json(reference, &json!({ "id": answer.id, "index": answer.index }))?;
+    session.output.flush()?;
+    // The change is made, also if an admin has taken its own rights away.
+    let Ok(operator) = session.find::<v1::Operator>(&answer.id).await else { return Ok(()) };
+    if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
+        let _ = exposure::mention(&[&operator.name], session).await;
+    } else if operator.role() == v1::OperatorRole::Operator {
+        session.output.note(&format!("no team limits {}, who can now read every value", operator.name));
+    }
+    Ok(())
+}
+
+pub async fn remove(references: &[String], session: &mut Session) -> Result<(), Report> {
+    batch::change(references, session, async |session, reference| {
+        if !session.approve(Ask::OnTerminal, plans::remove(reference, session)).await? {
+            return Ok(None);
+        }
+        let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);
+        let message = v1::RemoveOperatorRequest { reference: reference.to_owned() };
+        session.call_about(message, Kind::Operator, reference).await?;
+        session.output.done(format!("{reference} is removed"));
+        // The removal is done, also if an admin has removed itself and may read nothing more.
+        let _ = exposure::mention(&[&name.unwrap_or_default()], session).await;
+        Ok(Some(reference.to_owned()))
+    })
+    .await
+}

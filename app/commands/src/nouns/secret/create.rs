@@ -1,0 +1,130 @@
+//! `wardroom secret create`: stores a new secret, with a value from a file, a source or the leader.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use wardroom_api::v1;
+use wardroom_api::v1::PlanAction;
+use wardroom_report::Report;
+use wardroom_spec::duration;
+
+use super::{check_can_expire, note_past};
+use crate::arguments::Source;
+use crate::input::secret_value;
+use crate::nouns::secret::requests::create_request;
+use crate::nouns::secret::requests::source_path;
+use crate::output::Ask;
+use crate::output::CreatedKind;
+use crate::output::Plan;
+use crate::session::Session;
+use crate::time::End;
+
+#[derive(Debug, Args)]
+pub struct SecretCreate {
+    /// Name of the new secret
+    pub name: String,
+    #[command(flatten)]
+    pub source: Source,
+    /// Set a label (repeatable)
+    #[arg(short = 'l', long = "label", value_name = "k=v")]
+    pub labels: Vec<String>,
+    /// Expand the value as a template for each task: golang
+    #[arg(long, value_name = "DRIVER")]
+    pub template_driver: Option<String>,
+    /// Warn about or rotate a version that is older, e.g. 90d
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
+    pub max_age: Option<Duration>,
+    /// Set when the value ends (default: as its certificate says)
+    #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
+    pub expires: Option<End>,
+    #[command(flatten)]
+    pub next: RotationSchedule,
+}
+
+/// The source of the next value: a generated one or a hook when the current version reaches its maximum age, or an
+/// external source whenever its value changes.
+#[derive(Clone, Debug, Default, Args)]
+pub struct RotationSchedule {
+    /// Take the value from a source and follow its changes
+    #[arg(long, value_name = "SOURCE:PATH[#FIELD]", conflicts_with_all = ["rotate_generate", "rotate_hook"])]
+    pub from: Option<String>,
+    /// Set how often the source is checked (default 5m)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, requires = "from")]
+    pub check_every: Option<Duration>,
+    /// Generate the next value with N characters at --max-age
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=511_999))]
+    pub rotate_generate: Option<u32>,
+    /// Generate the next value with this hook at --max-age
+    #[arg(long, value_name = "NAME", conflicts_with = "rotate_generate")]
+    pub rotate_hook: Option<String>,
+}
+
+pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
+    let request = create_request(create)?;
+    check_can_expire(create.expires, session).await?;
+    if create.next.from.is_some() && session.target.is_swarm() {
+        return Err(Session::not_on_docker_swarm("sources"));
+    }
+    let from = source_path(create);
+    if from.is_some() && (create.source.file.is_some() || create.source.generate.is_some()) {
+        return Err(Report::usage("a file and --from cannot be used together").hint("remove one of them"));
+    }
+    let value = match &from {
+        Some(from) => Some(v1::Value::at_source(from)),
+        None if is_typed_later(&create.source, session) => None,
+        None => Some(secret_value::read(&create.source, &session.input, &session.output)?),
+    };
+    if let Some(value) = &value {
+        secret_value::note_certificate(value, session.target.is_swarm(), &session.output);
+    }
+    note_past(create.expires, &session.output);
+    if !session.approve(Ask::Never, creation_plan(create, &request, session)).await? {
+        return Ok(());
+    }
+    let response = session.call(v1::CreateSecretRequest { value, ..request }).await?;
+    let name = &create.name;
+    session.output.created(CreatedKind::Secret, name, format!("secret {name} is encrypted and stored"));
+    let document = json!({
+        "id": response.id,
+        "name": create.name,
+        "version": 1,
+        "version_id": response.version_id,
+        "index": response.index,
+    });
+    session.output.line_or_json(&response.id, &document)
+}
+
+async fn creation_plan(
+    create: &SecretCreate,
+    request: &v1::CreateSecretRequest,
+    session: &Session,
+) -> Result<Plan, Report> {
+    let name = &create.name;
+    let mut plan = Plan::new(format!("New secret {name}"), "create it", name);
+    let value = match create.source.generate {
+        Some(length) => format!("v1 with {length} random characters"),
+        None => "v1".to_owned(),
+    };
+    plan.step(PlanAction::Create, name, format!("{value}, encrypted on every manager's disk"));
+    plan.step(PlanAction::Keep, "services", "cannot read it until it is granted");
+    if session.target.is_swarm() && (request.schedule.is_some() || request.max_age_ms > 0) {
+        plan.refuse("a Docker Swarm has no schedules; this needs a wardroom cluster");
+    }
+    check_new_name(name, &mut plan, session).await?;
+    Ok(plan)
+}
+
+/// Refuses the plan of a new secret or config whose name is taken, and fails if the managers would refuse the name.
+pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> Result<(), Report> {
+    if session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name.eq_ignore_ascii_case(name)) {
+        plan.refuse(format!("the name {} is taken: rotate that one, or choose another name", plan.name));
+        return Ok(());
+    }
+    session.check_new_secrets([name]).await
+}
+
+/// Whether the command only makes a plan, for a value that a person would have to type.
+pub fn is_typed_later(source: &Source, session: &Session) -> bool {
+    session.only_plans() && source.file.as_ref().is_some_and(|file| session.input.is_typed_later(file))
+}
