@@ -424,15 +424,4 @@ mod tests {
             assert!(free_file(&options(name, None)).unwrap_err().hint.unwrap().contains("--out"), "{name:?}");
         }
     }
-
-    #[test]
-    fn a_claim_is_named_once() {
-        let with = |claims: [&str; 2]| {
-            let issuer = Some("https://gitlab.com".to_owned());
-            let claims = claims.map(str::to_owned).to_vec();
-            identity(&OperatorAdd { issuer, claims, ..OperatorAdd::default() })
-        };
-        assert_eq!(with(["sub=repo:org/app:*", "ref=main"]).unwrap().unwrap().claims.len(), 2);
-        assert!(with(["sub=repo:org/app:*", "sub=*:main"]).unwrap_err().message.contains("sub is named twice"));
-    }
 }

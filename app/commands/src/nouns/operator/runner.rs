@@ -117,3 +117,21 @@ fn identity(add: &OperatorAdd) -> Result<Option<v1::JobIdentity>, Report> {
     }
     Ok(Some(v1::JobIdentity { issuer: issuer.clone(), audience: add.audience.clone(), claims }))
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
+
+    use super::*;
+
+    #[test]
+    fn a_claim_is_named_once() {
+        let with = |claims: [&str; 2]| {
+            let issuer = Some("https://gitlab.com".to_owned());
+            let claims = claims.map(str::to_owned).to_vec();
+            identity(&OperatorAdd { issuer, claims, ..OperatorAdd::default() })
+        };
+        assert_eq!(with(["sub=repo:org/app:*", "ref=main"]).unwrap().unwrap().claims.len(), 2);
+        assert!(with(["sub=repo:org/app:*", "sub=*:main"]).unwrap_err().message.contains("sub is named twice"));
+    }
+}
