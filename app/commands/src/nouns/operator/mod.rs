@@ -9,7 +9,6 @@ mod runner;
 pub mod teams;
 pub(crate) mod update;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,10 +17,9 @@ use clap::Subcommand;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{Host, Word};
-use wardroom_ca::{Bundle, JoinToken, KeyRequest, RunnerToken};
+use wardroom_ca::{Bundle, KeyRequest};
 use wardroom_keys::OsRandom;
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_sources::job_identity;
 use wardroom_spec::duration;
 
 use self::runner::add_runner;
@@ -32,12 +30,10 @@ use crate::arguments::choice;
 use crate::command::{Command, command};
 use crate::connection::context_store;
 use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
-use crate::input::text_file;
 use crate::nouns::operator::exposure::OperatorExposure;
 use crate::nouns::operator::update::OperatorUpdate;
 use crate::output::Ask;
 use crate::output::CreatedKind;
-use crate::output::Outcome;
 use crate::session::Session;
 use crate::time;
 

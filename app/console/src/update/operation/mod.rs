@@ -48,8 +48,8 @@ pub fn open(model: &mut Model, page: Page) {
     plan::refresh(model);
 }
 
-/// A character confirms only if no field takes text, and the key before it was no character that went nowhere. Nor does it
-/// right after the focus has come to the choice above a value, where people begin to type one.
+/// A character confirms only if no field takes text, and the key before it was no character that went nowhere. Nor does
+/// it right after the focus has come to the choice above a value, where people begin to type one.
 pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
     let Some(page) = &mut model.operation else { return };
     let is_character = key.typed().is_some();
