@@ -12,6 +12,7 @@ use wardroom_commands::output::{Basis, Plan, Stage, Transcript};
 
 use super::play::{Play, play, sized};
 use super::play::{failure, success};
+use super::steps::on;
 use crate::effect::Effect;
 use crate::model::ScreenId;
 use crate::msg::Msg;
@@ -23,7 +24,8 @@ fn rotated() -> Outcome {
 
 #[test]
 fn a_leaked_password_is_rotated_in_four_keys() {
-    let mut play = play("4jjry");
+    let mut play = on(ScreenId::Secrets);
+    play.select("pay_tls_key").act("rotate").confirm();
     assert_eq!(play.confirmed(), ["secret rotate pay_tls_key --generate 32 --erase-old"]);
     assert_eq!(play.last_job().1.stage, Stage::Run(Some(Basis::Leader("b1".into()))));
     play.succeed(rotated());
@@ -63,7 +65,8 @@ fn every_command_with_a_key_opens_its_page_or_screen() {
 
 #[test]
 fn a_value_is_typed_and_sent_once() {
-    let mut play = play("4nnew<tab><right><tab>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("new").keys("new<tab><right><tab>");
     play.keys("hunter2");
     play.shows("(7 bytes, hidden)");
     play.keys("<tab><tab><tab>y");
@@ -76,7 +79,8 @@ fn a_value_is_typed_and_sent_once() {
 
 #[test]
 fn a_change_that_cannot_be_undone_asks_for_the_name() {
-    let mut play = play("4Gx");
+    let mut play = on(ScreenId::Secrets);
+    play.select("smtp_key").act("revoke");
     play.shows("Type smtp_key to confirm");
     play.keys("y<enter><enter><enter>");
     assert_eq!(play.changes(), 0);
@@ -88,7 +92,8 @@ fn a_change_that_cannot_be_undone_asks_for_the_name() {
 
 #[test]
 fn a_version_in_use_is_not_destroyed_by_mistake() {
-    let mut play = play("4jjx");
+    let mut play = on(ScreenId::Secrets);
+    play.select("pay_tls_key").act("revoke");
     play.shows("secret prune --keep 0 pay_tls_key");
     play.keys("<tab><right><right>");
     play.shows("v2, used by 1 service now");
@@ -98,7 +103,8 @@ fn a_version_in_use_is_not_destroyed_by_mistake() {
 
 #[test]
 fn an_outdated_plan_is_replaced_and_shown_again() {
-    let mut play = play("4ry");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate").confirm();
     play.ran(vec![Transcript { is_outdated: true, ..failure(CallError::Conflict("changed".into())) }]);
     play.shows("the cluster has changed meanwhile: this is the new plan");
     assert!(play.model.operation.is_some());
@@ -106,7 +112,8 @@ fn an_outdated_plan_is_replaced_and_shown_again() {
 
 #[test]
 fn a_failure_is_shown_on_the_page() {
-    let mut play = play("5s<bksp>5y");
+    let mut play = on(ScreenId::Services);
+    play.act("scale").keys("<bksp>5").confirm();
     assert_eq!(play.confirmed(), ["service scale api=5"]);
     play.fail(CallError::Unavailable("no quorum".into()));
     play.shows("no quorum");
@@ -119,7 +126,8 @@ fn a_failure_is_shown_on_the_page() {
 
 #[test]
 fn a_refused_plan_takes_the_place_of_the_wait_for_it() {
-    let mut play = play("5s");
+    let mut play = on(ScreenId::Services);
+    play.act("scale");
     // Unlike `keys`, this leaves the request for the plan open.
     play.now_ms += 1_000;
     play.burst("5");
@@ -131,7 +139,8 @@ fn a_refused_plan_takes_the_place_of_the_wait_for_it() {
 
 #[test]
 fn after_a_lost_answer_the_page_does_not_say_that_nothing_has_changed() {
-    let mut play = play("5s<bksp>5y");
+    let mut play = on(ScreenId::Services);
+    play.act("scale").keys("<bksp>5").confirm();
     play.fail(CallError::Timeout("no answer".into()).of_change());
     play.shows("it is unknown whether the change was made");
     play.shows("outcome unknown");
@@ -140,7 +149,8 @@ fn after_a_lost_answer_the_page_does_not_say_that_nothing_has_changed() {
 
 #[test]
 fn after_a_failure_halfway_the_page_does_not_say_that_nothing_has_changed() {
-    let mut play = play("5s<bksp>5y");
+    let mut play = on(ScreenId::Services);
+    play.act("scale").keys("<bksp>5").confirm();
     play.ran(vec![Transcript { has_changed: true, ..failure(CallError::Internal("the disk is full".into())) }]);
     play.shows("partly done");
     play.hides("nothing has changed");
@@ -163,7 +173,8 @@ fn a_node_whose_name_looks_like_an_option_is_changed_by_its_id() {
 
 #[test]
 fn a_new_unlock_key_is_shown_next() {
-    let mut play = play("3ry");
+    let mut play = on(ScreenId::Keys);
+    play.act("unlock-key").confirm();
     play.succeed(Outcome::Accepted(18_900, Change::UnlockKey));
     play.shows("y shows it");
     play.keys("y");
@@ -172,7 +183,8 @@ fn a_new_unlock_key_is_shown_next() {
 
 #[test]
 fn marks_in_the_matrix_are_sent_as_one_change() {
-    let mut play = play("5m<right><right> j y");
+    let mut play = on(ScreenId::Services);
+    play.act("matrix").keys("<right><right> j ").confirm();
     assert_eq!(play.model.staged.len(), 2, "{}", play.screen());
     play.keys("y");
     assert!(matches!(&play.last_job().1.requests[..], [Request::Grants(changes)] if changes.len() == 2));
@@ -183,7 +195,8 @@ fn marks_in_the_matrix_are_sent_as_one_change() {
 
 #[test]
 fn one_key_pauses_and_resumes_a_rotation() {
-    let play = play("4<enter>p");
+    let mut play = on(ScreenId::Secrets);
+    play.open_row("db_password").act("hold");
     assert_eq!(play.confirmed(), ["rotation pause db_password"]);
     assert!(play.model.operation.is_none());
 }
@@ -228,7 +241,7 @@ fn an_invalid_line_changes_nothing() {
 /// The key is held down, so it repeats faster than the screen changes.
 #[test]
 fn only_the_key_that_runs_a_change_is_delayed() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     play.burst("ry");
     assert_eq!(play.changes(), 0);
     play.keys("<esc>n");
@@ -238,14 +251,16 @@ fn only_the_key_that_runs_a_change_is_delayed() {
 
 #[test]
 fn an_answer_to_a_closed_page_is_not_shown() {
-    let mut play = play("4r<esc>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate").keys("<esc>");
     play.succeed(rotated());
     assert!(play.model.messages.is_empty() && play.model.last_change.is_none());
 }
 
 #[test]
 fn marked_rows_are_changed_together() {
-    let mut play = play("4  ");
+    let mut play = on(ScreenId::Secrets);
+    play.act("mark").act("mark");
     play.shows("2 marked");
     play.keys("r");
     play.shows("and 1 more");
@@ -263,7 +278,8 @@ fn marked_rows_are_changed_together() {
 
 #[test]
 fn a_marked_object_without_a_plan_is_named_and_left_out() {
-    let mut play = play("4  ");
+    let mut play = on(ScreenId::Secrets);
+    play.act("mark").act("mark");
     play.burst("r");
     let planned = Transcript { plans: vec![Plan::new("Rotate b", "rotate it", "b")], ..Transcript::default() };
     play.ran(vec![failure(CallError::NotFound("secret a not found".into())), planned]);
@@ -274,7 +290,8 @@ fn a_marked_object_without_a_plan_is_named_and_left_out() {
 
 #[test]
 fn destroying_several_objects_asks_for_their_number() {
-    let mut play = play("4*x");
+    let mut play = on(ScreenId::Secrets);
+    play.act("mark-all").act("revoke");
     let count = play.model.cluster.secrets.len();
     play.keys("y<enter><bksp>");
     assert_eq!(play.changes(), 0);
@@ -284,7 +301,8 @@ fn destroying_several_objects_asks_for_their_number() {
 
 #[test]
 fn esc_removes_marks_and_single_row_changes_refuse_them() {
-    let mut play = play("4 a");
+    let mut play = on(ScreenId::Secrets);
+    play.act("mark").act("grant");
     play.shows("this works on one row only");
     play.keys("<esc>");
     play.hides("marked");
@@ -293,7 +311,8 @@ fn esc_removes_marks_and_single_row_changes_refuse_them() {
 
 #[test]
 fn a_service_is_edited_as_text() {
-    let mut play = play("5e");
+    let mut play = on(ScreenId::Services);
+    play.act("edit");
     let Some(Effect::Edit(_, text)) = play.effects.pop() else { panic!("{}", play.screen()) };
     let name = "api";
     let text = String::from_utf8(text).unwrap();
@@ -320,7 +339,8 @@ fn a_service_is_edited_as_text() {
 
 #[test]
 fn a_backup_needs_its_passphrase_twice() {
-    let mut play = play("1{back up}");
+    let mut play = on(ScreenId::Cluster);
+    play.act("back up");
     play.shows("wardroom backup create prod-eu.age");
     play.keys("<tab><tab>long passphrase<tab>another<tab>y");
     play.shows("the two passphrases are not the same");
@@ -332,7 +352,8 @@ fn a_backup_needs_its_passphrase_twice() {
 
 #[test]
 fn enter_stays_on_a_passphrase_until_it_is_long_enough_and_repeated() {
-    let mut play = play("1{back up}<enter><enter>short<enter>");
+    let mut play = on(ScreenId::Cluster);
+    play.act("back up").keys("<enter><enter>short<enter>");
     play.shows("at least 12 characters");
     play.keys(" but longer<enter>a slip<enter>");
     play.shows("the two passphrases are not the same");
@@ -341,7 +362,8 @@ fn enter_stays_on_a_passphrase_until_it_is_long_enough_and_repeated() {
 
 #[test]
 fn enter_stays_on_a_value_that_is_still_empty() {
-    let mut play = play("4r<right><enter><enter>hunter2<enter>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate").keys("<right><enter><enter>hunter2<enter>");
     play.shows("(7 bytes, hidden)");
     assert_eq!(play.keys("y").changes(), 1);
 }
@@ -388,10 +410,11 @@ fn the_overview_of_a_demo_offers_a_fault_in_the_leader() {
 
 #[test]
 fn a_manager_of_a_demo_is_stopped_on_demand() {
-    let mut play = play("2D");
+    let mut play = on(ScreenId::Raft);
+    play.keys("D");
     play.shows("only the nodes of `wardroom demo`");
     is_demo(&mut play);
-    play.keys("2D");
+    play.open(ScreenId::Raft).keys("D");
     play.shows("wardroom demo fault stop mgr-2");
     play.keys("<right><right>y");
     assert_eq!(play.confirmed(), ["demo fault freeze mgr-2"]);
@@ -401,7 +424,8 @@ fn a_manager_of_a_demo_is_stopped_on_demand() {
 
 #[test]
 fn a_plan_says_in_sentences_what_happens_to_each_service() {
-    let mut play = play("4r");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate");
     play.shows("api     3 tasks   get the new file");
     play.shows("batch   1 task    restarts with the new file");
     play.shows("* no problem found");
@@ -415,18 +439,20 @@ fn a_plan_says_in_sentences_what_happens_to_each_service() {
 
 #[test]
 fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
-    let mut play = play("4a");
+    let mut play = on(ScreenId::Secrets);
+    play.act("grant");
     play.shows("--secret-add");
     for _service in 0..play.model.cluster.services.len() {
         play.hides("--secret-rm");
         play.keys("<right>");
     }
-    self::play("5ma").shows("--secret-rm db_password");
+    on(ScreenId::Services).act("matrix").keys("a").shows("--secret-rm db_password");
 }
 
 #[test]
 fn enter_skips_optional_fields_and_the_new_secret_is_selected() {
-    let mut play = play("4nzebra<tab><right><enter>hunter2<enter><enter>y");
+    let mut play = on(ScreenId::Secrets);
+    play.act("new").keys("zebra<tab><right><enter>hunter2<enter><enter>").confirm();
     assert_eq!(play.confirmed(), ["secret create zebra -"]);
     let mut view = super::fixture::cluster();
     let zebra = wardroom_api::v1::Secret { id: "s-zebra".into(), name: "zebra".into(), ..Default::default() };

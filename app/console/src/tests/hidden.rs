@@ -3,8 +3,10 @@
 use wardroom_api::v1::{Confidential, GetUnlockKeyResponse, JoinTokenResponse, Node, Secret};
 
 use super::play::{Play, assert_no_canary, play, sized};
+use super::steps::on;
 use crate::effect::Effect;
 use crate::model::Overlay;
+use crate::model::ScreenId;
 use crate::msg::Msg;
 use crate::operations::{Call, Response};
 
@@ -77,7 +79,8 @@ fn a_private_key_in_the_wrong_field_is_refused_and_not_shown() {
 #[test]
 fn suspending_or_choosing_another_source_wipes_the_value() {
     let typed = |play: &Play| play.model.operation.as_ref().unwrap().page.typed_value().unwrap().len();
-    let mut play = play("4nnew<tab><right><tab>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("new").keys("new<tab><right><tab>");
     play.keys(CANARY);
     assert_eq!(typed(&play), 11);
     play.keys("<ctrl-z>");
@@ -117,7 +120,7 @@ fn names_never_control_the_terminal() {
 
 #[test]
 fn similar_looking_names_are_shown_differently() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     let twin = Secret { id: "s-twin".into(), name: "db_pass\u{200b}word".into(), ..Secret::default() };
     play.model.cluster.secrets.insert(twin.id.clone(), twin);
     play.recount();
@@ -128,7 +131,7 @@ fn similar_looking_names_are_shown_differently() {
 
 #[test]
 fn keys_right_after_a_paste_are_dropped() {
-    let mut play = play("4");
+    let mut play = on(ScreenId::Secrets);
     play.paste("x");
     play.burst(":q<enter><ctrl-c><ctrl-c>");
     assert!(play.effects.is_empty() && play.model.overlay.is_none());
@@ -188,19 +191,22 @@ fn a_token_is_shown_for_30_seconds_and_then_wiped() {
 #[test]
 fn any_action_hides_a_token_at_once() {
     for keys in ["<esc>", "q", "<ctrl-z>", "<ctrl-c>"] {
-        let mut play = play("6{show a join token}y");
+        let mut play = on(ScreenId::Nodes);
+        play.act("show a join token").confirm();
         bring(&mut play);
         play.keys(keys);
         assert_no_canary(&mut play);
     }
-    let mut play = play("6{show a join token}y<esc>");
+    let mut play = on(ScreenId::Nodes);
+    play.act("show a join token").keys("y<esc>");
     bring(&mut play);
     assert_no_canary(&mut play);
 }
 
 #[test]
 fn the_user_confirms_the_new_unlock_key() {
-    let mut play = play("3{show the unlock key}y");
+    let mut play = on(ScreenId::Keys);
+    play.act("show the unlock key").confirm();
     bring(&mut play);
     play.keys("y");
     assert!(matches!(play.last_call().1, Call::KeepUnlockKey(8)));
@@ -211,7 +217,8 @@ fn the_user_confirms_the_new_unlock_key() {
 
 #[test]
 fn an_answer_that_is_not_a_token_is_not_shown() {
-    let mut play = play("6{show a join token}y");
+    let mut play = on(ScreenId::Nodes);
+    play.act("show a join token").confirm();
     let token = Some(Confidential::new(b"SWMTKN\x1b[2J".to_vec()));
     play.respond(Ok(Response::JoinToken(JoinTokenResponse { token, ..Default::default() })));
     play.shows("the manager's answer is not a token or key");

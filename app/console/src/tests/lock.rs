@@ -6,7 +6,9 @@ use wardroom_api::v1::{Confidential, LockFacts, LockedManager};
 use wardroom_api::{CallError, FeedEvent};
 
 use super::play::{Play, assert_no_canary, empty, play, sized};
+use super::steps::on;
 use crate::effect::Effect;
+use crate::model::ScreenId;
 use crate::msg::Msg;
 use crate::operations::{Call, Response};
 
@@ -101,7 +103,8 @@ fn the_unlock_screen_fits_large_and_small_terminals() {
 
 #[test]
 fn the_key_unlocks_the_manager_and_the_previous_screen_returns() {
-    let mut play = play("4j");
+    let mut play = on(ScreenId::Secrets);
+    play.down();
     refused(&mut play);
     respond_with(&mut play, facts(&["mgr-1"]));
     play.shows("This manager is locked");
@@ -215,7 +218,8 @@ fn invalid_input_is_neither_shown_nor_sent() {
 
 #[test]
 fn no_other_screen_opens_while_the_manager_is_locked() {
-    let mut play = play("4r<right><tab>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate").keys("<right><tab>");
     play.keys("c4n4ry");
     refused(&mut play);
     respond_with(&mut play, facts(&["mgr-1"]));
@@ -270,7 +274,8 @@ fn a_manager_that_is_being_unlocked_may_be_gone_for_a_moment() {
 
 #[test]
 fn a_call_to_a_locked_manager_opens_the_unlock_screen() {
-    let mut play = play("3ry");
+    let mut play = on(ScreenId::Keys);
+    play.act("unlock-key").confirm();
     play.fail(CallError::Locked(LOCKED.into()));
     play.shows("This manager is locked");
 }

@@ -4,8 +4,10 @@ use wardroom_api::v1::ReadConfigResponse;
 
 use super::hidden::SCREENS;
 use super::play::{Play, assert_no_canary, play};
+use super::steps::on;
 use crate::effect::Effect;
 use crate::input::Key;
+use crate::model::ScreenId;
 use crate::msg::Msg;
 use crate::operations::Response;
 
@@ -33,7 +35,8 @@ pub(super) fn with_given(name: &str) -> Play {
 #[test]
 fn a_paste_that_arrives_as_keys_is_one_value_even_in_parts() {
     for cut in [0, 9, 28, PEM.len() - 3] {
-        let mut play = play("4r<right><tab>");
+        let mut play = on(ScreenId::Secrets);
+        play.act("rotate").keys("<right><tab>");
         unmarked(&mut play, 1_000, &PEM[..cut]);
         unmarked(&mut play, 200, &PEM[cut..]);
         assert_eq!(play.changes(), 0);
@@ -58,7 +61,8 @@ fn keys_that_arrive_together_change_copy_and_show_nothing() {
 
 #[test]
 fn a_key_that_arrives_line_by_line_stays_out_of_visible_fields() {
-    let mut play = play("4n");
+    let mut play = on(ScreenId::Secrets);
+    play.act("new");
     PEM.split_inclusive('\n').for_each(|line| unmarked(&mut play, 200, line));
     assert_no_canary(&mut play);
 }
@@ -95,7 +99,8 @@ fn a_value_that_is_typed_on_the_choice_above_its_field_goes_into_that_field() {
 
 #[test]
 fn enter_leaves_the_fields_only_when_the_change_can_be_run() {
-    let mut play = play("4n<enter>db_password");
+    let mut play = on(ScreenId::Secrets);
+    play.act("new").keys("<enter>db_password");
     play.model.operation.as_mut().unwrap().plan.as_mut().unwrap().plan.refuse("the name is taken");
     play.keys("<enter>2<enter>");
     assert_eq!(shell(&play), "wardroom secret create db_password2 --generate 32");
@@ -171,7 +176,11 @@ fn fields_mean_what_they_say() {
         let line = shell(&play(keys));
         assert!(line.contains(expected), "{keys}: {line}");
     }
-    assert_eq!(play("4Gxsmtp_key<enter>").changes(), 1, "the name is typed at once");
+    assert_eq!(
+        on(ScreenId::Secrets).select("smtp_key").act("revoke").keys("smtp_key<enter>").changes(),
+        1,
+        "the name is typed at once"
+    );
 }
 
 #[test]
@@ -183,7 +192,7 @@ fn labels_that_were_not_edited_stay_as_they_are() {
             node.labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         }
         play.recount();
-        play.keys("6e").keys(keys);
+        play.open(ScreenId::Nodes).act("labels").keys(keys);
         match expected {
             Some(options) => assert_eq!(shell(&play), format!("wardroom node update {options}mgr-1")),
             None => assert_eq!(play.keys("<tab>y").changes(), 0, "{keys}"),
@@ -193,7 +202,8 @@ fn labels_that_were_not_edited_stay_as_they_are() {
 
 #[test]
 fn a_change_to_several_objects_is_under_way_until_it_is_answered() {
-    let mut play = play("4*r");
+    let mut play = on(ScreenId::Secrets);
+    play.act("mark-all").act("rotate");
     assert_eq!(play.model.changes_under_way(), [0; 0]);
     let ticket = play.keys("y").last_job().0;
     assert_eq!(play.model.changes_under_way(), [ticket]);
@@ -204,7 +214,8 @@ fn a_change_to_several_objects_is_under_way_until_it_is_answered() {
 
 #[test]
 fn the_plan_warns_of_a_newline_after_a_pasted_password() {
-    let mut play = play("4r<right><tab>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate").keys("<right><tab>");
     play.paste("c4n4ry\n");
     play.shows("the value ends with a newline");
     play.keys("<bksp>");
@@ -213,26 +224,31 @@ fn the_plan_warns_of_a_newline_after_a_pasted_password() {
 
 #[test]
 fn one_esc_does_not_discard_a_typed_value() {
-    let mut play = play("4r<right><tab>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("rotate").keys("<right><tab>");
     play.paste(PEM).keys("<esc>");
     play.shows("press esc again");
     play.keys("<tab><esc>");
     play.shows("(private key, 4 lines, hidden)");
     play.keys("<esc>");
     assert!(play.model.operation.is_none());
-    assert!(self::play("4r<esc>").model.operation.is_none(), "a page without input closes at once");
+    assert!(
+        on(ScreenId::Secrets).act("rotate").back().model.operation.is_none(),
+        "a page without input closes at once"
+    );
 }
 
 #[test]
 fn r_in_the_key_tree_rotates_the_selected_key() {
-    assert_eq!(shell(&play("3jr")), "wardroom swarm dek --rotate");
-    assert!(shell(&play("3Gkr")).starts_with("wardroom secret rotate"));
-    assert!(shell(&play("3r")).contains("unlock-key"));
+    assert_eq!(shell(on(ScreenId::Keys).down().keys("r")), "wardroom swarm dek --rotate");
+    assert!(shell(on(ScreenId::Keys).last_row().keys("kr")).starts_with("wardroom secret rotate"));
+    assert!(shell(on(ScreenId::Keys).keys("r")).contains("unlock-key"));
 }
 
 #[test]
 fn a_value_that_is_pasted_on_random_becomes_the_value() {
-    let mut play = play("4nweb_key<tab>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("new").keys("web_key<tab>");
     play.shows("--generate 32");
     play.paste(PEM);
     play.shows("(private key, 4 lines, hidden)");
@@ -241,7 +257,8 @@ fn a_value_that_is_pasted_on_random_becomes_the_value() {
 
 #[test]
 fn a_refused_text_is_named_by_its_field() {
-    let mut play = play("33nzoe<tab><tab><tab><tab>soon");
+    let mut play = on(ScreenId::People);
+    play.act("new").keys("zoe<tab><tab><tab><tab>soon");
     play.shows("Ends after: ");
     play.hides("invalid value");
 }
@@ -261,14 +278,15 @@ fn a_line_acts_on_no_other_cluster() {
 #[test]
 fn several_secrets_never_get_one_pasted_value() {
     let mut play = with_given("db_password");
-    play.keys("4*r").paste("hunter2").keys("<tab>y");
+    play.open(ScreenId::Secrets).act("mark-all").act("rotate").paste("hunter2").keys("<tab>y");
     play.shows("would get the same value");
     assert_eq!(play.changes(), 0);
 }
 
 #[test]
 fn a_paste_outside_a_text_field_is_the_value() {
-    let mut play = play("4nnew_key<enter>");
+    let mut play = on(ScreenId::Secrets);
+    play.act("new").keys("new_key<enter>");
     play.paste(PEM).shows("(private key, 4 lines, hidden)");
     play.keys("<enter>").paste(PEM).shows("(private key, 4 lines, hidden)");
 }

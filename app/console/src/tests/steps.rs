@@ -80,6 +80,11 @@ impl Play {
         self
     }
 
+    /// Runs the plan that is shown.
+    pub fn confirm(&mut self) -> &mut Self {
+        self.keys("y")
+    }
+
     pub fn filter(&mut self, text: &str) -> &mut Self {
         self.keys(&format!("/{text}<enter>"))
     }
