@@ -55,7 +55,9 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
     let is_character = key.typed().is_some();
     let continues_text = match std::mem::replace(&mut page.last_key, LastKey::Other) {
         LastKey::Stray => is_character,
-        LastKey::RefusedRun => is_character && action != Some(Action::Run) && !page.takes_text(),
+        LastKey::RefusedRun => {
+            is_character && !matches!(action, Some(Action::Run | Action::Edit)) && !page.takes_text()
+        }
         LastKey::MovedFocus => {
             is_character && action == Some(Action::Run) && page.page.form.chooses_value() && !page.takes_text()
         }
@@ -134,7 +136,6 @@ pub fn paste(model: &mut Model, text: &str) {
     if page.sent.is_some() {
         return;
     }
-
     let refusal = if page.name_to_confirm().is_some() {
         Some("type the name: a paste does not confirm".to_owned())
     } else {
