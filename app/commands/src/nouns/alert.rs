@@ -248,18 +248,7 @@ pub async fn test(names: &[String], session: &mut Session) -> Result<(), Report>
 pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Report> {
     let receivers = session.monitoring(FEATURE).await?.receivers;
     batch::change(names, session, async |session, name| {
-        let mut plan = Plan::new(format!("Remove receiver {name}"), "remove it", name);
-        match receivers.iter().find(|receiver| receiver.name == name) {
-            Some(receiver) => {
-                plan.step(PlanAction::Cut, name, format!("no more messages go to {}", receiver.target));
-                plan.step(PlanAction::Destroy, "its address", "you need it to add the receiver again");
-            }
-            None => plan.refuse(format!("receiver {name} not found")),
-        }
-        if receivers.iter().all(|receiver| names.contains(&receiver.name)) {
-            plan.warn("no other receiver is left: nobody will be told of a problem");
-        }
-        if !session.approve_plan(Ask::Never, plan).await? {
+        if !session.approve(Ask::Never, async { removal_plan(name, names, &receivers) }).await? {
             return Ok(None);
         }
         session.call(v1::RemoveReceiverRequest { name: name.to_owned() }).await?;
@@ -267,6 +256,20 @@ pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Repor
         Ok(Some(name.to_owned()))
     })
     .await
+}
+
+fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) -> Result<Plan, Report> {
+    let Some(receiver) = receivers.iter().find(|receiver| receiver.name == name) else {
+        let report = Report::new(Exit::NotFound, format!("receiver {name} not found"));
+        return Err(report.hint("`wardroom alert ls` lists them"));
+    };
+    let mut plan = Plan::new(format!("Remove receiver {name}"), "remove it", name);
+    plan.step(PlanAction::Cut, name, format!("no more messages go to {}", receiver.target));
+    plan.step(PlanAction::Destroy, "its address", "you need it to add the receiver again");
+    if receivers.iter().all(|receiver| all_removed.contains(&receiver.name)) {
+        plan.warn("no other receiver is left: nobody will be told of a problem");
+    }
+    Ok(plan)
 }
 
 pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report> {
@@ -297,10 +300,16 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
 }
 
 pub async fn unmute(name: &str, session: &mut Session) -> Result<(), Report> {
-    session.monitoring(FEATURE).await?;
-    let plan =
-        Plan::new(format!("Unmute {name}"), "unmute it", name).with_step(PlanAction::Swap, name, "is reported again");
-    if !session.approve_plan(Ask::Never, plan).await? {
+    let mutes = session.monitoring(FEATURE).await?.mutes;
+    let plan = async {
+        if !mutes.iter().any(|mute| mute.name == name) {
+            let report = Report::new(Exit::NotFound, format!("{name} is not muted"));
+            return Err(report.hint("`wardroom status --all` lists the muted findings"));
+        }
+        let plan = Plan::new(format!("Unmute {name}"), "unmute it", name);
+        Ok(plan.with_step(PlanAction::Swap, name, "is reported again"))
+    };
+    if !session.approve(Ask::Never, plan).await? {
         return Ok(());
     }
     let index = session.call(v1::MuteFindingRequest { name: name.to_owned(), ..Default::default() }).await?.index;

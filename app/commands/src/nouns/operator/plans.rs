@@ -112,11 +112,10 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
     let mut plan = Plan::new(format!("Change the access of {name}"), "change it", name);
     plan.step(PlanAction::Swap, name, format!("is {} at once", new_position(request)));
     let view = session.view(KINDS).await?;
-    if !after.team.is_empty() && access::team_of(&view, &after).is_none() {
-        plan.refuse(format!("team {} not found", after.team));
-    } else {
-        Access::of(&view, &before).add_difference(&Access::of(&view, &after), &mut plan);
+    if !after.team.is_empty() {
+        find_team(&view, &after.team)?;
     }
+    Access::of(&view, &before).add_difference(&Access::of(&view, &after), &mut plan);
     Ok(plan)
 }
 
