@@ -6,6 +6,7 @@ use std::path::Path;
 use harness::change_recorder::{ChangeRecorder, RecordedChange};
 use harness::process::Demo;
 use harness::receiver::Receiver;
+use harness::servers::bao_or_skip;
 use harness::terminal::Terminal;
 use harness::until::until;
 use rustix::process::Signal;
@@ -42,7 +43,6 @@ const LINES: &[&str] = &[
     "config rm conf",
     "env import prod DIR/app.env",
     "source add new certificate",
-    "source import --prefix p_ ca:web.example",
     "source rm ca",
     "service create --name new --env-file DIR/app.env --secret spare -- sleep 9",
     "service update --env-add A=1 --secret-add spare web",
@@ -51,8 +51,8 @@ const LINES: &[&str] = &[
     "service rm web",
     "stack deploy --prune -c DIR/stack.yml other",
     "stack rm shop",
-    "node update --label-add zone=a worker-1",
-    "node promote worker-1",
+    "node update --label-add zone=a worker-2",
+    "node promote worker-2",
     "node demote manager-3",
     "node rm --force worker-2",
     "operator add zoe --role operator --team pay --expiry 9d --out DIR/zoe.bundle",
@@ -68,9 +68,11 @@ const LINES: &[&str] = &[
     "alert add new webhook --url https://127.0.0.1:9/hook --heartbeat 9m",
     "alert rm ops",
     "alert mute node-down --until 2099-01-01 --reason test",
-    "alert unmute node-down",
+    "alert unmute muted",
     "alert update --delay 9m",
 ];
+
+const IMPORT_FROM_VAULT: &str = "source import --prefix p_ vault:secret/shop";
 
 /// The console refuses these, and says that they need a shell.
 const ONLY_IN_A_SHELL: [&str; 8] =
@@ -97,6 +99,11 @@ const FILES: [(&str, &str); 5] = [
 ];
 
 const PREPARATION: &[&str] = &[
+    "secret create copied --generate 8",
+    "service create --name lost --constraint node.hostname==worker-1 --executor files --secret copied",
+    "node rm --force worker-1",
+    "service rm lost",
+    "alert mute muted --until 2099-01-01 --reason test",
     "secret create spare --generate 8",
     "secret rotate --yes spare --generate 8",
     "secret create slow --generate 8",
@@ -115,13 +122,15 @@ const PREPARATION: &[&str] = &[
 ];
 
 fn command_of(line: &str) -> &'static Command {
-    COMMANDS.iter().find(|command| format!("{line} ").starts_with(&format!("{} ", command.path()))).unwrap()
+    let matching = COMMANDS.iter().filter(|command| format!("{line} ").starts_with(&format!("{} ", command.path())));
+    matching.max_by_key(|command| command.path().len()).unwrap()
 }
 
 #[test]
 fn every_command_that_changes_something_has_a_line() {
     let changing = COMMANDS.iter().filter(|command| command.changes != Changes::Never);
-    let mut covered: BTreeSet<String> = LINES.iter().map(|line| command_of(line).path()).collect();
+    let mut covered: BTreeSet<String> =
+        LINES.iter().chain([&IMPORT_FROM_VAULT]).map(|line| command_of(line).path()).collect();
     covered.extend(ONLY_IN_A_SHELL.into_iter().chain([NEEDS_DOCKER]).map(str::to_owned));
     assert_eq!(covered, changing.map(Command::path).collect());
 }
@@ -133,26 +142,43 @@ fn the_console_and_the_command_line_send_the_same_requests() {
     let receiver = Receiver::start();
     let demo = prepared_cluster(directory.path(), &receiver, &expand);
     let recorder = ChangeRecorder::start(&directory.path().join("recorder.sock"), &demo.host());
-    let shell = |line: &str, flag: Option<&str>| {
+    for line in LINES {
+        assert_same_requests(&expand(line), &demo, &recorder);
+    }
+}
+
+#[test]
+fn an_import_from_a_source_sends_the_same_requests() {
+    let Some(vault) = bao_or_skip("an import in the console") else { return };
+    assert!(vault.bao(&["kv", "put", "secret/shop/app", "password=one"]));
+    let demo = Demo::empty(&binary());
+    let endpoint = format!("http://{}", vault.address());
+    demo.feed(&["source", "add", "vault", "vault", "--endpoint", &endpoint, "--token-file", "-"], b"root").ok();
+    let directory = tempfile::tempdir().unwrap();
+    let recorder = ChangeRecorder::start(&directory.path().join("recorder.sock"), &demo.host());
+    assert_same_requests(IMPORT_FROM_VAULT, &demo, &recorder);
+}
+
+/// Also checks that `--plan` prints something and sends no change.
+fn assert_same_requests(line: &str, demo: &Demo, recorder: &ChangeRecorder) {
+    let shell = |flag: Option<&str>| {
         let mut words: Vec<&str> = line.split(' ').collect();
         words.splice(2..2, flag);
         demo.run(&[&["--host", &recorder.host], &words[..]].concat())
     };
-    for line in LINES {
-        let line = expand(line);
-        let review = command_of(&line).review;
-        if review != Review::None {
-            let planned = shell(&line, Some("--plan"));
-            assert!(planned.code == 0 && !planned.out.is_empty(), "{line} --plan: {}", planned.err);
-            assert_eq!(recorder.take(), [], "{line} --plan");
-        }
-        let ran = shell(&line, (review == Review::PlanAndPrompt).then_some("--yes"));
-        let from_shell = recorder.take();
-        assert!(!from_shell.is_empty(), "{line} has sent no change: {}", ran.err);
-        let from_console = confirm_in_console(&line, &recorder);
-        // The key may have been pressed again after the refusal.
-        assert!(from_console.chunks(from_shell.len()).all(|run| run == from_shell), "{line}: {from_console:#?}");
+    let review = command_of(line).review;
+    if review != Review::None {
+        let planned = shell(Some("--plan"));
+        assert!(planned.code == 0 && !planned.out.is_empty(), "{line} --plan: {}", planned.err);
+        assert_eq!(recorder.take(), [], "{line} --plan");
     }
+    let ran = shell((review == Review::PlanAndPrompt).then_some("--yes"));
+    let from_shell = recorder.take();
+    assert!(!from_shell.is_empty(), "{line} has sent no change: {}", ran.err);
+    let from_console = confirm_in_console(line, recorder);
+    // The key may have been pressed again after the refusal.
+    let is_same = from_console.chunks(from_shell.len()).all(|run| run == from_shell);
+    assert!(is_same, "{line}: the shell sends {from_shell:#?}, the console {from_console:#?}");
 }
 
 fn prepared_cluster(directory: &Path, receiver: &Receiver, expand: &dyn Fn(&str) -> String) -> Demo {
@@ -164,7 +190,7 @@ fn prepared_cluster(directory: &Path, receiver: &Receiver, expand: &dyn Fn(&str)
         demo.line(&expand(line)).ok();
     }
     demo.line(&format!("alert add ops webhook --url http://{}", receiver.address)).ok();
-    until("web has its file", || demo.line("secret holders slow").out.contains("delivered").then_some(()));
+    until("web has its file", || demo.line("secret holders slow").out.contains("digest matches").then_some(()));
     demo.line("secret rotate --yes --detach slow --generate 8").ok();
     demo
 }

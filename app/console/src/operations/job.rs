@@ -14,6 +14,7 @@ use wardroom_commands::nouns::grammar;
 use wardroom_commands::nouns::grammar::Arguments;
 use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_commands::nouns::grammar::Noun;
+use wardroom_commands::nouns::secret::Secret;
 use wardroom_commands::nouns::service::Service;
 use wardroom_commands::nouns::swarm::Swarm;
 use wardroom_commands::output::Stage;
@@ -98,7 +99,7 @@ impl Operation {
 }
 
 fn names_value_file(arguments: &Arguments) -> bool {
-    matches!(&arguments.command, Some(Noun::Secret(wardroom_commands::nouns::secret::Secret::Rotate(rotate))) if rotate.source.file.is_some())
+    matches!(&arguments.command, Some(Noun::Secret(Secret::Rotate(rotate))) if rotate.source.file.is_some())
 }
 
 pub struct Parsed {
