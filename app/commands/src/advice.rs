@@ -34,6 +34,9 @@ impl Advice {
     /// Adds the options to each command line in the text that needs them.
     pub fn complete(&self, text: &str) -> String {
         let options = &self.options;
+        if options.is_empty() {
+            return text.to_owned();
+        }
         let mut completed = String::with_capacity(text.len() + options.len());
         let mut rest = text;
         while let Some(at) = rest.find(PROGRAM) {
@@ -103,6 +106,12 @@ mod tests {
         }
         let socket = with_options("`wardroom swarm unlock`", "--host unix:///x.sock");
         assert_eq!(socket, "`wardroom --host unix:///x.sock swarm unlock`");
+    }
+
+    #[test]
+    fn advice_is_unchanged_if_no_option_has_selected_the_cluster() {
+        let text = "`wardroom status --all` lists them";
+        assert_eq!(with_options(text, ""), text);
     }
 
     #[test]
