@@ -53,11 +53,11 @@ pub fn open(model: &mut Model, page: Page) {
 pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
     let Some(page) = &mut model.operation else { return };
     let is_character = key.typed().is_some();
+    let is_edited_text = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
+    let edits_again = is_edited_text && action == Some(Action::Edit);
     let continues_text = match std::mem::replace(&mut page.last_key, LastKey::Other) {
         LastKey::Stray => is_character,
-        LastKey::RefusedRun => {
-            is_character && !matches!(action, Some(Action::Run | Action::Edit)) && !page.takes_text()
-        }
+        LastKey::RefusedRun => is_character && action != Some(Action::Run) && !edits_again && !page.takes_text(),
         LastKey::MovedFocus => {
             is_character && action == Some(Action::Run) && page.page.form.chooses_value() && !page.takes_text()
         }
@@ -76,11 +76,10 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
     }
     let focus = page.page.form.focus;
     let names = page.name_to_confirm().is_some();
-    let is_edited_text = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
     match action {
         Some(Action::Run) => return confirm::run(model),
         Some(Action::Accept) if names => return confirm::run(model),
-        Some(Action::Edit) if is_edited_text => return edit::again(model),
+        _ if edits_again => return edit::again(model),
         Some(Action::Copy) => return copy(model),
         Some(Action::Next) if key.code == Code::Tab && paths::complete(page) => {}
         Some(Action::Accept) => focus::go_on(page),
