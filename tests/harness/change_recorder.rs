@@ -17,11 +17,17 @@ use wardroom_api::{Method, v1};
 const PREFIX_BYTES: usize = 5;
 
 /// A request for a change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct RecordedChange {
     /// The request without its secret values, for messages.
-    pub text: String,
+    text: String,
     encoded: Vec<u8>,
+}
+
+impl std::fmt::Debug for RecordedChange {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.text)
+    }
 }
 
 pub struct ChangeRecorder {
@@ -94,6 +100,10 @@ fn change(path: &str, message: &[u8]) -> Option<RecordedChange> {
     macro_rules! first_of {
         ($($request:ident),+) => { None$(.or_else(|| decode::<v1::$request>(path, message, |_| {})))+ };
     }
+    // The console finds out whether it shows a demo with a fault of no node.
+    if is_request(path, message, &v1::FaultRequest { node: String::new(), fault: v1::Fault::Start.into() }) {
+        return None;
+    }
     // Each run makes a new key.
     let without_key = |request: &mut v1::AddOperatorRequest| request.csr_pem.clear();
     let without_ca = |request: &mut v1::CreateSecretRequest| {
@@ -137,6 +147,10 @@ fn change(path: &str, message: &[u8]) -> Option<RecordedChange> {
             WriteOffCopiesRequest
         )
     })
+}
+
+fn is_request<M: Method>(path: &str, message: &[u8], request: &M) -> bool {
+    path == M::PATH && message == request.encode_to_vec()
 }
 
 /// Leaves out the basis of a plan, which `--yes` does not ask for, and what `remove_random` removes.

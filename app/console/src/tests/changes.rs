@@ -174,7 +174,7 @@ fn a_node_whose_name_looks_like_an_option_is_changed_by_its_id() {
 #[test]
 fn a_new_unlock_key_is_shown_next() {
     let mut play = on(ScreenId::Keys);
-    play.act("unlock-key").confirm();
+    play.act("rotate").confirm();
     play.succeed(Outcome::Accepted(18_900, Change::UnlockKey));
     play.shows("y shows it");
     play.keys("y");
@@ -184,7 +184,7 @@ fn a_new_unlock_key_is_shown_next() {
 #[test]
 fn marks_in_the_matrix_are_sent_as_one_change() {
     let mut play = on(ScreenId::Services);
-    play.act("matrix").keys("<right><right> j ").confirm();
+    play.act("matrix of access").keys("<right><right> j ").confirm();
     assert_eq!(play.model.staged.len(), 2, "{}", play.screen());
     play.keys("y");
     assert!(matches!(&play.last_job().1.requests[..], [Request::Grants(changes)] if changes.len() == 2));
@@ -196,7 +196,7 @@ fn marks_in_the_matrix_are_sent_as_one_change() {
 #[test]
 fn one_key_pauses_and_resumes_a_rotation() {
     let mut play = on(ScreenId::Secrets);
-    play.open_row("db_password").act("hold");
+    play.open_row("db_password").act("pause");
     assert_eq!(play.confirmed(), ["rotation pause db_password"]);
     assert!(play.model.operation.is_none());
 }
@@ -291,7 +291,7 @@ fn a_marked_object_without_a_plan_is_named_and_left_out() {
 #[test]
 fn destroying_several_objects_asks_for_their_number() {
     let mut play = on(ScreenId::Secrets);
-    play.act("mark-all").act("revoke");
+    play.mark_all().act("revoke");
     let count = play.model.cluster.secrets.len();
     play.keys("y<enter><bksp>");
     assert_eq!(play.changes(), 0);
@@ -302,7 +302,7 @@ fn destroying_several_objects_asks_for_their_number() {
 #[test]
 fn esc_removes_marks_and_single_row_changes_refuse_them() {
     let mut play = on(ScreenId::Secrets);
-    play.act("mark").act("grant");
+    play.act("mark").keys("a");
     play.shows("this works on one row only");
     play.keys("<esc>");
     play.hides("marked");
@@ -440,13 +440,13 @@ fn a_plan_says_in_sentences_what_happens_to_each_service() {
 #[test]
 fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
     let mut play = on(ScreenId::Secrets);
-    play.act("grant");
+    play.act("access");
     play.shows("--secret-add");
     for _service in 0..play.model.cluster.services.len() {
         play.hides("--secret-rm");
         play.keys("<right>");
     }
-    on(ScreenId::Services).act("matrix").keys("a").shows("--secret-rm db_password");
+    on(ScreenId::Services).act("matrix of access").keys("a").shows("--secret-rm db_password");
 }
 
 #[test]

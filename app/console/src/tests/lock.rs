@@ -275,7 +275,7 @@ fn a_manager_that_is_being_unlocked_may_be_gone_for_a_moment() {
 #[test]
 fn a_call_to_a_locked_manager_opens_the_unlock_screen() {
     let mut play = on(ScreenId::Keys);
-    play.act("unlock-key").confirm();
+    play.act("rotate").confirm();
     play.fail(CallError::Locked(LOCKED.into()));
     play.shows("This manager is locked");
 }

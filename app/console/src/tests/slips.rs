@@ -192,7 +192,7 @@ fn labels_that_were_not_edited_stay_as_they_are() {
             node.labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         }
         play.recount();
-        play.open(ScreenId::Nodes).act("labels").keys(keys);
+        play.open(ScreenId::Nodes).act("edit").keys(keys);
         match expected {
             Some(options) => assert_eq!(shell(&play), format!("wardroom node update {options}mgr-1")),
             None => assert_eq!(play.keys("<tab>y").changes(), 0, "{keys}"),
@@ -203,7 +203,7 @@ fn labels_that_were_not_edited_stay_as_they_are() {
 #[test]
 fn a_change_to_several_objects_is_under_way_until_it_is_answered() {
     let mut play = on(ScreenId::Secrets);
-    play.act("mark-all").act("rotate");
+    play.mark_all().act("rotate");
     assert_eq!(play.model.changes_under_way(), [0; 0]);
     let ticket = play.keys("y").last_job().0;
     assert_eq!(play.model.changes_under_way(), [ticket]);
@@ -278,7 +278,7 @@ fn a_line_acts_on_no_other_cluster() {
 #[test]
 fn several_secrets_never_get_one_pasted_value() {
     let mut play = with_given("db_password");
-    play.open(ScreenId::Secrets).act("mark-all").act("rotate").paste("hunter2").keys("<tab>y");
+    play.open(ScreenId::Secrets).mark_all().act("rotate").paste("hunter2").keys("<tab>y");
     play.shows("would get the same value");
     assert_eq!(play.changes(), 0);
 }

@@ -94,6 +94,10 @@ impl Play {
         self.keys(&format!(":{line}<enter>"))
     }
 
+    pub fn mark_all(&mut self) -> &mut Self {
+        self.keys("*")
+    }
+
     pub fn down(&mut self) -> &mut Self {
         self.keys("j")
     }
