@@ -88,26 +88,26 @@ fn steps(plan: &Plan) -> Vec<PlanLine> {
     plan.steps.iter().map(step).collect()
 }
 
-/// Joins the lines that differ only in their subject, if there are many.
+/// Joins the lines that differ only in their subject, if there are many of one kind.
 fn joined(lines: Vec<PlanLine>) -> Vec<PlanLine> {
-    if lines.len() <= LINES {
-        return lines;
+    let kind = |line: &PlanLine| (line.action, line.amount.clone(), line.text.clone());
+    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+    for line in &lines {
+        *counts.entry(kind(line)).or_default() += 1;
     }
-    let mut joined: Vec<(PlanLine, usize)> = Vec::new();
+    let mut joined = Vec::new();
     for line in lines {
-        let same = |(known, _): &&mut (PlanLine, usize)| {
-            (known.action, &known.amount, &known.text) == (line.action, &line.amount, &line.text)
-        };
-        match joined.iter_mut().find(same) {
-            Some((_, count)) => *count += 1,
-            None => joined.push((line, 1)),
+        match counts.get(&kind(&line)).copied() {
+            Some(..=LINES) => joined.push(line),
+            Some(count) => {
+                counts.remove(&kind(&line));
+                let subject = format!("{} and {} more", line.subject, format::number(count - 1));
+                joined.push(PlanLine { subject, ..line });
+            }
+            None => {}
         }
     }
-    let with_count = |(line, count): (PlanLine, usize)| match count {
-        1 => line,
-        _ => PlanLine { subject: format!("{} and {} more", line.subject, format::number(count - 1)), ..line },
-    };
-    joined.into_iter().map(with_count).collect()
+    joined
 }
 
 /// A service that gets a new version of some secrets.

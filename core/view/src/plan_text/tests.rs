@@ -89,6 +89,13 @@ fn many_secrets_and_services_are_summed_up() {
 }
 
 #[test]
+fn a_few_equal_steps_keep_their_names_in_a_long_plan() {
+    let step = |at| PlanStep { subject: format!("s{at}"), detail: format!("kind {}", at % 3), ..PlanStep::default() };
+    let plan = Plan { steps: (0..12).map(step).collect(), ..Plan::default() };
+    assert_eq!(PlanText::new(&plan, None, &ClusterView::default(), NOW).lines.len(), 12);
+}
+
+#[test]
 fn equal_steps_are_joined_and_a_refusal_decides() {
     let step = |at| PlanStep { subject: format!("secret s{at}"), detail: "is removed".into(), ..PlanStep::default() };
     let mut plan = Plan { steps: (0..1_300).map(step).collect(), ..Plan::default() };
