@@ -11,7 +11,7 @@ use super::parts::list;
 use crate::model::logs::{Line, LoggedTask, Logs, Stream, Subject};
 use crate::model::{List, ListId, Model, ScreenId};
 use crate::theme::{Tone, sign};
-use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, line as rule, plain, toned, warning};
+use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, line as rule, plain, toned, warning, wrap};
 
 /// The width of a time, and of the longest name of a task beside a line.
 const TIME: u16 = 8;
@@ -41,10 +41,16 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let head = Rect { height: if area.height > 22 { 3 } else { 1 }.min(area.height), ..area };
     let used = if tasks.is_empty() { 0 } else { flow(canvas, head, tasks) };
     let area = below(area, if area.height > 22 && used > 0 { used + 1 } else { used });
-    let inner = canvas.section(area, "Output", note(logs, model.list(ListId::Logs)), true);
-    match model.list(ListId::Logs) {
-        Some(list) if !list.keys.is_empty() => lines(canvas, inner, model, logs, list),
-        _ => canvas.lines(inner, [dim("no output yet")]),
+    let list = model.list(ListId::Logs).filter(|list| !list.keys.is_empty());
+    if let (None, Stream::Broken(reason)) = (list, &logs.stream) {
+        let inner = canvas.section(area, "Output", bad("cannot be read"), true);
+        canvas.lines(inner, wrap(reason, usize::from(inner.width.saturating_sub(2))).into_iter().map(bad));
+        return;
+    }
+    let inner = canvas.section(area, "Output", note(logs, list), true);
+    match list {
+        Some(list) => lines(canvas, inner, model, logs, list),
+        None => canvas.lines(inner, [dim("no output yet")]),
     }
 }
 

@@ -116,6 +116,16 @@ fn held_output_does_not_scroll_when_lines_arrive() {
 }
 
 #[test]
+fn a_refusal_takes_the_place_of_the_output() {
+    let mut play = on(ScreenId::Services);
+    let ticket = play.act("logs").model.logs.as_ref().unwrap().ticket;
+    let refusal = wardroom_api::CallError::PermissionDenied("ben of team pay may not read the output of api".into());
+    play.send(Msg::LogsEnded(ticket, Err(refusal)));
+    play.shows("may not read the output of api");
+    play.hides("no output yet");
+}
+
+#[test]
 fn ctrl_z_does_not_stop_a_program_that_runs_managers() {
     let mut play = play("");
     play.model.options.is_own = true;
