@@ -121,6 +121,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         (Context::Change, Action::Next) if page.is_some_and(|page| page.page.form.fields.is_empty()) => "",
         // Nobody would guess that these two are in the menu.
         (Context::List(ListId::Keys), Action::Menu) if !model.read_only() => "autolock, lock, more",
+        (Context::Change, Action::Accept) if named && is_refused => "check again",
         (Context::Change, Action::Accept) if named => verb.unwrap_or("run it"),
         (Context::Change, Action::Accept) if typing => "go on",
         (Context::Change, Action::Next) if page.is_some_and(|page| page.page.form.focused_path().is_some()) => {
@@ -128,7 +129,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         }
         // Without a complete form, or with a plan that says no, there is nothing to run.
         (Context::Change, Action::Run) if is_refused => "check again",
-        (Context::Change, Action::Run) if is_refused => "",
+
         (Context::Change, Action::Run) if page.is_some_and(|page| page.page.passphrase_problem().is_some()) => "",
         (Context::Change, Action::Run) if page.is_some_and(|page| page.taken_path().is_some()) => "",
         (Context::Change, Action::Run) if page.is_some_and(|page| page.lacks_value()) => "",

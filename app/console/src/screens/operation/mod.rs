@@ -34,7 +34,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let width = usize::from(inner.width.saturating_sub(2));
     let shell = shell(page, &model.options.advice, width);
     let visible = page.page.form.visible();
-    let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| page.needs_name() && !name.is_empty());
+    let asks_for_name = page.needs_name() && !page.is_refused();
+    let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| asks_for_name && !name.is_empty());
     let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
     let prompt_height =
         if prompt.is_empty() { 0 } else { extent(prompt.len()) + 1 + u16::from(!fits_beside(&prompt, width)) };
