@@ -89,7 +89,12 @@ impl Frontend for Terminal {
             (Some(listing), true) => output.json(&listing.document)?,
             (Some(listing), false) => output.table(&listing.table)?,
             (None, true) => output.json(&plan::json(&plan.effects, &text))?,
-            (None, false) if self.only_plans => output.text(&plan::page(&plan.effects, &text))?,
+            (None, false) if self.only_plans => {
+                output.text(&plan::page(&plan.effects, &text))?;
+                if !plan.is_checked && plan.effects.runnable {
+                    output.note("the managers check the change, and your permission for it, only when it runs");
+                }
+            }
             (None, false) => {
                 output.flush()?;
                 if !cluster.name.is_empty() {
