@@ -59,7 +59,11 @@ fn the_plan_of_a_removal_names_what_stops_what_is_destroyed_and_what_stays() {
     );
     demo.line("service create --detach --name other --secret shop_db -- sleep 1000").ok();
     plan_shows(&demo, "stack rm shop", &["shop_db is in use by other"]);
-    demo.line("stack rm --plan shop").refused(7, &["shop_db is in use by other"]);
+    let printed = demo.line("stack rm --plan shop").ok();
+    assert!(printed.contains("shop_db is in use by other: the rest is removed, and then the command fails"));
+    demo.line("stack rm --yes shop").refused(7, &["everything else was removed"]);
+    assert_eq!(demo.line("service ls --format {{.Name}}").ok(), "other\n");
+    demo.line("secret inspect shop_db").ok();
 }
 
 #[test]

@@ -181,6 +181,10 @@ pub async fn create_team(name: &str, patterns: &[String], session: &Session) -> 
 pub async fn update_team(request: &v1::UpdateTeamRequest, session: &Session) -> Result<Plan, Report> {
     let view = session.view(KINDS).await?;
     let mut team = find_team(&view, &request.name)?.clone();
+    if let Some(missing) = request.remove.iter().find(|pattern| !team.patterns.contains(pattern)) {
+        let report = Report::new(Exit::NotFound, format!("pattern {missing} not found"));
+        return Err(report.hint("`wardroom team ls` lists the patterns"));
+    }
     team.patterns.retain(|pattern| !request.remove.contains(pattern));
     team.patterns.extend_from_slice(&request.add);
     let mut plan = Plan::new(format!("Patterns of team {}", team.name), "change them", &team.name);

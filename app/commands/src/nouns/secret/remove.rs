@@ -1,7 +1,7 @@
 //! `wardroom secret rm`: removes secrets that no service uses. Describes what the removal of a secret destroys.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{self, Kind, PlanAction};
+use wardroom_api::v1::{self, Kind, PlanAction, VersionState};
 use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG;
 use wardroom_spec::config_name::shown;
@@ -53,21 +53,31 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
     let name = shown(&secret.name);
     let mut plan = Plan::new(format!("Remove {name}"), "remove it", name);
     let view = session.view_for_plan(PLAN_KINDS).await?;
-    add_to_plan(secret, &[], &view, &mut plan);
-    if view.services_granted(&secret.id).next().is_none() {
+    add_to_plan(secret, &view, &mut plan);
+    let users = remaining_users(secret, &[], &view);
+    if users.is_empty() {
         let left = Copies::of_secret(&view, secret).all_places(&view);
         if !left.is_empty() {
             plan.warn(format!("its erasure is not confirmed: {}", copies::list(&left)));
         }
+    } else {
+        let advice =
+            if is_config(secret) { "remove it from them first" } else { "revoke it, or remove it from them first" };
+        plan.refuse(format!("{name} is in use by {}: {advice}", users.join(", ")));
     }
     Ok(plan)
 }
 
-/// Adds the destruction of a secret or config, or refuses it if a service uses it that is not `removed_too`.
-pub fn add_to_plan(secret: &v1::Secret, removed_too: &[v1::Service], view: &ClusterView, plan: &mut Plan) {
+fn is_config(secret: &v1::Secret) -> bool {
+    secret.name.starts_with(CONFIG)
+}
+
+/// Adds the destruction of a secret or config.
+pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
     let name = shown(&secret.name);
-    let versions = count(secret.versions.len(), "version");
-    let detail = if secret.name.starts_with(CONFIG) {
+    let stored = secret.versions.iter().filter(|version| version.state() != VersionState::Destroyed);
+    let versions = count(stored.count(), "version");
+    let detail = if is_config(secret) {
         format!("a config, {versions}")
     } else {
         let origin = if is_generated(secret) { "; the value was generated, and may exist nowhere else" } else { "" };
@@ -79,11 +89,12 @@ pub fn add_to_plan(secret: &v1::Secret, removed_too: &[v1::Service], view: &Clus
         format!("a secret, {versions}{origin}; {backup}")
     };
     plan.step(PlanAction::Destroy, name, detail);
+}
+
+/// The services that use the secret and are not `removed_too`. They prevent its removal.
+pub fn remaining_users<'a>(secret: &'a v1::Secret, removed_too: &[v1::Service], view: &'a ClusterView) -> Vec<&'a str> {
     let stays = |service: &&v1::Service| removed_too.iter().all(|removed| removed.id != service.id);
-    let users: Vec<&str> = view.services_granted(&secret.id).filter(stays).map(service_name).collect();
-    if !users.is_empty() {
-        plan.refuse(format!("{name} is in use by {}: revoke it, or remove it from them first", users.join(", ")));
-    }
+    view.services_granted(&secret.id).filter(stays).map(service_name).collect()
 }
 
 /// The services whose previous spec uses the secret. They cannot be rolled back once the secret is removed.

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::{Exit, Report};
+use wardroom_spec::config_name::shown;
 use wardroom_view::format::service_name;
 
 use super::{check_name, is_of, members};
@@ -77,7 +78,15 @@ async fn plan(
     let mut plan = Plan::new(format!("Remove the stack {stack}"), "remove it", stack);
     service::remove::add_to_plan(services, secrets, &view, &mut plan);
     for member in secrets {
-        secret::remove::add_to_plan(member, services, &view, &mut plan);
+        let users = secret::remove::remaining_users(member, services, &view).join(", ");
+        if users.is_empty() {
+            secret::remove::add_to_plan(member, &view, &mut plan);
+        } else {
+            // This is no refusal: like Docker, the command removes all that it can.
+            let name = shown(&member.name);
+            plan.step(PlanAction::Keep, name, format!("also used by {users}"));
+            plan.warn(format!("{name} is in use by {users}: the rest is removed, and then the command fails"));
+        }
     }
     for name in view.cluster.iter().flat_map(|cluster| network_names(cluster, stack)) {
         plan.step(PlanAction::Destroy, name, "a network");
