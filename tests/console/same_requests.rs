@@ -103,7 +103,7 @@ const PREPARATION: &[&str] = &[
     "service create --name lost --constraint node.hostname==worker-1 --executor files --secret copied",
     "node rm --force worker-1",
     "service rm lost",
-    "alert mute secret-ends --until 2099-01-01 --reason test",
+    "alert mute secret-ends --until 30d --reason test",
     "secret create spare --generate 8",
     "secret rotate --yes spare --generate 8",
     "secret create slow --generate 8",
