@@ -44,7 +44,7 @@ const LINES: &[&str] = &[
     "env import prod DIR/app.env",
     "source add new certificate",
     "source rm ca",
-    "service create --name new --env-file DIR/app.env --secret spare -- sleep 9",
+    "service create --name new --env-file DIR/app.env --secret spare -- true",
     "service update --env-add A=1 --secret-add spare web",
     "service rollback web",
     "service scale web=3",
