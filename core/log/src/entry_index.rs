@@ -80,6 +80,14 @@ impl EntryIndex {
         self.entries.back().map(|slot| slot.index)
     }
 
+    /// The first live entry of each term, newest first. The terms of a Raft log never decrease.
+    pub(crate) fn term_starts(&self) -> impl Iterator<Item = &Slot> {
+        let start_of = |last: usize| self.entries.partition_point(|slot| slot.term < self.entries[last].term).min(last);
+        let newest = self.entries.len().checked_sub(1).map(start_of);
+        let starts = std::iter::successors(newest, move |start| start.checked_sub(1).map(start_of));
+        starts.map(|start| &self.entries[start])
+    }
+
     /// The live entries in a range, each with its payload if that is in memory.
     pub(crate) fn range(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = (&Slot, Option<&Arc<[u8]>>)> {
         let from = match range.start_bound() {

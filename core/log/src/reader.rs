@@ -63,6 +63,13 @@ impl LogReader {
         Some((index.first_index()?, index.last_index()?))
     }
 
+    /// The term and the first live index of at most `most` of the newest terms, oldest first.
+    pub fn term_starts(&self, most: usize) -> Vec<(u64, u64)> {
+        let mut starts: Vec<_> = self.lock().term_starts().take(most).map(|slot| (slot.term, slot.index)).collect();
+        starts.reverse();
+        starts
+    }
+
     pub fn vote(&self) -> Option<Vec<u8>> {
         self.lock().marks.vote.clone()
     }

@@ -3177,6 +3177,9 @@ pub struct ManagerStatus {
     /// on the leader: node ids of the followers that have accepted no entries for 10 s
     #[prost(string, repeated, tag = "30")]
     pub stalled: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the newest terms in its log, oldest first, at most 16; empty before 0.5
+    #[prost(message, repeated, tag = "31")]
+    pub terms: ::prost::alloc::vec::Vec<TermStart>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SourceStatus {
@@ -3221,6 +3224,14 @@ pub struct Election {
     /// time without a known leader before it
     #[prost(uint64, tag = "4")]
     pub gap_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TermStart {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// the first entry of that term that the log still has
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogStatus {

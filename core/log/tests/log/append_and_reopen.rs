@@ -20,6 +20,18 @@ fn all_records_are_there_after_a_restart() {
 }
 
 #[test]
+fn the_starts_of_terms_follow_truncations_and_purges() {
+    let mut log = machine().log();
+    assert_eq!(log.reader().term_starts(9), []);
+    let of_term = |(term, index)| Record::Entry { term, index, payload: [7].into() };
+    log.append(&[(1, 1), (1, 2), (3, 3), (4, 4), (4, 5)].map(of_term)).unwrap();
+    assert_eq!(log.reader().term_starts(9), [(1, 1), (3, 3), (4, 4)]);
+    assert_eq!(log.reader().term_starts(2), [(3, 3), (4, 4)]);
+    log.append(&[Record::TruncateFrom(4), of_term((5, 4)), purge(1)]).unwrap();
+    assert_eq!(log.reader().term_starts(9), [(1, 2), (3, 3), (5, 4)]);
+}
+
+#[test]
 fn all_records_are_there_after_a_restart_on_real_files() {
     let scratch = tempfile::tempdir().unwrap();
     let machine = machine();

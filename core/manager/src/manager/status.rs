@@ -23,6 +23,8 @@ use crate::raft::{Leadership, RaftStatus};
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
 /// Shortest time between two looks at Raft's entries and heartbeats, which change many times for each write.
 const DATA_INTERVAL: Duration = Duration::from_millis(20);
+/// How many of the log's newest terms a status lists.
+const TERMS_REPORTED: usize = 16;
 /// How long a leader that is the only voter counts as confirmed.
 const ALWAYS: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Pause between two checks of a full disk, because freed space may not show otherwise.
@@ -225,6 +227,7 @@ impl Reporter {
             memory.next_disk_check = Some(Instant::now() + DISK_CHECK_INTERVAL);
         }
         let timing = self.context.consensus.timing.now();
+        let terms = self.context.consensus.log.reader().term_starts(TERMS_REPORTED).into_iter();
         let acked = |ms: u64| at_ms.saturating_sub_unsigned(ms);
         v1::ManagerStatus {
             node_id: self.context.config.node_id.clone(),
@@ -257,6 +260,7 @@ impl Reporter {
             is_disk_full: is_full,
             sources: self.context.tables.sources.all(),
             is_embedded: self.context.config.is_embedded,
+            terms: terms.map(|(term, index)| v1::TermStart { term, index }).collect(),
         }
     }
 
