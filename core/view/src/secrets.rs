@@ -136,12 +136,12 @@ pub fn is_proof(holding: &Holding) -> bool {
 
 /// The word for a file for which [`is_proof`] is true.
 pub fn proved(view: &ClusterView) -> &'static str {
-    if keys::is_docker_swarm(view) { "there" } else { "proved" }
+    if keys::is_docker_swarm(view) { "there" } else { "verified" }
 }
 
 /// The words for a file for which [`is_proof`] is not true yet.
 pub fn not_proved(view: &ClusterView) -> &'static str {
-    if keys::is_docker_swarm(view) { "not there yet" } else { "not proved yet" }
+    if keys::is_docker_swarm(view) { "not there yet" } else { "not verified yet" }
 }
 
 /// The last report of the task's worker about this version in this file.

@@ -191,7 +191,7 @@ fn file(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
 fn digest(task: &v1::Task, holding: &v1::Holding, host: &str) -> Link {
     let since = holding.since_ms;
     if holding.proven {
-        return Link::yes(Step::Digest, "the file matches the stored value").short("proved").since(since);
+        return Link::yes(Step::Digest, "the file matches the stored value").short("verified").since(since);
     }
     if holding.told {
         let text = "a Docker Swarm sends no receipt: its container runs, so it has the file";
