@@ -24,11 +24,20 @@ pub enum Tone {
     Bad,
     /// Text that the user has searched.
     Hit,
-    /// Colours that only tell tasks apart in their output. They never mean a state.
+    /// Colours that only tell tasks, terms or keys apart. They never mean a state.
     FirstTask,
     SecondTask,
     ThirdTask,
     FourthTask,
+}
+
+/// The background of a chip or a tile. A symbol on it says the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tint {
+    Accent,
+    Good,
+    Warning,
+    Bad,
 }
 
 /// The colours that the terminal supports, and its background.
@@ -48,6 +57,8 @@ enum Colours {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Theme {
     colours: Colours,
+    /// Whether the terminal takes RGB colours. Among the 256 there are no quiet tints.
+    has_rgb: bool,
     /// Whether the terminal can only show ASCII.
     pub is_ascii: bool,
 }
@@ -62,11 +73,11 @@ impl Theme {
             (false, false) => Colours::DarkFew,
             (true, false) => Colours::LightFew,
         };
-        Self { colours, is_ascii: false }
+        Self { colours, has_rgb: matches!(colorterm, "truecolor" | "24bit"), is_ascii: false }
     }
 
     pub fn without_colours() -> Self {
-        Self { colours: Colours::None, is_ascii: false }
+        Self { colours: Colours::None, ..Self::default() }
     }
 
     #[must_use]
@@ -112,6 +123,22 @@ impl Theme {
         }
     }
 
+    /// With fewer than 256 colours there are no tints.
+    pub fn tint(self, tint: Tint) -> Style {
+        let (rgb, index) = match (self.colours, tint) {
+            (Colours::Dark, Tint::Accent) => (0x0017_424a, 23),
+            (Colours::Dark, Tint::Good) => (0x0020_402a, 22),
+            (Colours::Dark, Tint::Warning) => (0x004a_3f17, 58),
+            (Colours::Dark, Tint::Bad) => (0x0054_232a, 52),
+            (Colours::Light, Tint::Accent) => (0x00cd_eeee, 195),
+            (Colours::Light, Tint::Good) => (0x00d5_f0da, 194),
+            (Colours::Light, Tint::Warning) => (0x00f8_ecc2, 230),
+            (Colours::Light, Tint::Bad) => (0x00fb_d9dc, 224),
+            _ => return Style::new(),
+        };
+        Style::new().bg(if self.has_rgb { Color::from_u32(rgb) } else { Color::Indexed(index) })
+    }
+
     /// The style of the selected row. The row keeps its colours.
     pub fn selected(self) -> Style {
         match self.colours {
@@ -153,13 +180,30 @@ pub mod sign {
     pub const TO: &str = "─▶";
     pub const RENEWED: &str = "↻";
     pub const TIMES: &str = "×";
+    pub const DESTROYED_KEY: &str = "◇";
+    pub const HIDDEN: &str = "•";
+    pub const LEFT: &str = "◀";
+    pub const RIGHT: &str = "▶";
+    pub const DOWN: &str = "▼";
+    pub const ARROW: &str = "→";
+    pub const VERTICAL: &str = "│";
+    /// A connection that is cut.
+    pub const BROKEN_RULE: char = '╌';
+    pub const BROKEN_VERTICAL: &str = "╎";
+    /// From the top left, clockwise.
+    pub const CORNERS: [&str; 4] = ["╭", "╮", "╯", "╰"];
+    /// Entries of a log: small, committed, only stored, and replaced by a snapshot.
+    pub const ENTRY: &str = "■";
+    pub const COMMITTED: &str = "█";
+    pub const UNCOMMITTED: &str = "░";
+    pub const SNAPSHOT: &str = "▒";
     /// The bars of a small chart, from none to the highest.
     pub const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 }
 
 /// All signs, and the ASCII characters that stand for them, in the same order.
-const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█";
-const ASCII: &str = "**o~x!-.=-|>||`|>^v++++++~x@_.:-=+*#";
+const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤";
+const ASCII: &str = "**o~x!-.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|";
 
 /// Replaces the signs of a frame, for a terminal that can only show ASCII.
 pub fn to_ascii(frame: &mut Buffer) {
@@ -244,7 +288,7 @@ mod tests {
     #[test]
     fn every_tone_is_readable_on_its_background_and_on_a_selected_row() {
         for (colours, terminal) in [(Colours::Dark, 0.01), (Colours::Light, 1.0)] {
-            let theme = Theme { colours, is_ascii: false };
+            let theme = Theme { colours, ..Theme::default() };
             let selected = luminance(theme.selected().bg);
             for tone in TONES.into_iter().filter(|tone| theme.style(*tone).fg.is_some()) {
                 let text = luminance(theme.style(tone).fg);
@@ -258,6 +302,11 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn every_sign_has_an_ascii_character() {
+        assert_eq!(SIGNS.chars().count(), ASCII.len());
     }
 
     #[test]

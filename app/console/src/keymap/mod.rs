@@ -44,10 +44,10 @@ pub fn context(model: &Model) -> Context {
     }
 }
 
-/// The list in which the movement keys move. In the matrix this is always the list of services.
+/// The list in which the movement keys move. In the matrix this is always the list of secrets.
 pub fn movement_list(model: &Model) -> ListId {
     match model.screen() {
-        ScreenId::Grants => ListId::Matrix,
+        ScreenId::Grants => ListId::MatrixSecrets,
         _ => model.focused(),
     }
 }

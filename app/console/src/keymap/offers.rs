@@ -46,8 +46,8 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::Copy => selection::fix(model).is_some() || selection::name(model).is_some(),
         Action::Remedy => selection::fix(model).is_some(),
         Action::Leak => row.secret.is_some_and(|secret| !edit_config::is_config(secret)),
-        Action::UsedBy => row.secret.is_some(),
-        Action::WhoCanRead => row.secret.is_some() && view.teams.is_some(),
+        Action::UsedBy | Action::WhoCanRead => row.secret.is_some(),
+        Action::NextTab | Action::PreviousTab => model.screen().list_tabs(view).len() > 1,
         Action::Plan | Action::Undo => !model.staged.is_empty(),
         Action::Start(_) => model.is_first_visit(),
         Action::ShowUnlockKey => keys::autolock(view) || !keys::is_docker_swarm(view),
@@ -75,8 +75,9 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
 /// All that can be done with the selected row: first what changes something.
 pub fn menu(model: &Model) -> Vec<Offer> {
     let mut listed = offers(model, Context::List(movement_list(model)));
-    listed
-        .retain(|offer| !offer.binding.word.is_empty() && !matches!(offer.binding.action, Action::Next | Action::Menu));
+    listed.retain(|offer| {
+        !offer.binding.word.is_empty() && !matches!(offer.binding.action, Action::Next | Action::NextTab | Action::Menu)
+    });
     listed.sort_by_key(|offer| !offer.binding.writes);
     // An action without a key gets a digit while the menu is open.
     let without_key = listed.iter_mut().filter(|offer| offer.keys.is_empty());

@@ -8,6 +8,7 @@ use wardroom_view::due::Calendar;
 use wardroom_view::exposure::Exposure;
 use wardroom_view::history::index::AuditIndex;
 
+use super::key_facts::KeyFacts;
 use crate::effect::Ticket;
 
 /// Only the parts that the current screen needs are filled.
@@ -27,9 +28,7 @@ pub struct Gathered {
     /// The id of the secret that has leaked, unless it was removed.
     pub leaked_id: Option<String>,
     pub checklist: Vec<Checked>,
-    /// The number of versions that have a value, and of secrets with a current one.
-    pub data_keys: usize,
-    pub current_secrets: usize,
+    pub keys: KeyFacts,
 }
 
 /// The ids of a stack's objects.

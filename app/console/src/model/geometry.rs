@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ratatui::layout::{Position, Rect};
 
-use super::{List, ListId};
+use super::{List, ListId, ScreenId};
 use crate::widgets::table::Layout;
 
 /// Stands for a line of a list that belongs to no row, such as the heading of a group.
@@ -15,6 +15,8 @@ pub const NO_ROW: usize = usize::MAX;
 #[derive(Debug, Default)]
 pub struct Geometry {
     pub viewports: BTreeMap<ListId, Viewport>,
+    /// Where the names of the screen's tabs are.
+    pub tabs: Vec<(Rect, ScreenId)>,
     /// The number of lines that fit on the text page.
     pub text_page_height: Option<usize>,
     /// How many lines the plan of an operation can be scrolled.

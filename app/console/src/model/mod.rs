@@ -6,6 +6,7 @@ pub mod coach;
 pub mod filter;
 pub mod gathered;
 pub mod geometry;
+pub mod key_facts;
 pub mod leadership;
 pub mod list;
 pub mod lock;
@@ -19,7 +20,7 @@ pub mod size;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ratatui::layout::Size;
+use ratatui::layout::{Rect, Size};
 use wardroom_api::ClusterView;
 use wardroom_api::Word;
 use wardroom_api::v1::{Operator, OperatorRole};
@@ -176,6 +177,8 @@ pub struct Model {
     /// The part of the terminal that the screens use. A lesson may take some columns.
     pub size: Size,
     pub history: History,
+    /// Where the last frame has drawn the names of tabs.
+    pub tab_places: Vec<(Rect, ScreenId)>,
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
     pub hidden_columns: BTreeMap<ListId, Vec<String>>,

@@ -18,6 +18,10 @@ pub enum ListId {
     Managers,
     Changes,
     Keys,
+    /// The secrets, one of which is drawn inside the layers of keys.
+    KeyValues,
+    /// What a thief could take, and what it opens.
+    Stolen,
     Certificates,
     Tokens,
     KeyChanges,
@@ -40,7 +44,7 @@ pub enum ListId {
     Services,
     ServiceTasks,
     ServiceGrants,
-    /// The two axes of the matrix: services down, secrets across.
+    /// The two axes of the matrix: services across, secrets down.
     Matrix,
     MatrixSecrets,
     Nodes,
@@ -126,11 +130,13 @@ pub struct Tab {
     /// `:NOUN` and `:NOUN ls` open it.
     pub noun: Option<&'static str>,
     pub is_on_docker_swarm: bool,
+    /// Whether its name is shown among the tabs of its digit. Otherwise only `:` and other screens lead to it.
+    pub is_listed: bool,
 }
 
 impl Tab {
     pub const fn new(digit: usize, name: &'static str, screen: ScreenId) -> Self {
-        Self { digit, name, screen, aliases: &[], noun: None, is_on_docker_swarm: true }
+        Self { digit, name, screen, aliases: &[], noun: None, is_on_docker_swarm: true, is_listed: true }
     }
 
     pub const fn aliases(mut self, aliases: &'static [&'static str]) -> Self {
@@ -143,6 +149,11 @@ impl Tab {
         self
     }
 
+    pub const fn unlisted(mut self) -> Self {
+        self.is_listed = false;
+        self
+    }
+
     pub const fn not_on_docker_swarm(mut self) -> Self {
         self.is_on_docker_swarm = false;
         self
@@ -150,7 +161,7 @@ impl Tab {
 }
 
 /// The screens in the tab bar, in the order of their digits.
-pub static TABS: [Tab; 8] = [
+pub static TABS: [Tab; 9] = [
     Tab::new(1, "Cluster", ScreenId::Cluster).aliases(&["status", "pulse", "pulses"]),
     Tab::new(2, "Raft", ScreenId::Raft),
     Tab::new(3, "Keys", ScreenId::Keys),
@@ -159,6 +170,7 @@ pub static TABS: [Tab; 8] = [
     Tab::new(6, "Nodes", ScreenId::Nodes),
     Tab::new(7, "Audit", ScreenId::Audit(AuditView::People)).aliases(&["ev", "events"]),
     Tab::new(8, "Tasks", ScreenId::Tasks).aliases(&["po", "pod", "pods"]),
+    Tab::new(9, "People", ScreenId::People),
 ];
 
 impl ScreenId {
@@ -167,7 +179,14 @@ impl ScreenId {
         match self {
             Self::Cluster => &[ListId::Attention, ListId::Memory, ListId::Services],
             Self::Raft => &[ListId::Managers, ListId::Changes],
-            Self::Keys => &[ListId::Keys, ListId::Certificates, ListId::Tokens, ListId::KeyChanges],
+            Self::Keys => &[
+                ListId::Keys,
+                ListId::Stolen,
+                ListId::Certificates,
+                ListId::Tokens,
+                ListId::KeyChanges,
+                ListId::KeyValues,
+            ],
             Self::People => &[ListId::People],
             Self::Teams => &[ListId::Teams],
             Self::Backups => &[ListId::Backups],
@@ -183,7 +202,7 @@ impl ScreenId {
             Self::Rotation(_) => &[ListId::RotationTasks],
             Self::Services => &[ListId::Services],
             Self::Service(_) => &[ListId::ServiceTasks, ListId::ServiceGrants],
-            Self::Grants => &[ListId::Matrix, ListId::MatrixSecrets],
+            Self::Grants => &[ListId::MatrixSecrets, ListId::Matrix],
             Self::Why { .. } => &[ListId::Why],
             Self::Nodes => &[ListId::Nodes],
             Self::Node(_) => &[ListId::NodeFiles, ListId::NodeTasks],

@@ -175,7 +175,7 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
         _ if keys::is_docker_swarm(view) => {
             Progress::under_way(format!("rotating {name} to v{to}, it is there in {} of {all}", count.proven))
         }
-        _ => Progress::under_way(format!("rotating {name} to v{to}, {} of {all} have proved it", count.proven)),
+        _ => Progress::under_way(format!("rotating {name} to v{to}, {} of {all} have verified it", count.proven)),
     }
 }
 

@@ -24,7 +24,10 @@ pub enum Action {
     /// The next list of the screen, or the next field of a form.
     Next,
     Previous,
+    /// The screen of a digit, at its first tab.
     Tab(usize),
+    NextTab,
+    PreviousTab,
     Open,
     Back,
     Command,

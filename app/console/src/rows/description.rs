@@ -16,6 +16,12 @@ type Remarks = fn(&Model, width: usize) -> Vec<Text>;
 pub struct Description {
     /// How a digit and `:` reach the list. Empty for a list that is only a part of another one's screen.
     pub tabs: &'static [Tab],
+    /// Whether `tab` gives it the focus. If not, another list moves in it or filters it.
+    pub is_part: bool,
+    /// The list in which `left` and `right` move while this one has the focus.
+    pub across: Option<ListId>,
+    /// The list that `/` filters while this one has the focus, if that is another one.
+    pub filters: Option<ListId>,
     /// Collects from many objects what its cells need. It runs when the rows are built, not for each frame.
     pub gather: fn(&Model, &mut Gathered),
     /// Whether it changes with each new audit record.
@@ -48,6 +54,9 @@ impl Description {
     pub const fn new(table: fn(&Model) -> Table<'_>) -> Self {
         Self {
             tabs: &[],
+            is_part: true,
+            across: None,
+            filters: None,
             gather: |_, _| {},
             follows_records: false,
             needs_older_records: false,

@@ -6,7 +6,7 @@ use wardroom_view::keys;
 use super::lists;
 use crate::model::{ScreenId, TABS, Tab};
 
-/// The tabs of the lists, in the order in which a digit goes through them.
+/// The tabs of the lists, in the order in which they are shown.
 pub fn of_lists() -> impl Iterator<Item = &'static Tab> {
     lists::all().flat_map(|list| list.tabs)
 }
@@ -51,6 +51,9 @@ impl ScreenId {
     /// This screen and the other lists of its digit. Empty for a screen that is no such list.
     pub fn list_tabs(&self, view: &ClusterView) -> Vec<&'static Tab> {
         let Some(own) = of_lists().find(|tab| tab.screen == *self) else { return Vec::new() };
-        of_lists().filter(|tab| tab.digit == own.digit && tab.screen.exists_on(view)).collect()
+        if !own.is_listed {
+            return vec![own];
+        }
+        of_lists().filter(|tab| tab.digit == own.digit && tab.is_listed && tab.screen.exists_on(view)).collect()
     }
 }

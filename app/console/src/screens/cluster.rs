@@ -141,7 +141,7 @@ pub fn manager_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         canvas.text((anchor - 2, y + 3), NAME - 3, raft::state_text(manager));
     }
     // How many may fail decides what to do next, so it is never cut.
-    let Text(parts) = fault_tolerance(view);
+    let Text(parts) = raft::fault_tolerance(view);
     if let Some((text, tone)) = parts.into_iter().next() {
         let width = inner.width.saturating_sub(2);
         let lines = extent(wrap(text.as_str(), usize::from(width)).len());
@@ -166,39 +166,6 @@ fn branches(canvas: &mut Canvas<'_>, y: u16, anchors: &[u16], middle: u16) {
         };
         canvas.text((x, y), 1, line(joint.to_string()));
     }
-}
-
-/// Describes how many managers have stored the changes, and how many may fail.
-pub fn fault_tolerance(view: &ClusterView) -> Text {
-    let quorum = Quorum::of(view);
-    let found = managers(view);
-    let voters = || found.iter().filter(|manager| !manager.learns);
-    let last = view.leader().map_or(0, |leader| leader.last_index);
-    let stored = voters().map(|manager| last.saturating_sub(manager.lag)).min().unwrap_or(0);
-    if !quorum.holds() {
-        let answering = quorum.answering;
-        let all = quorum.members;
-        return bad(format!("{} {answering} of {all} managers answer: nothing can be changed", sign::BAD));
-    }
-    let may_fail = match quorum.tolerates() {
-        0 if quorum.answering < quorum.members => {
-            return warning(format!(
-                "{} {} of {} answer: changes are safe, but no other manager may fail now",
-                sign::WARNING,
-                quorum.answering,
-                quorum.members
-            ));
-        }
-        0 => "none may fail".to_owned(),
-        1 => "any one may fail".to_owned(),
-        some => format!("any {some} may fail"),
-    };
-    let all = if quorum.members == 1 { "on 1 manager".to_owned() } else { format!("on all {}", quorum.members) };
-    if last == 0 {
-        // A Docker Swarm does not report its log.
-        return dim(may_fail);
-    }
-    dim(format!("{} stored {all}; {may_fail}", format::count(stored, "change")))
 }
 
 /// Draws the problems in full, however long they are. Below them it lists the passed checks.

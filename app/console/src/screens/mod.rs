@@ -4,6 +4,7 @@
 mod audit;
 mod cluster;
 mod grants;
+mod health;
 mod keys;
 mod leak;
 mod lesson;
@@ -110,6 +111,7 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ScreenId::Cluster => cluster::draw(canvas, area, model),
         ScreenId::Raft => raft::draw(canvas, area, model),
         ScreenId::Keys => keys::draw(canvas, area, model),
+        ScreenId::Checks => health::draw(canvas, area, model),
         ScreenId::Alerts => alerts(canvas, area, model),
         ScreenId::Leak { secret, version } => leak::draw(canvas, area, model, secret, *version),
         ScreenId::Join => nodes::draw_join(canvas, area, model),

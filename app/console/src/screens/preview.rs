@@ -4,9 +4,8 @@ use ratatui::layout::Rect;
 use wardroom_spec::config_name::shown;
 use wardroom_view::format;
 
-use super::parts::layout::{Height, stack};
 use super::parts::{details, list};
-use super::{Canvas, cluster, nodes, secret, service};
+use super::{Canvas, nodes, secret, service};
 use crate::model::gathered::Stack;
 use crate::model::{ListId, Model, ScreenId, TABS};
 use crate::rows::lists;
@@ -19,24 +18,27 @@ const HEIGHT_MIN: u16 = 4;
 
 /// Whether the screen has no use for a part beside it.
 pub fn needs_whole_width(screen: &ScreenId) -> bool {
-    matches!(screen, ScreenId::Grants | ScreenId::Logs { .. } | ScreenId::Leak { .. } | ScreenId::Join)
+    matches!(
+        screen,
+        ScreenId::Cluster
+            | ScreenId::Raft
+            | ScreenId::Keys
+            | ScreenId::Grants
+            | ScreenId::Logs { .. }
+            | ScreenId::Leak { .. }
+            | ScreenId::Join
+    )
 }
 
 pub fn room_below(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Option<Rect> {
     let screen = model.screen();
     // These say all about their rows by themselves.
-    let is_complete = needs_whole_width(screen) || matches!(screen, ScreenId::Cluster | ScreenId::Why { .. });
+    let is_complete = needs_whole_width(screen) || matches!(screen, ScreenId::Why { .. });
     Some(below(canvas.unused(area), 1)).filter(|room| !is_complete && room.height >= HEIGHT_MIN)
 }
 
 /// Draws the facts about the row, then the secret, service or node that it belongs to.
 pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
-    if *model.screen() == ScreenId::Cluster {
-        let height = area.height.saturating_sub(10);
-        let [above, managers] = stack(area, [Height::new(height, height), Height::new(9, 9)]);
-        cluster::manager_diagram(canvas, managers, model);
-        area = above;
-    }
     if let Some(details) = selection::details(model) {
         area = details::draw(canvas, area, &details);
     }

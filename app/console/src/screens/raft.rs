@@ -5,11 +5,11 @@ use wardroom_view::history::{self, LeaderTerm};
 use wardroom_view::managers::{LAG_NOTED, managers};
 use wardroom_view::{format, time};
 
+use super::Canvas;
 use super::parts::layout::{Height, stack};
 use super::parts::list::{self, height, is_focused};
-use super::{Canvas, cluster};
 use crate::model::{ListId, Model};
-use crate::rows::lists::cluster::raft::{LogPosition, disk, log_position, name, state_text};
+use crate::rows::lists::cluster::raft::{LogPosition, disk, fault_tolerance, log_position, name, state_text};
 use crate::theme::Tone;
 use crate::theme::sign;
 use crate::widgets::bad;
@@ -44,7 +44,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 fn side_by_side(canvas: &mut Canvas<'_>, area: Rect, model: &Model, roomy: bool) {
     let focused = is_focused(model, ListId::Managers);
-    let tolerance = cluster::fault_tolerance(&model.cluster);
+    let tolerance = fault_tolerance(&model.cluster);
     let note = if roomy { Text::default() } else { tolerance.clone() };
     let inner = canvas.section(area, "Managers", note, focused);
     let found = managers(&model.cluster);

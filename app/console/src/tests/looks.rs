@@ -16,7 +16,7 @@ const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
 /// Draws the console at each size, after `act`, and compares all pictures with the stored ones.
 #[track_caller]
-fn looks(name: &str, view: &ClusterView, act: impl Fn(&mut Play)) {
+pub fn looks(name: &str, view: &ClusterView, act: impl Fn(&mut Play)) {
     let picture = |size: (u16, u16)| {
         let mut play = sized(size, "");
         play.show(view.clone());
@@ -50,7 +50,7 @@ fn every_screen_has_its_look() {
     look("why", |play| play.open(ScreenId::Secrets).enter().act("why"));
     look("people", |play| play.open(ScreenId::People));
     look("due", |play| play.command("due"));
-    look("join", |play| play.open(ScreenId::Join));
+    look("join", |play| play.open(ScreenId::Nodes).act("new"));
     look("menu", |play| play.open(ScreenId::Secrets).act("more"));
     look("leak", |play| play.open(ScreenId::Secrets).act("it leaked"));
     look("rotate", |play| play.open(ScreenId::Secrets).down().act("rotate"));
@@ -181,7 +181,7 @@ fn a_version_in_use_is_not_shown_as_to_be_erased() {
     play.show(view);
     play.open(ScreenId::Secrets).enter();
     play.shows("v3   * in use");
-    play.shows("until v4 is proved");
+    play.shows("until v4 is verified");
     play.hides("to be erased");
 }
 

@@ -3,19 +3,25 @@
 
 mod bytes;
 mod changes;
+mod charts;
 mod confirming;
 mod fixture;
 mod fixture_work;
+mod grants;
 mod hidden;
 mod idle;
+mod keys;
 mod leader;
 mod leak;
 mod lists;
 mod lock;
 mod looks;
+mod map;
+mod merged;
 mod moving;
 mod open_copies;
 pub mod play;
+mod raft;
 mod random;
 mod read_only;
 mod receivers;

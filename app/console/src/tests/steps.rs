@@ -20,15 +20,17 @@ pub fn on_sized(size: (u16, u16), screen: ScreenId) -> Play {
 }
 
 impl Play {
-    /// Presses the digit of a screen until that screen is shown.
+    /// Presses the digit of a screen, then goes through its tabs until that screen is shown.
     #[track_caller]
     #[expect(clippy::needless_pass_by_value, reason = "shorter in every test")]
     pub fn open(&mut self, screen: ScreenId) -> &mut Self {
         let digit = (screen.tab() + 1).to_string();
+        self.keys(&digit);
         for _ in 0..10 {
-            if *self.keys(&digit).model.screen() == screen {
+            if *self.model.screen() == screen {
                 return self;
             }
+            self.keys("]");
         }
         panic!("{digit} does not lead to {screen:?}:\n{}", self.screen());
     }

@@ -35,10 +35,12 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Next => navigation::part(model, 1),
         Action::Previous => navigation::part(model, -1),
         Action::Tab(at) => navigation::tab(model, at),
+        Action::NextTab => navigation::step_tab(model, 1),
+        Action::PreviousTab => navigation::step_tab(model, -1),
         Action::Back => navigation::back(model),
         Action::Command => command::open(model),
         Action::Filter => {
-            model.overlay = Some(Overlay::Filter(model.focused(), LineInput::default()));
+            model.overlay = Some(Overlay::Filter(navigation::filtered_list(model), LineInput::default()));
         }
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder => {
             sort(model, list, action);
@@ -171,8 +173,8 @@ fn test(model: &mut Model) {
 }
 
 fn who_can_read(model: &mut Model) {
-    if let Some(line) = selection::secret(model).map(|secret| format!("secret access {}", quoted(&secret.name))) {
-        command::run(model, &line);
+    if let Some(id) = selection::secret(model).map(|secret| secret.id.clone()) {
+        navigation::selecting(model, ScreenId::Grants, &id);
     }
 }
 
@@ -201,8 +203,10 @@ fn other_day(model: &mut Model, is_later: bool) {
 /// Scrolls long lines or hidden columns. If everything is shown, moves to the next part of the screen.
 fn sideways(model: &mut Model, list: ListId, action: Action) {
     let right = action == Action::Right;
+    if let Some(across) = lists::of(list).across {
+        return model.list_mut(across).step(if right { 1 } else { -1 });
+    }
     match list {
-        ListId::Matrix => model.list_mut(ListId::MatrixSecrets).step(if right { 1 } else { -1 }),
         ListId::Variables => {
             let environments = model.gathered.environments.len();
             model.list_mut(list).step_cell(right, environments);

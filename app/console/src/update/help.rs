@@ -106,7 +106,7 @@ pub fn open(model: &mut Model) {
         left.into_iter().chain(right).collect()
     };
     let marks = [
-        ("proved", "the worker has shown that its file has the right value"),
+        ("verified", "the worker has shown that its file has the right value"),
         ("read", "the task's own program has opened the file"),
         ("kept", "an old version to which b can roll back"),
         ("behind", "changes that a manager has not stored yet"),

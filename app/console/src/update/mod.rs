@@ -26,7 +26,7 @@ use crate::input::Key;
 use crate::keymap::{self, Action, Context};
 use crate::model::geometry::Geometry;
 use crate::model::size::MIN_TERMINAL_SIZE;
-use crate::model::{Dirty, Level, Model, OperationPage, Overlay, RevealKind, TABS};
+use crate::model::{Dirty, Level, Model, OperationPage, Overlay, RevealKind};
 use crate::msg::Msg;
 use feed::{catch_up, records, secret_pages};
 use operation::edit;
@@ -53,6 +53,7 @@ pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
 
 /// Stores what a frame has found out. Must be called with the model that was drawn. Causes no effect and no frame.
 pub fn store_geometry(model: &mut Model, geometry: Geometry) {
+    model.tab_places = geometry.tabs;
     for (id, viewport) in geometry.viewports {
         model.list_mut(id).viewport = viewport;
     }
@@ -153,7 +154,7 @@ pub fn key(model: &mut Model, key: Key) {
     let action = binding.map(|binding| binding.action);
     if let Some(tab) = screen_behind_page(model, key).filter(|_| action.is_none()) {
         model.operation = None;
-        navigation::show(model, TABS[tab].screen.clone());
+        navigation::tab(model, tab);
         return rebuild_rows(model);
     }
     match context {

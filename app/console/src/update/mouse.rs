@@ -38,6 +38,8 @@ pub fn handle(model: &mut Model, event: Mouse) {
         (Mouse::Click(at), Context::List(_)) => {
             if let Some(tab) = screens::tab_at(model.terminal.width, at) {
                 navigation::tab(model, tab);
+            } else if let Some((_, screen)) = model.tab_places.iter().find(|(place, _)| place.contains(at)) {
+                navigation::show(model, screen.clone());
             } else {
                 click(model, at);
             }

@@ -4,6 +4,7 @@ use wardroom_commands::output::CreatedKind;
 
 use crate::model::{Filter, Level, ListId, Model, Rebuild, ScreenId, TABS};
 use crate::operations::{PageError, row_key};
+use crate::rows::lists;
 
 pub fn show(model: &mut Model, screen: ScreenId) {
     model.overlay = None;
@@ -18,15 +19,27 @@ pub fn show(model: &mut Model, screen: ScreenId) {
     }
 }
 
-/// Shows the screen of a digit. If one of its lists is shown already, shows the next one.
+/// Shows the first tab of a digit's screen.
 pub fn tab(model: &mut Model, digit: usize) {
-    let screen = model.screen();
-    // A goal that says "4 n" means the first list, also for a learner who is on that screen already.
-    let named_once = |keys: &str| keys.split(' ').filter(|key| key.parse() == Ok(digit + 1)).count() == 1;
-    let is_for_goal = model.shown_coach().and_then(|coach| coach.goal()).is_some_and(|goal| named_once(&goal.keys));
-    let lists = if screen.tab() == digit && !is_for_goal { screen.list_tabs(&model.cluster) } else { Vec::new() };
-    let next = lists.iter().position(|tab| tab.screen == *screen).and_then(|at| lists.get(at + 1));
-    show(model, next.map_or(&TABS[digit], |tab| *tab).screen.clone());
+    show(model, TABS[digit].screen.clone());
+}
+
+/// Shows the next or the previous tab of the current screen.
+pub fn step_tab(model: &mut Model, step: isize) {
+    let tabs = model.screen().list_tabs(&model.cluster);
+    if let Some(at) = tabs.iter().position(|tab| tab.screen == *model.screen()) {
+        show(model, tabs[wrapped(at, step, tabs.len())].screen.clone());
+    }
+}
+
+/// The index that is one step before or after `at`. The first one follows the last one.
+fn wrapped(at: usize, step: isize, count: usize) -> usize {
+    (at + count).saturating_add_signed(step) % count
+}
+
+/// The list that `/` filters.
+pub fn filtered_list(model: &Model) -> ListId {
+    lists::of(model.focused()).filters.unwrap_or(model.focused())
 }
 
 /// Shows a list, with this row selected.
@@ -62,7 +75,7 @@ pub fn back(model: &mut Model) {
     if !std::mem::take(&mut model.list_mut(focused).marked).is_empty() {
         return;
     }
-    let filtered = [model.focused(), ListId::Matrix, ListId::MatrixSecrets];
+    let filtered = [filtered_list(model), ListId::Matrix, ListId::MatrixSecrets];
     let lists = model.screen().lists();
     let given = model.history.here().given.clone();
     for id in filtered.into_iter().filter(|id| lists.contains(id)) {
@@ -86,10 +99,14 @@ pub fn back(model: &mut Model) {
 
 /// Moves the focus to another list of the screen.
 pub fn part(model: &mut Model, step: isize) {
-    let count = isize::try_from(model.screen().lists().len()).unwrap_or(1);
+    let ids = model.screen().lists();
     let visit = model.history.here_mut();
-    let at = isize::try_from(visit.focus).unwrap_or(0);
-    visit.focus = usize::try_from((at + step).rem_euclid(count)).unwrap_or(0);
+    for _ in ids {
+        visit.focus = wrapped(visit.focus, step, ids.len());
+        if lists::of(ids[visit.focus]).is_part {
+            break;
+        }
+    }
 }
 
 /// Selects what the user has created, so that the next key is for that row.

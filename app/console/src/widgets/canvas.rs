@@ -8,7 +8,7 @@ use ratatui::style::Style;
 use super::text::Text;
 use super::{SafeText, line, strong, toned};
 use crate::input::LineInput;
-use crate::theme::{Theme, Tone, sign};
+use crate::theme::{Theme, Tint, Tone, sign};
 
 /// The surface of one frame. `G` collects what its user has to know later about the places of things.
 pub struct Canvas<'a, G> {
@@ -44,10 +44,9 @@ impl<'a, G> Canvas<'a, G> {
 
     fn style(&self, tone: Tone) -> Style {
         let tone = match tone {
-            Tone::Plain | Tone::Strong | Tone::Good | Tone::Accent | Tone::Warning | Tone::Bad if self.fades => {
-                Tone::Dim
-            }
-            tone => tone,
+            Tone::Line | Tone::Heading | Tone::Key | Tone::Hit => tone,
+            _ if self.fades => Tone::Dim,
+            _ => tone,
         };
         self.theme.style(tone)
     }
@@ -116,6 +115,20 @@ impl<'a, G> Canvas<'a, G> {
     /// Highlights a part of a row, such as one sign. The terminal's cursor would hide it.
     pub fn highlight(&mut self, part: Rect) {
         self.buffer.set_style(part.intersection(self.area()), self.theme.selected());
+    }
+
+    /// Colours the background of a part. Old data has no colours.
+    pub fn tint(&mut self, part: Rect, tint: Tint) {
+        if !self.fades {
+            self.buffer.set_style(part.intersection(self.area()), self.theme.tint(tint));
+        }
+    }
+
+    /// Writes text on a tinted background, with a free cell at both sides. Returns the column after it.
+    pub fn chip(&mut self, (x, y): (u16, u16), width: u16, text: Text, tint: Tint) -> u16 {
+        let end = self.text((x, y), width, Text::from(" ") + text + " ".into());
+        self.tint(Rect::new(x, y, end - x, 1), tint);
+        end
     }
 
     pub fn select(&mut self, row: Rect) {

@@ -57,19 +57,23 @@ macro_rules! registry {
     };
 }
 
-// A digit goes through its tabs in this order.
+// The tabs of a digit are in this order.
 registry! {
     Attention => cluster::overview::ATTENTION,
     Memory => cluster::overview::MEMORY,
+    Checks => monitoring::checks::CHECKS,
+    Alerts => monitoring::alerts::ALERTS,
+    Backups => monitoring::backups::BACKUPS,
     Managers => cluster::raft::MANAGERS,
     Changes => cluster::raft::CHANGES,
     Keys => access::keys::KEYS,
+    KeyValues => access::keys::VALUES,
+    Stolen => access::keys::STOLEN,
     Certificates => access::keys::CERTIFICATES,
     Tokens => access::keys::TOKENS,
     KeyChanges => access::keys::CHANGES,
     People => access::people::PEOPLE,
     Teams => access::teams::TEAMS,
-    Backups => monitoring::backups::BACKUPS,
     Secrets => secrets::secret::SECRETS,
     Configs => secrets::secret::CONFIGS,
     Variables => secrets::variables::VARIABLES,
@@ -93,8 +97,6 @@ registry! {
     NodeTasks => cluster::nodes::TASKS,
     Joined => cluster::nodes::JOINED,
     Audit => monitoring::audit::AUDIT,
-    Checks => monitoring::checks::CHECKS,
-    Alerts => monitoring::alerts::ALERTS,
     Rotations => services::tasks::ROTATIONS,
     Tasks => services::tasks::TASKS,
 }

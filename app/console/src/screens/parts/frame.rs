@@ -140,8 +140,9 @@ fn tabs(canvas: &mut Canvas<'_>, model: &Model) {
         let text = if at == here { key(digit) + " ".into() + strong(*name) } else { dim(format!("{digit} {name}")) };
         end = canvas.text((place.start, 1), place.end - place.start, text);
     }
-    if width >= WIDE {
-        canvas.right((end, 1), width - end - 1, dim(": command  / filter  ? help"));
+    let keys = dim(": command  / filter  ? help");
+    if end + extent(keys.width()) + 3 <= width {
+        canvas.right((end, 1), width - end - 1, keys);
     }
 }
 

@@ -4,22 +4,27 @@ use ratatui::layout::Rect;
 
 use crate::model::Model;
 use crate::screens::Canvas;
-use crate::widgets::{Text, dim, strong};
+use crate::widgets::{Text, dim, extent, strong};
 
-/// Without a note, says how to reach the next list. Returns the area below.
+const GAP: &str = "  ";
+
+/// Returns the area below.
 pub fn section(canvas: &mut Canvas<'_>, area: Rect, model: &Model, note: Text, focused: bool) -> Rect {
     let screen = model.screen();
-    let tabs = screen.list_tabs(&model.cluster);
-    let names = tabs.iter().map(|tab| if tab.screen == *screen { strong(tab.name) } else { dim(tab.name) });
-    let mut title = names.reduce(|all, name| all + "  ".into() + name).unwrap_or_default();
-    let note = if note.width() == 0 && tabs.len() > 1 {
-        dim(format!("{} again: the next list", screen.tab() + 1))
-    } else {
-        note
-    };
-    // The note may say that rows are hidden, so it is never cut for the names of other lists.
-    if title.width() + note.width() + 4 > usize::from(area.width) {
-        title = tabs.iter().find(|tab| tab.screen == *screen).map_or(title, |tab| strong(tab.name));
+    let mut tabs = screen.list_tabs(&model.cluster);
+    // The note may say that rows are hidden, so it is never cut for the names of other tabs.
+    let width: usize = tabs.iter().map(|tab| tab.name.len() + GAP.len()).sum();
+    if width + note.width() + 2 > usize::from(area.width) {
+        tabs.retain(|tab| tab.screen == *screen);
+    }
+    let mut title = Text::default();
+    for tab in tabs {
+        if title.width() > 0 {
+            title = title + GAP.into();
+        }
+        let place = Rect::new(area.x + 1 + extent(title.width()), area.y, extent(tab.name.len()), 1);
+        canvas.geometry.tabs.push((place, tab.screen.clone()));
+        title = title + if tab.screen == *screen { strong(tab.name) } else { dim(tab.name) };
     }
     canvas.titled_section(area, title, note, focused)
 }

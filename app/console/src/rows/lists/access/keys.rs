@@ -23,8 +23,8 @@ use crate::widgets::{Column, Text, accent, bad, bar, dim, good, line, plain, str
 pub static KEYS: Description = Description {
     tabs: &[Tab::new(3, "Keys", ScreenId::Keys)],
     gather: |model, gathered| {
-        gathered.data_keys = keys::data_keys(&model.cluster);
-        gathered.current_secrets = model.cluster.current_secret_count();
+        gathered.keys.data_keys = keys::data_keys(&model.cluster);
+        gathered.keys.current_secrets = model.cluster.current_secret_count();
     },
     select: select_key,
     details: |model, row| raft::manager_details(model, row).or_else(|| explanation(row.key)),
@@ -41,6 +41,10 @@ pub static KEYS: Description = Description {
     ],
     ..Description::new(tree_table)
 };
+
+pub static VALUES: Description = Description { is_part: false, ..Description::new(changes_table) };
+
+pub static STOLEN: Description = Description::new(changes_table);
 
 pub static CERTIFICATES: Description = Description {
     select: |model, row| {
@@ -170,7 +174,7 @@ fn tree_line(model: &Model, key: &str, end: &str) -> Option<[Text; 2]> {
         ("master", _) => {
             let mismatched = view.cluster.as_ref().map_or_else(Vec::new, |it| keys::mismatched_sealing_roots(view, it));
             let state = if mismatched.is_empty() {
-                good_state(format!("wraps one key for each version: {} now", model.gathered.data_keys))
+                good_state(format!("wraps one key for each version: {} now", model.gathered.keys.data_keys))
             } else {
                 bad(format!("{} ", sign::BAD)) + plain(format!("{} has another key: restore it", mismatched.join(", ")))
             };
@@ -192,7 +196,7 @@ fn tree_line(model: &Model, key: &str, end: &str) -> Option<[Text; 2]> {
             ]
         }
         _ => {
-            let others = model.gathered.current_secrets.saturating_sub(secrets_shown(model));
+            let others = model.gathered.keys.current_secrets.saturating_sub(secrets_shown(model));
             [line(format!("   {end}")) + dim(format!("{others} more")), Text::default()]
         }
     })

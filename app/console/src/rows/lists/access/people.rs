@@ -22,7 +22,7 @@ use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
 pub static PEOPLE: Description = Description {
-    tabs: &[Tab::new(3, "People", ScreenId::People).noun("operator").not_on_docker_swarm()],
+    tabs: &[Tab::new(9, "People", ScreenId::People).noun("operator").not_on_docker_swarm()],
     gather: |model, gathered| {
         checks::gather(model, gathered);
         audit::gather(model, gathered);

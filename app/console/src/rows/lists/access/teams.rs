@@ -20,7 +20,7 @@ use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, strong, warning};
 
 pub static TEAMS: Description = Description {
-    tabs: &[Tab::new(3, "Teams", ScreenId::Teams).noun("team").not_on_docker_swarm()],
+    tabs: &[Tab::new(9, "Teams", ScreenId::Teams).noun("team").not_on_docker_swarm()],
     gather,
     select: |model, row| {
         row.team = team(model, row.key);

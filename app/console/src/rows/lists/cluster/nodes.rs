@@ -60,7 +60,7 @@ pub static TASKS: Description = Description {
 };
 
 pub static JOINED: Description = Description {
-    tabs: &[Tab::new(6, "Join", ScreenId::Join)],
+    tabs: &[Tab::new(6, "Join", ScreenId::Join).unlisted()],
     select: |model, row| row.node = model.cluster.nodes.get(row.key),
     open: Destination::node,
     fix: |model, _| join_command(model),

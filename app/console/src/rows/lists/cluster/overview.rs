@@ -6,8 +6,8 @@ use wardroom_view::order::Natural;
 use wardroom_view::states::FileCounts;
 
 use crate::input::char_key;
-use crate::model::Model;
 use crate::model::size::left_width;
+use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
@@ -38,6 +38,7 @@ pub static ATTENTION: Description = Description {
 };
 
 pub static MEMORY: Description = Description {
+    tabs: &[Tab::new(1, "Map", ScreenId::Cluster)],
     set_rows: search::set_rows,
     select: secret::select,
     open: Destination::secret,

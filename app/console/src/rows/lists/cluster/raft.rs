@@ -1,7 +1,8 @@
 //! Describes the lists of the managers, and of the latest changes in their logs.
 
+use wardroom_api::ClusterView;
 use wardroom_api::v1::AuditRecord;
-use wardroom_view::managers::{LAG_NOTED, Manager, managers};
+use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
 use wardroom_view::{format, history, keys, members, time};
 
 use crate::model::Model;
@@ -200,4 +201,37 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
         facts.push(("disk key", plain(format!("number {} since {since}", found.dek_epoch()))));
     }
     facts
+}
+
+/// Describes how many managers have stored the changes, and how many may fail.
+pub fn fault_tolerance(view: &ClusterView) -> Text {
+    let quorum = Quorum::of(view);
+    let found = managers(view);
+    let voters = || found.iter().filter(|manager| !manager.learns);
+    let last = view.leader().map_or(0, |leader| leader.last_index);
+    let stored = voters().map(|manager| last.saturating_sub(manager.lag)).min().unwrap_or(0);
+    if !quorum.holds() {
+        let answering = quorum.answering;
+        let all = quorum.members;
+        return bad(format!("{} {answering} of {all} managers answer: nothing can be changed", sign::BAD));
+    }
+    let may_fail = match quorum.tolerates() {
+        0 if quorum.answering < quorum.members => {
+            return warning(format!(
+                "{} {} of {} answer: changes are safe, but no other manager may fail now",
+                sign::WARNING,
+                quorum.answering,
+                quorum.members
+            ));
+        }
+        0 => "none may fail".to_owned(),
+        1 => "any one may fail".to_owned(),
+        some => format!("any {some} may fail"),
+    };
+    let all = if quorum.members == 1 { "on 1 manager".to_owned() } else { format!("on all {}", quorum.members) };
+    if last == 0 {
+        // A Docker Swarm does not report its log.
+        return dim(may_fail);
+    }
+    dim(format!("{} stored {all}; {may_fail}", format::count(stored, "change")))
 }

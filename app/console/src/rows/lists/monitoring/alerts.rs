@@ -18,7 +18,7 @@ use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain, warning, wrap};
 
 pub static ALERTS: Description = Description {
-    tabs: &[Tab::new(7, "Alerts", ScreenId::Alerts).noun("alert").not_on_docker_swarm()],
+    tabs: &[Tab::new(1, "Alerts", ScreenId::Alerts).noun("alert").not_on_docker_swarm()],
     follows_records: true,
     remarks: Some(remarks),
     select: |model, row| {

@@ -13,7 +13,7 @@ use crate::theme::sign;
 use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
-    tabs: &[Tab::new(3, "Backups", ScreenId::Backups).noun("backup").not_on_docker_swarm()],
+    tabs: &[Tab::new(1, "Backups", ScreenId::Backups).noun("backup").not_on_docker_swarm()],
     remarks: Some(remarks),
     select: |model, row| {
         row.backup = of_key(model, row.key);

@@ -13,7 +13,7 @@ use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, good, plain};
 
 pub static CHECKS: Description = Description {
-    tabs: &[Tab::new(7, "Checks", ScreenId::Checks)],
+    tabs: &[Tab::new(1, "Health", ScreenId::Checks).aliases(&["checks", "check"])],
     gather,
     select: |model, row| row.set_finding(&model.cluster, of_key(model, row.key).and_then(Checked::finding)),
     details,

@@ -14,7 +14,7 @@ use crate::rows::{Description, Destination, Row, Selection, Table};
 use crate::widgets::{Column, plain};
 
 pub static SERVICES: Description = Description {
-    tabs: &[Tab::new(5, "Access", ScreenId::Grants).aliases(&["grants", "matrix"])],
+    tabs: &[Tab::new(5, "Grants", ScreenId::Grants).aliases(&["access", "matrix"])],
     select,
     open: Destination::service,
     actions: ACTIONS,
@@ -23,6 +23,7 @@ pub static SERVICES: Description = Description {
 
 pub static SECRETS: Description = Description {
     set_rows: search::set_rows,
+    across: Some(ListId::Matrix),
     select,
     open: Destination::service,
     actions: ACTIONS,

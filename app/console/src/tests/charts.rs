@@ -1,0 +1,1 @@
+//! Tests what the lists draw beside their rows.

@@ -1,0 +1,1 @@
+//! Tests the matrix of grants and the tree of readers.

@@ -1,0 +1,1 @@
+//! Tests the layers of keys, and what a thief would get.

@@ -1,0 +1,1 @@
+//! Tests the map of the cluster.

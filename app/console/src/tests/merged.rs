@@ -1,0 +1,1 @@
+//! Tests the screens that combine several kinds of object.

@@ -1,0 +1,1 @@
+//! Tests the screen of the replicated log.

@@ -1,0 +1,42 @@
+//! Draws boxes. A box is only for a thing that contains others, such as a machine or a key.
+
+use ratatui::layout::{Margin, Rect};
+
+use super::{Canvas, Text, extent, toned};
+use crate::theme::{Tone, sign};
+
+/// The line around a box.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Border {
+    Solid(Tone),
+    /// Around something that is unreachable.
+    Broken(Tone),
+}
+
+impl<G> Canvas<'_, G> {
+    /// Draws a box with a title in its top line, and a note there if it fits. Returns the area inside the border.
+    pub fn boxed(&mut self, area: Rect, border: Border, title: Text, note: Text) -> Rect {
+        if area.width < 6 || area.height < 2 {
+            return Rect { height: 0, ..area };
+        }
+        let (tone, across, down) = match border {
+            Border::Solid(tone) => (tone, sign::RULE, sign::VERTICAL),
+            Border::Broken(tone) => (tone, sign::BROKEN_RULE, sign::BROKEN_VERTICAL),
+        };
+        let [top_left, top_right, bottom_right, bottom_left] = sign::CORNERS;
+        let rule = across.to_string().repeat(usize::from(area.width - 2));
+        self.text((area.x, area.y), area.width, toned(format!("{top_left}{rule}{top_right}"), tone));
+        self.text((area.x, area.bottom() - 1), area.width, toned(format!("{bottom_left}{rule}{bottom_right}"), tone));
+        for y in area.y + 1..area.bottom() - 1 {
+            self.text((area.x, y), 1, toned(down, tone));
+            self.text((area.right() - 1, y), 1, toned(down, tone));
+        }
+        let padded = |text: Text| Text::from(" ") + text + " ".into();
+        let end = self.text((area.x + 2, area.y), area.width - 3, padded(title));
+        let room = area.right().saturating_sub(end + 3);
+        if note.width() > 0 && extent(note.width() + 2) <= room {
+            self.right((end + 1, area.y), room, padded(note));
+        }
+        area.inner(Margin::new(1, 1))
+    }
+}
