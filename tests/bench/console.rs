@@ -1,4 +1,4 @@
-//! Measures the console's start time, and the memory and idle processor time of the whole demo.
+//! Measures the console's start time, the output of its map, and the memory and idle processor time of the whole demo.
 
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,8 @@ const RUNS: usize = 5;
 /// The cluster counts as stable when the screen has not changed for this long.
 const SETTLED: Duration = Duration::from_secs(8);
 const IDLE: Duration = Duration::from_secs(10);
+/// A console that writes nothing for so long has drawn its answer.
+const DRAWN: Duration = Duration::from_millis(150);
 /// The unit of processor time in `/proc`, the same on every Linux architecture.
 const USER_HZ: u64 = 100;
 
@@ -26,6 +28,58 @@ pub(crate) fn report() {
     row("first full frame of `wardroom demo`, median of 5", &ms(frames[RUNS / 2]), "goal 300 ms");
     row("a leader on the screen, median of 5", &ms(leaders[RUNS / 2]), "goal 1000 ms");
     at_rest();
+    rotation_on_the_map();
+}
+
+/// Whether the list of secrets is shown, and its title no longer counts those that were read.
+pub(crate) fn has_all_secrets(screen: &str) -> bool {
+    screen.lines().any(|line| line.contains("Secrets  Configs") && !line.contains(" read"))
+}
+
+/// The time from a key to the beginning of its frame. Zero if it draws nothing, as a step in an empty list does.
+pub(crate) fn answer_time(terminal: &mut Terminal, key: &str) -> Duration {
+    terminal.is_quiet_for(DRAWN);
+    let pressed = Instant::now();
+    if terminal.press_and_await_output(key) { pressed.elapsed() } else { Duration::ZERO }
+}
+
+/// Visits every tab of every screen. Returns the longest answer time: of the key that opens it, or of `step` if there
+/// is one.
+pub(crate) fn slowest_on_every_screen(terminal: &mut Terminal, step: &str) -> Duration {
+    let mut slowest = Duration::ZERO;
+    for key in "1]]]234]]]5]6789".split_inclusive(|_| true) {
+        let opened = answer_time(terminal, key);
+        slowest = slowest.max(if step.is_empty() { opened } else { answer_time(terminal, step) });
+    }
+    slowest
+}
+
+/// Counts the bytes that the map sends to a terminal of 80x24 in the busiest second of a rotation.
+fn rotation_on_the_map() {
+    let mut terminal = Terminal::open(&binary(), &["demo"], &[], 24, 80);
+    terminal.shows("Try: r and y");
+    terminal.is_quiet_for(SETTLED);
+    terminal.keys("r");
+    terminal.shows("y rotate it");
+    terminal.is_quiet_for(Duration::from_millis(500));
+    let mut sent = vec![(Instant::now(), terminal.bytes().len())];
+    terminal.keys("y");
+    while terminal.writes_within(Duration::from_secs(3)) {
+        sent.push((Instant::now(), terminal.bytes().len()));
+    }
+    terminal.shows("v4");
+    // Each count was taken after a write, so a second begins with the count before it.
+    let in_second = |from: &[(Instant, usize)]| {
+        let last = sent.iter().rfind(|(at, _)| *at < from[1].0 + Duration::from_secs(1));
+        last.map_or(0, |(_, bytes)| bytes - from[0].1)
+    };
+    let most = sent.windows(2).map(in_second).max().unwrap();
+    row(
+        "output of a rotation on the map at 80x24, busiest second",
+        &format!("{:.1} KB", most as f64 / 1e3),
+        "goal 8 KB",
+    );
+    quit(terminal);
 }
 
 fn start() -> (Duration, Duration) {

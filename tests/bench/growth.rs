@@ -7,8 +7,8 @@ use harness::terminal::Terminal;
 use tokio::runtime::Runtime;
 use wardroom_api::Client;
 
+use crate::console::has_all_secrets;
 use crate::console::{cpu, memory_mib, quit, spin};
-use crate::size::ALL_READ;
 use crate::store::{BYTES, Store, create_all};
 use crate::{binary, ms, row};
 
@@ -65,7 +65,7 @@ fn letter(manager: &Daemon) -> Duration {
     let host = format!("unix://{}", manager.socket.display());
     let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
     terminal.keys("4");
-    terminal.shows(ALL_READ);
+    terminal.until("all secrets are read", has_all_secrets);
     terminal.keys("/s");
     terminal.shows("/s");
     let before = cpu(terminal.pid());

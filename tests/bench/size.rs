@@ -7,7 +7,7 @@ use harness::terminal::Terminal;
 use tokio::runtime::Runtime;
 use wardroom_api::v1;
 
-use crate::console::{quit, spin};
+use crate::console::{has_all_secrets, quit, slowest_on_every_screen, spin};
 use crate::keys::FullManager;
 use crate::store::{BYTES, Store, WRITERS, create_all};
 use crate::{binary, ms, percentile, row};
@@ -19,10 +19,6 @@ const ROUNDS: usize = 11;
 /// The calls of one client in a round.
 const CALLS: usize = 25;
 const PAGE: u32 = 1_000;
-/// What the title of the secrets says once they are all read.
-pub(crate) const ALL_READ: &str = "4 again";
-/// A console that writes nothing for so long has drawn its answer.
-const DRAWN: Duration = Duration::from_millis(150);
 
 /// Does the work once on this manager, and returns how long it took.
 type Work = fn(&Runtime, &mut FullManager, usize) -> Duration;
@@ -38,12 +34,16 @@ const WORK: [(&str, Work); 11] = [
     }),
     ("list all secrets, for each 1,000", all),
     ("`wardroom status`", status),
-    ("open the console: first full frame", |_, manager, _| console(manager, "", "1 of 1 manager")),
+    ("open the console: first full frame", |_, manager, _| {
+        console(manager, "", |screen| screen.contains("1 of 1 manager"))
+    }),
     // One of the secrets that `create` has made. It is among the first, but not in a summary.
-    ("open the console: first page of secrets", |_, manager, _| console(manager, "4", "new-0-0-12")),
+    ("open the console: first page of secrets", |_, manager, _| {
+        console(manager, "4", |screen| screen.contains("new-0-0-12"))
+    }),
     ("open the console: all secrets, for each 1,000", |runtime, manager, _| {
         let secrets = runtime.block_on(Store::Wardroom(manager.client.clone()).list());
-        console(manager, "4", ALL_READ).mul_f64(1_000.0 / secrets as f64)
+        console(manager, "4", has_all_secrets).mul_f64(1_000.0 / secrets as f64)
     }),
     ("console: the slowest list to open", |_, manager, _| slowest_key(manager, "")),
     ("console: the slowest step in a list", |_, manager, _| slowest_key(manager, "j")),
@@ -122,35 +122,23 @@ fn status(_: &Runtime, manager: &mut FullManager, _: usize) -> Duration {
 }
 
 /// Opens the console, presses the keys, and waits until the screen has the text.
-fn console(manager: &FullManager, keys: &str, text: &str) -> Duration {
+fn console(manager: &FullManager, keys: &str, is_done: fn(&str) -> bool) -> Duration {
     let host = format!("unix://{}", manager.daemon.socket.display());
     let started = Instant::now();
     let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
     terminal.keys(keys);
-    let taken = spin(|| terminal.contents().contains(text).then(|| started.elapsed()));
+    let taken = spin(|| is_done(&terminal.contents()).then(|| started.elapsed()));
     quit(terminal);
     taken
 }
 
-/// Visits every list once all secrets are read. Returns the longest time until a frame begins: for the key that opens a
-/// list, or for `step` if there is one.
+/// Returns the longest time until a frame begins: for the key that opens a list, or for `step` if there is one.
 fn slowest_key(manager: &FullManager, step: &str) -> Duration {
     let host = format!("unix://{}", manager.daemon.socket.display());
     let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
     terminal.keys("4");
-    terminal.shows(ALL_READ);
-    let mut answer = |key: &str| {
-        terminal.is_quiet_for(DRAWN);
-        let pressed = Instant::now();
-        terminal.press_and_await_output(key).then(|| pressed.elapsed())
-    };
-    let mut slowest = Duration::ZERO;
-    for digit in "4444333355566777".split_inclusive(|_| true) {
-        let opened = answer(digit);
-        // A step in an empty list draws nothing.
-        let taken = if step.is_empty() { opened } else { answer(step) };
-        slowest = slowest.max(taken.unwrap_or_default());
-    }
+    terminal.until("all secrets are read", has_all_secrets);
+    let slowest = slowest_on_every_screen(&mut terminal, step);
     quit(terminal);
     slowest
 }

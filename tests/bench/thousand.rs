@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use harness::daemon::Daemon;
+use harness::terminal::Terminal;
 use harness::until::{DEADLINE, until};
 use harness::worker_group::{WorkerGroup, raise_descriptors};
 use tokio::runtime::Runtime;
@@ -18,8 +19,8 @@ use wardroom_api::v1::object::Kind as Thing;
 use wardroom_api::v1::watch_message::Body;
 use wardroom_api::{Client, FeedEvent, WatchFeed, v1};
 
-use crate::console::{cpu, rss_mib};
-use crate::{cluster, keys, ms, percentile, row, workloads};
+use crate::console::{answer_time, cpu, quit, rss_mib, slowest_on_every_screen};
+use crate::{binary, cluster, keys, ms, percentile, row, workloads};
 
 /// Sets the number of workers.
 const WORKERS: &str = "WARDROOM_BENCH_WORKERS";
@@ -137,8 +138,25 @@ fn deliveries(runtime: &Runtime, leader: &Daemon, workers: usize) {
     let seen = &mut ObjectWatch::new(client, v1::Kind::Holding);
     runtime.block_on(workloads::create_secret(client));
     delivery(runtime, leader, workers, "grant to", grant(client, seen, workers, "node.role==worker"));
+    console(leader, workers);
     delivery(runtime, leader, workers, "rotation for", workloads::rotate(client, seen, workers, 2));
     delivery(runtime, leader, workers, "revocation for", workloads::revoke(client, seen, workers));
+}
+
+/// Measures the console while every worker has the secret.
+fn console(leader: &Daemon, workers: usize) {
+    const RIGHT: &str = "\x1b[C";
+    const DOWN: &str = "\x1b[B";
+    let host = format!("unix://{}", leader.socket.display());
+    let mut terminal = Terminal::open(&binary(), &["--host", &host], &[], 40, 120);
+    terminal.shows("mutual TLS");
+    let steps = [RIGHT, DOWN, RIGHT, RIGHT, DOWN, DOWN, RIGHT, DOWN, "G", "g", DOWN];
+    let mut times = steps.map(|key| answer_time(&mut terminal, key));
+    let goal = format!("goal 16 ms; worst {}", ms(percentile(&mut times, 1.0)));
+    row(&format!("console: a step on the map of {workers} workers, p50"), &ms(percentile(&mut times, 0.5)), &goal);
+    row("console: the slowest list to open", &ms(slowest_on_every_screen(&mut terminal, "")), "goal 16 ms");
+    row("console: the slowest step in a list", &ms(slowest_on_every_screen(&mut terminal, "j")), "goal 16 ms");
+    quit(terminal);
 }
 
 /// Measures a change that returns the time until all workers have confirmed it.
