@@ -1,23 +1,27 @@
-//! Plays what README's animation shows, a rotation and a leader that fails, and checks that the animation has the
-//! titles of today's console. This command records it again:
+//! Plays what README's animation shows, a rotation on the map and a leader that fails, and checks that the
+//! animation has the titles of today's console. This command records it again:
 //!
 //! ```sh
 //! WARDROOM_TAKE_PICTURE=1 cargo test --test program docs::picture
 //! ```
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use harness::process::Demo;
 use harness::svg::{self, Frame};
 use harness::terminal::Terminal;
-use harness::until::until;
+use harness::until::{DEADLINE, until};
 
 use crate::binary;
 
 const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../assets/console.svg");
 /// A console that writes nothing for so long has drawn its whole frame.
 const DRAWN: Duration = Duration::from_millis(30);
+/// A map that writes nothing for so long has ended its motion.
+const STILL: Duration = Duration::from_millis(400);
+/// The longest time that the animation shows a frame in the middle of a motion.
+const PAUSE_MAX: Duration = Duration::from_millis(700);
 
 struct Recording {
     terminal: Terminal,
@@ -33,11 +37,32 @@ impl Recording {
         self.frames.push(Frame { screen: self.terminal.screen(), caption, shown_for: Duration::from_secs(seconds) });
     }
 
+    /// Keeps every frame, at its own speed, until the screen is as wanted and nothing moves.
+    fn film(&mut self, caption: &'static str, is_done: impl Fn(&str) -> bool) {
+        let started = Instant::now();
+        loop {
+            assert!(started.elapsed() < DEADLINE, "{caption}:\n{}", self.terminal.contents());
+            self.terminal.is_quiet_for(DRAWN);
+            let (screen, drawn) = (self.terminal.screen(), Instant::now());
+            let is_still = !self.terminal.writes_within(STILL);
+            let is_last = is_still && is_done(&screen.contents());
+            match self.frames.last_mut() {
+                Some(last) if last.screen.contents_formatted() == screen.contents_formatted() => {
+                    last.shown_for = last.shown_for.max(PAUSE_MAX);
+                }
+                _ => self.frames.push(Frame { screen, caption, shown_for: DRAWN + drawn.elapsed() }),
+            }
+            if is_last {
+                return;
+            }
+        }
+    }
+
     /// The titles of the last frame.
     fn titles(&self) -> Vec<String> {
         let screen = self.frames.last().unwrap().screen.contents();
-        let titles = screen.lines().filter(|line| line.contains("───") && !line.contains(['┬', '━']));
-        titles.map(|line| line.split(" ─").next().unwrap_or_default().trim_matches([' ', '▌']).to_owned()).collect()
+        let titles = screen.lines().filter(|line| line.contains(" ───") && !line.contains(['│', '╭', '╰']));
+        titles.filter_map(|line| line.trim_matches([' ', '▌']).split(' ').next()).map(str::to_owned).collect()
     }
 }
 
@@ -55,27 +80,32 @@ fn the_picture_in_the_readme_matches_the_console() {
         let services = demo.run(&["service", "ls", "-q"]);
         (services.out.lines().count() == 6).then_some(())
     });
-    until("every task has its password", || {
-        let files = |service, file| demo.files(service, file).len();
-        (files("web", "db_password") == 3 && files("api", "database/password") == 2).then_some(())
+    until("the samples' own rotation is done", || {
+        let rotations = demo.line("rotation ls --format json").json();
+        let is_last = |it: &&serde_json::Value| it["secret"] == "db_password" && it["to"] == 3;
+        (rotations.as_array()?.iter().find(is_last)?["phase"] == "done").then_some(())
     });
-    let terminal = Terminal::open(&binary(), &[], &[("WARDROOM_HOST", &demo.host())], 26, 100);
+    let environment = [("WARDROOM_HOST", demo.host()), ("COLORTERM", "truecolor".to_owned())];
+    let environment = environment.each_ref().map(|(name, value)| (*name, value.as_str()));
+    let terminal = Terminal::open(&binary(), &[], &environment, 36, 110);
     let mut recording = Recording { terminal, frames: Vec::new() };
-    recording.terminal.shows("3/3 managers");
-    recording.terminal.keys(":db_password\r");
-    recording.keep("Who reads it", 3, "One secret: its versions, and which task has which");
+    recording.terminal.shows("3 of 3 managers");
+    // After a key, the selection of a demo stays where it is.
+    recording.terminal.keys("1");
+    recording.keep("db_password is in 5 files", 4, "The selected secret lights up wherever it is in memory");
     recording.terminal.keys("r");
-    recording.keep("y rotate it", 4, "r plans a rotation");
-    recording.terminal.press_until("y", "Rotation to v4");
-    recording.keep("Rotation to v4", 2, "y runs it");
-    recording.keep("5 of 5 tasks, done", 4, "Every worker has proved the new value, and the erasure of the old one");
+    recording.keep("y rotate it", 4, "r shows the plan of a rotation");
+    recording.terminal.is_quiet_for(STILL);
+    recording.terminal.keys("y");
+    recording.film("y runs it: the new version travels to the tasks", |screen| {
+        screen.contains("db_password is in 5 files") && screen.contains("v3 · erased")
+    });
+    recording.keep("v3 · erased", 4, "Every worker has verified the new value and erased the old one");
     let titles = recording.titles();
 
-    recording.terminal.keys("2");
-    recording.keep("leads, term", 3, "2 shows Raft");
     demo.run(&["demo", "fault", "stop", &leader(&demo)]).ok();
-    recording.terminal.until("another manager leads", |screen| screen.contains("● 2/3") || screen.contains("▲ 2/3"));
-    recording.keep("leads, term", 5, "The leader has stopped, and another manager leads");
+    recording.film("The leader fails", |screen| screen.contains("2 of 3 managers") && screen.contains(" leader ─"));
+    recording.keep(" leader ─", 5, "Another manager has taken over, and the tasks have kept their secrets");
     recording.terminal.keys(":q\r");
     recording.terminal.ended();
 
@@ -83,7 +113,7 @@ fn the_picture_in_the_readme_matches_the_console() {
         fs::write(PICTURE, svg::animation(&recording.frames)).unwrap();
     }
     let picture = fs::read_to_string(PICTURE).unwrap();
-    assert!(titles.len() >= 3, "{titles:?}");
+    assert!(titles.len() >= 2, "{titles:?}");
     for title in titles {
         assert!(
             picture.contains(&title),

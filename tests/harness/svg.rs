@@ -39,12 +39,13 @@ impl Look {
     }
 }
 
-/// `None` for the terminal's own colour. The console uses only the colours of xterm's palette that have fixed values.
+/// `None` for the terminal's own colour. Of xterm's palette, the console uses only the fixed colours.
 fn colour(colour: Color) -> Option<String> {
     const LEVELS: [u8; 6] = [0, 95, 135, 175, 215, 255];
     let [red, green, blue] = match colour {
         Color::Idx(index @ 232..) => [8 + (index - 232) * 10; 3],
         Color::Idx(index @ 16..) => [36, 6, 1].map(|weight| LEVELS[usize::from((index - 16) / weight % 6)]),
+        Color::Rgb(red, green, blue) => [red, green, blue],
         _ => return None,
     };
     Some(format!("#{red:02x}{green:02x}{blue:02x}"))
@@ -62,20 +63,33 @@ pub fn animation(frames: &[Frame]) -> String {
          <rect width='{width}' height='{height}' rx='8' fill='{BACKGROUND}'/>\n"
     );
     let whole: Duration = frames.iter().map(|frame| frame.shown_for).sum();
-    let mut begin = Duration::ZERO;
-    for (number, frame) in frames.iter().enumerate() {
-        let [from, until] = [begin, begin + frame.shown_for].map(|time| time.div_duration_f64(whole));
-        begin += frame.shown_for;
-        let at_rest = if number + 1 == frames.len() { "visible" } else { "hidden" };
-        let _ = writeln!(
-            svg,
-            "<g visibility='{at_rest}'><animate attributeName='visibility' values='hidden;visible;hidden' \
-             keyTimes='0;{from:.4};{until:.4}' calcMode='discrete' dur='{}ms' repeatCount='indefinite'/>",
-            whole.as_millis()
-        );
-        (0..rows).for_each(|row| draw_row(&mut svg, &frame.screen, row));
-        let (x, y) = (width / 2, height - MARGIN - 2);
-        let _ = writeln!(svg, "<text x='{x}' y='{y}' text-anchor='middle' fill='#e5c07b'>{}</text></g>", frame.caption);
+    for row in 0..=rows {
+        let mut drawn = Vec::new();
+        for frame in frames {
+            let mut text = String::new();
+            if row < rows {
+                draw_row(&mut text, &frame.screen, row);
+            } else {
+                let (x, y) = (width / 2, height - MARGIN - 2);
+                text = format!("<text x='{x}' y='{y}' text-anchor='middle' fill='#e5c07b'>{}</text>", frame.caption);
+            }
+            drawn.push((text, frame.shown_for));
+        }
+        // A row is written once for all frames in which it stays the same.
+        let mut begin = Duration::ZERO;
+        for same in drawn.chunk_by(|a, b| a.0 == b.0) {
+            let end = begin + same.iter().map(|(_, shown_for)| *shown_for).sum::<Duration>();
+            let [from, until] = [begin, end].map(|time| time.div_duration_f64(whole));
+            begin = end;
+            let at_rest = if end == whole { "visible" } else { "hidden" };
+            let _ = writeln!(
+                svg,
+                "<g visibility='{at_rest}'><animate attributeName='visibility' values='hidden;visible;hidden' \
+                 keyTimes='0;{from:.4};{until:.4}' calcMode='discrete' dur='{}ms' repeatCount='indefinite'/>{}</g>",
+                whole.as_millis(),
+                same[0].0
+            );
+        }
     }
     svg + "</svg>\n"
 }
@@ -105,5 +119,4 @@ fn draw_row(svg: &mut String, screen: &Screen, row: u16) {
         let y = top + HEIGHT - 5;
         let _ = write!(svg, "<text x='{x}' y='{y}' textLength='{length}' fill='{foreground}'{weight}>{text}</text>");
     }
-    svg.push('\n');
 }
