@@ -271,6 +271,7 @@ fn console_options(arguments: &Arguments, context: Option<String>) -> Result<Tui
         read_only: arguments.read_only,
         background: arguments.theme.unwrap_or(settings.theme),
         mouse: settings.mouse,
+        no_motion: !settings.motion,
         keys: settings.keys,
         contexts,
         colour: context.as_ref().and_then(|name| settings.contexts.get(name).copied()),

@@ -17,6 +17,8 @@ pub struct TuiOptions {
     pub ascii: bool,
     pub background: Background,
     pub mouse: bool,
+    /// Shows only the result of each event on the map.
+    pub no_motion: bool,
     pub keys: KeyOverrides,
     /// The selected context, and all existing ones.
     pub context: Option<String>,

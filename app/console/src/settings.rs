@@ -23,7 +23,7 @@ use crate::toml_file::{syntax_error, text};
 const FILE: &str = "config.toml";
 /// Far above the size of a file written by hand.
 const LENGTH_MAX: u64 = 64 * 1024;
-const NAMES: [&str; 5] = ["theme", "mouse", "ascii", "contexts", "keys"];
+const NAMES: [&str; 6] = ["theme", "mouse", "motion", "ascii", "contexts", "keys"];
 /// The colours that mark contexts, so that production is not mistaken for a test.
 const COLOURS: [(&str, Tone); 4] =
     [("red", Tone::Bad), ("yellow", Tone::Warning), ("green", Tone::Good), ("cyan", Tone::Accent)];
@@ -33,6 +33,7 @@ pub struct Settings {
     pub theme: Background,
     pub mouse: bool,
     pub ascii: bool,
+    pub motion: bool,
     pub contexts: BTreeMap<String, Tone>,
     pub keys: KeyOverrides,
     shown: Vec<ShownSetting>,
@@ -98,6 +99,7 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
     };
     let mouse = switch("mouse", true)?;
     let ascii = switch("ascii", false)?;
+    let motion = switch("motion", true)?;
     let mut contexts = BTreeMap::new();
     if let Some(item) = document.get("contexts") {
         let table = item
@@ -133,7 +135,7 @@ fn read(text: &str, path: &str) -> Result<Settings, Report> {
         let item = document.get("keys").and_then(|table| table.get(name));
         note(&format!("keys.{name}"), names.join(" "), item);
     }
-    Ok(Settings { theme, mouse, ascii, contexts, keys, shown })
+    Ok(Settings { theme, mouse, ascii, motion, contexts, keys, shown })
 }
 
 fn names_of_keys(item: &Item) -> Option<Vec<Key>> {

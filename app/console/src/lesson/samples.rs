@@ -29,7 +29,7 @@ const FILES: [(&str, &str); 4] = [
     ("prod.env", "DATABASE_URL=postgres://db.internal/shop\nMAIL_FROM=orders@shop.example\n"),
 ];
 
-const SECRETS: [&str; 17] = [
+const SECRETS: [&str; 16] = [
     "secret create db_password --generate 24 --label team=storage --max-age 30d",
     "secret create api_token --generate 40 --label team=platform --max-age 20d --rotate-generate 40",
     "secret create session_key --generate 64 --label team=web --max-age 1m --rotate-generate 64",
@@ -44,7 +44,6 @@ const SECRETS: [&str; 17] = [
     "operator add cleo --role viewer --save-context",
     "operator add ci --role runner --secret staging.* --ttl 30d",
     "--context ada secret rotate -y db_password --generate 24",
-    "secret rotate -y db_password --generate 24",
     "--context ada env import -y prod prod.env",
     "--context ben env import -y staging staging.env",
 ];
@@ -95,6 +94,8 @@ pub fn lines() -> Vec<Line> {
     lines.extend(SERVICES.iter().map(|service| line(Outcome::Success, &service.command())));
     lines.push(line(Outcome::Success, "--context ada stack deploy -c shop.yml shop"));
     lines.push(line(Outcome::Refusal, "--context cleo secret rm db_password"));
+    // Last, so that it travels to running tasks while a newcomer has the first look at the map.
+    lines.push(line(Outcome::Success, "secret rotate -y db_password --generate 24"));
     lines
 }
 

@@ -14,6 +14,7 @@ use crate::effect::Ticket;
 /// Only the parts that the current screen needs are filled.
 #[derive(Debug, Default)]
 pub struct Gathered {
+    pub map: super::map::MapFacts,
     pub environments: BTreeSet<String>,
     /// For each variable, the id of its secret in each environment that has it.
     pub variables: BTreeMap<String, BTreeMap<String, String>>,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ratatui::layout::{Position, Rect};
 
+use super::map::MachinePlace;
 use super::{List, ListId, ScreenId};
 use crate::widgets::table::Layout;
 
@@ -15,6 +16,7 @@ pub const NO_ROW: usize = usize::MAX;
 #[derive(Debug, Default)]
 pub struct Geometry {
     pub viewports: BTreeMap<ListId, Viewport>,
+    pub machines: Vec<MachinePlace>,
     /// Where the names of the screen's tabs are.
     pub tabs: Vec<(Rect, ScreenId)>,
     /// The number of lines that fit on the text page.

@@ -11,6 +11,8 @@ pub mod leadership;
 pub mod list;
 pub mod lock;
 pub mod logs;
+pub mod map;
+pub mod motion;
 pub mod navigation;
 pub mod operation;
 pub mod overlay;
@@ -179,6 +181,8 @@ pub struct Model {
     pub history: History,
     /// Where the last frame has drawn the names of tabs.
     pub tab_places: Vec<(Rect, ScreenId)>,
+    pub machine_places: Vec<map::MachinePlace>,
+    pub motions: motion::Motions,
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
     pub hidden_columns: BTreeMap<ListId, Vec<String>>,
@@ -221,6 +225,8 @@ pub struct Model {
     pub opened_ms: i64,
     pub access: Access,
     pub dirty: Dirty,
+    /// Whether the user has pressed a key or used the mouse since the start.
+    pub has_had_input: bool,
     /// ctrl-c was pressed once.
     pub quit_armed: bool,
     /// Keys before this time are dropped, because they belong to a paste that ended early.
@@ -364,6 +370,9 @@ impl Model {
     /// Applies a message about the cluster. Returns false if it changed nothing.
     pub fn apply(&mut self, message: WatchMessage) -> bool {
         let is_whole = matches!(message.body, Some(watch_message::Body::Snapshot(_)));
+        if self.shows_motion() {
+            self.motions.observe(&self.cluster, &message, self.now_ms);
+        }
         let moved = self.states.take(&mut self.cluster, message, self.now_ms);
         if is_whole {
             self.older_records = OlderRecords::NotRead;
@@ -377,6 +386,11 @@ impl Model {
             self.order_secrets();
         }
         moved
+    }
+
+    /// Only the map has motion.
+    pub fn shows_motion(&self) -> bool {
+        *self.screen() == ScreenId::Cluster && !self.options.no_motion
     }
 
     pub fn order_secrets(&mut self) {
@@ -446,7 +460,9 @@ impl Model {
         let fades = self.messages.back().map(|message| message.at_ms.saturating_add(MESSAGE_SHOWN_MS));
         let lagging = self.lagging.as_ref().map(|lagging| lagging.until_ms);
 
-        let soon = [fades.filter(|at| *at > now_ms), lagging, counts.then_some(second), self.next_coach_key_ms()];
+        let frame = self.motions.next_frame_ms(now_ms);
+        let soon =
+            [fades.filter(|at| *at > now_ms), lagging, frame, counts.then_some(second), self.next_coach_key_ms()];
         soon.into_iter().flatten().min().map_or(Some(minute), |soon| Some(soon.min(minute)))
     }
 }

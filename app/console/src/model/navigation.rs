@@ -13,8 +13,10 @@ use crate::operations::Pair;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListId {
     Attention,
-    /// Which worker has which secret in memory.
+    /// On the map: the secrets in memory, the machines, and the tasks of the selected worker.
     Memory,
+    Machines,
+    MachineTasks,
     Managers,
     Changes,
     Keys,
@@ -177,7 +179,7 @@ impl ScreenId {
     /// The lists of the screen, in the order in which `tab` selects them.
     pub fn lists(&self) -> &'static [ListId] {
         match self {
-            Self::Cluster => &[ListId::Attention, ListId::Memory, ListId::Services],
+            Self::Cluster => &[ListId::Memory, ListId::Attention, ListId::Machines, ListId::MachineTasks],
             Self::Raft => &[ListId::Managers, ListId::Changes],
             Self::Keys => &[
                 ListId::Keys,
@@ -257,7 +259,9 @@ pub struct Visit {
 
 impl Visit {
     fn new(screen: ScreenId) -> Self {
-        Self { screen, given: String::new(), focus: 0, is_new: true, opened_ms: 0, lists: BTreeMap::new() }
+        // The map begins at its secrets even if there are none, because `n` creates one there.
+        let is_new = screen != ScreenId::Cluster;
+        Self { screen, given: String::new(), focus: 0, is_new, opened_ms: 0, lists: BTreeMap::new() }
     }
 }
 

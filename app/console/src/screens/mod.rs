@@ -2,7 +2,6 @@
 //! frame can know, such as scroll offsets and the places of rows, is returned as a [`Geometry`].
 
 mod audit;
-mod cluster;
 mod grants;
 mod health;
 mod keys;
@@ -10,6 +9,7 @@ mod leak;
 mod lesson;
 mod lock;
 mod logs;
+mod map;
 mod nodes;
 mod operation;
 mod overlay;
@@ -108,7 +108,7 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
     let (area, right) = split_off(area, model.screen());
     match model.screen() {
-        ScreenId::Cluster => cluster::draw(canvas, area, model),
+        ScreenId::Cluster => map::draw(canvas, area, model),
         ScreenId::Raft => raft::draw(canvas, area, model),
         ScreenId::Keys => keys::draw(canvas, area, model),
         ScreenId::Checks => health::draw(canvas, area, model),

@@ -1,1 +1,251 @@
 //! Tests the map of the cluster.
+
+use ratatui::style::Color;
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{
+    Change, Changes, Holding, HoldingState, Node, NodeState, Object, Role, Task, change, watch_message,
+};
+
+use super::fixture::cluster;
+use super::looks::looks;
+use super::play::{Play, empty};
+use crate::model::motion::DURATION_MS;
+use crate::model::{ListId, ScreenId};
+use crate::msg::{Mouse, Msg};
+use crate::rows::selection;
+use crate::theme::Tint;
+
+fn showing(size: (u16, u16), view: ClusterView) -> Play {
+    let mut play = empty(size);
+    play.show(view);
+    play.buffer();
+    play
+}
+
+/// Draws a frame after each key, as the event loop does. Returns the name of what is selected then.
+fn press(play: &mut Play, keys: &[&str]) -> String {
+    for key in keys {
+        play.keys(&format!("<{key}>")).buffer();
+    }
+    selection::name(&play.model).unwrap_or_default()
+}
+
+fn put(play: &mut Play, object: impl Into<Object>) {
+    let index = play.model.cluster.index + 1;
+    let put = Change { action: Some(change::Action::Put(object.into())) };
+    play.feed(watch_message::Body::Changes(Changes { changes: vec![put] }), index);
+}
+
+fn after(play: &mut Play, ms: i64) -> String {
+    play.now_ms += ms;
+    play.send(Msg::Tick).screen()
+}
+
+fn holding(play: &Play, task: &str, secret: &str) -> Holding {
+    let mut holdings = play.model.cluster.holdings.values();
+    holdings.find(|it| it.task_name == task && it.secret_name == secret).unwrap().clone()
+}
+
+/// The cluster with more workers. Every second one has a task of `api`, and the last one is down.
+pub fn with_workers(count: u32) -> ClusterView {
+    let mut view = cluster();
+    let worker = view.nodes["id-wrk-1"].clone();
+    let task = view.tasks["t-api.2"].clone();
+    let files: Vec<Holding> = view.holdings.values().filter(|it| it.task_id == task.id).cloned().collect();
+    for number in 3..=count {
+        let node_id = format!("id-wrk-{number}");
+        let state = if number == count { NodeState::Down } else { NodeState::Ready }.into();
+        let node = Node { id: node_id.clone(), hostname: format!("wrk-{number}"), state, ..worker.clone() };
+        view.nodes.insert(node_id.clone(), node);
+        if number % 2 == 1 {
+            continue;
+        }
+        let name = format!("api.{number}");
+        let task = Task { id: format!("t-{name}"), name: name.clone(), node_id: node_id.clone(), ..task.clone() };
+        for file in &files {
+            let file =
+                Holding { node_id: node_id.clone(), task_id: task.id.clone(), task_name: name.clone(), ..file.clone() };
+            view.holdings.insert(file.id(), file);
+        }
+        view.tasks.insert(task.id.clone(), task);
+    }
+    view
+}
+
+fn one_machine() -> ClusterView {
+    let mut view = cluster();
+    view.nodes.retain(|id, _| id == "id-mgr-2");
+    view.managers.retain(|id, _| id == "id-mgr-2");
+    view.nodes.values_mut().for_each(|node| node.runs_tasks = true);
+    view.tasks.values_mut().for_each(|task| task.node_id = "id-mgr-2".into());
+    let files: Vec<Holding> = view.holdings.values().cloned().collect();
+    view.holdings.clear();
+    for file in files {
+        let file = Holding { node_id: "id-mgr-2".into(), ..file };
+        view.holdings.insert(file.id(), file);
+    }
+    view
+}
+
+#[test]
+fn the_map_fits_one_machine_and_a_thousand() {
+    looks("map_one", &one_machine(), |_| {});
+    looks("map_cut", &with_workers(4), |_| {});
+    looks("map_60", &with_workers(60), |_| {});
+    looks("map_1000", &with_workers(1_000), |_| {});
+}
+
+#[test]
+fn the_map_is_drawn_at_every_size() {
+    let mut many_managers = with_workers(9);
+    many_managers.nodes.values_mut().for_each(|node| node.role = Role::Manager.into());
+    for view in [one_machine(), cluster(), with_workers(7), with_workers(200), many_managers] {
+        let mut play = showing((80, 24), view);
+        for size in (40..130).step_by(7).flat_map(|width| [10, 15, 18, 24, 33].map(|height| (width, height))) {
+            play.send(Msg::Resize(size.into()));
+            press(&mut play, &["tab", "down"]);
+            play.shows("Map");
+        }
+    }
+}
+
+#[test]
+fn only_the_workers_with_the_selected_secret_are_lit() {
+    let mut play = showing((120, 40), with_workers(3));
+    play.filter("session_seed");
+    let good = play.theme.tint(Tint::Good).bg.unwrap();
+    let buffer = play.buffer();
+    let is_lit = |row: &&[ratatui::buffer::Cell]| row.iter().any(|cell| cell.bg == good);
+    let lit = |row: &[ratatui::buffer::Cell]| -> String {
+        row.iter().filter(|cell| cell.bg == good).map(ratatui::buffer::Cell::symbol).collect()
+    };
+    let lit: String = buffer.content().chunks(120).filter(is_lit).map(lit).collect();
+    assert_eq!((lit.matches("session_seed").count(), lit.contains("db_password")), (3, false), "{lit}");
+    play.shows("unreachable for 3d");
+}
+
+#[test]
+fn a_worker_without_a_granted_task_says_so() {
+    let mut view = with_workers(3);
+    view.nodes.get_mut("id-wrk-3").unwrap().state = NodeState::Ready.into();
+    showing((120, 40), view).shows("never gets db_password");
+}
+
+#[test]
+fn the_arrow_keys_reach_secrets_machines_and_tasks() {
+    let mut play = showing((120, 40), cluster());
+    assert_eq!(press(&mut play, &[]), "db_password");
+    assert_eq!(press(&mut play, &["right"]), "mgr-1");
+    assert_eq!(press(&mut play, &["right", "right", "right"]), "mgr-3");
+    assert_eq!(press(&mut play, &["down"]), "wrk-2");
+    assert_eq!(press(&mut play, &["down"]), "api.1");
+    assert_eq!(press(&mut play, &["down", "down"]), "batch.1");
+    assert_eq!(press(&mut play, &["left", "down"]), "api.2");
+    play.act("restart").confirm();
+    assert_eq!(play.confirmed(), ["service update --force api"]);
+    let mut play = showing((80, 24), cluster());
+    assert_eq!(press(&mut play, &["right", "down", "left"]), "db_password");
+    press(&mut play, &["right", "enter"]);
+    assert_eq!(*play.model.screen(), ScreenId::Node("id-wrk-1".into()));
+}
+
+#[test]
+fn the_last_of_a_thousand_workers_can_be_selected_and_shows_its_tasks() {
+    let mut play = showing((80, 24), with_workers(1_000));
+    assert_eq!(press(&mut play, &["right", "end"]), "wrk-1000");
+    play.shows("api.1000");
+    assert_eq!(press(&mut play, &["tab"]), "api.1000");
+}
+
+#[test]
+fn a_click_selects_a_machine() {
+    let mut play = showing((120, 40), cluster());
+    let place = play.model.machine_places.last().unwrap().drawn;
+    play.send(Msg::Mouse(Mouse::Click(place.as_position())));
+    assert_eq!(selection::name(&play.model).as_deref(), Some("wrk-2"));
+}
+
+#[test]
+fn a_delivery_travels_and_then_the_map_is_still() {
+    let mut play = showing((120, 40), cluster());
+    let arrived = Holding { version: 4, ..holding(&play, "batch.1", "db_password") };
+    put(&mut play, arrived);
+    let frames = [0, 300, 300].map(|ms| after(&mut play, ms));
+    assert!(frames[0] != frames[1] && frames[1] != frames[2], "{}", frames[1]);
+    assert!(play.model.next_change_ms(play.now_ms).unwrap() <= play.now_ms + 100);
+    let last = after(&mut play, 100);
+    assert!(play.model.next_change_ms(play.now_ms).unwrap() > play.now_ms + 1_000, "no further frame is due");
+    assert_eq!(after(&mut play, DURATION_MS), last);
+}
+
+#[test]
+fn nothing_moves_without_an_event_or_with_motion_turned_off() {
+    let mut play = showing((120, 40), cluster());
+    let known = holding(&play, "api.1", "db_password");
+    put(&mut play, Holding { read_at_ms: 5, ..known.clone() });
+    assert_eq!(play.model.motions.next_frame_ms(play.now_ms), None, "a read is no delivery");
+    play.model.options.no_motion = true;
+    put(&mut play, Holding { state: HoldingState::Erased.into(), ..known });
+    assert_eq!(play.model.motions.next_frame_ms(play.now_ms), None);
+    play.shows("erased");
+}
+
+#[test]
+fn an_erased_file_fades_and_its_secret_stays_selected() {
+    let mut play = showing((120, 40), cluster());
+    play.select("pay_tls_cert");
+    for task in ["edge.1", "edge.2"] {
+        let erased = Holding { state: HoldingState::Erased.into(), ..holding(&play, task, "pay_tls_cert") };
+        put(&mut play, erased);
+    }
+    assert!(after(&mut play, DURATION_MS / 2).contains("......._cert"), "{}", play.screen());
+    assert!(after(&mut play, DURATION_MS).contains("pay_tls_cert is on no worker"));
+    assert_eq!(play.model.selected(ListId::Memory), Some("s-pay_tls_cert"));
+}
+
+#[test]
+fn the_star_travels_to_a_new_leader() {
+    let mut play = showing((120, 40), cluster());
+    let status = |play: &Play, id: &str| play.model.cluster.managers[id].clone();
+    let same = status(&play, "id-mgr-2");
+    play.feed(watch_message::Body::Manager(same), 0);
+    let elected = wardroom_api::v1::ManagerStatus { role: "leader".into(), term: 42, ..status(&play, "id-mgr-1") };
+    play.feed(watch_message::Body::Manager(elected), 0);
+    let tint: Color = play.theme.tint(Tint::Accent).bg.unwrap();
+    let mut star = |ms| {
+        after(&mut play, ms);
+        let buffer = play.buffer();
+        (0..120).find(|x| buffer[(*x, 5)].bg == tint)
+    };
+    let (first, second) = (star(0).unwrap(), star(400).unwrap());
+    assert!(second < first, "{first}, then {second}");
+    assert_eq!(star(400), None);
+}
+
+#[test]
+fn a_value_inside_a_template_is_on_the_map() {
+    let mut view = cluster();
+    let file = view.holdings.values().next().unwrap().clone();
+    let target = format!("{}/../smtp", file.target);
+    let inserted =
+        Holding { secret_id: "s-smtp_key".into(), secret_name: "smtp_key".into(), version: 1, target, ..file };
+    view.insertions.insert(inserted.id(), inserted);
+    let mut play = showing((120, 40), view);
+    play.select("smtp_key").shows("smtp_key is in 1 file on 1 of 2 workers");
+}
+
+#[test]
+fn an_empty_cluster_says_what_wardroom_is_above_its_map() {
+    let mut view = cluster();
+    view.secrets.clear();
+    view.services.clear();
+    view.tasks.clear();
+    view.holdings.clear();
+    view.rotations.clear();
+    looks("map_empty", &view, |play| play.model.options.offers_demo = true);
+    let mut play = showing((80, 24), view);
+    play.model.options.offers_demo = true;
+    for text in ["wardroom stores secrets encrypted", "T  try the demo", "mgr-2", "wrk-1"] {
+        play.shows(text);
+    }
+}

@@ -18,6 +18,9 @@ use crate::rows::{Destination, lists, selection};
 pub fn perform(model: &mut Model, action: Action) {
     let list = keymap::movement_list(model);
     logs::moved(model, action);
+    if super::map::step(model, action) {
+        return;
+    }
     match action {
         Action::Down => model.list_mut(list).step(1),
         Action::Up => model.list_mut(list).step(-1),

@@ -10,6 +10,7 @@ mod help;
 pub mod lesson;
 mod lock;
 mod logs;
+mod map;
 mod menu;
 mod mouse;
 mod navigation;
@@ -54,6 +55,7 @@ pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
 /// Stores what a frame has found out. Must be called with the model that was drawn. Causes no effect and no frame.
 pub fn store_geometry(model: &mut Model, geometry: Geometry) {
     model.tab_places = geometry.tabs;
+    model.machine_places = geometry.machines;
     for (id, viewport) in geometry.viewports {
         model.list_mut(id).viewport = viewport;
     }
@@ -66,6 +68,7 @@ pub fn store_geometry(model: &mut Model, geometry: Geometry) {
 }
 
 fn dispatch(model: &mut Model, msg: Msg) {
+    model.has_had_input |= matches!(msg, Msg::Key(_) | Msg::Burst(_) | Msg::Mouse(_));
     match msg {
         Msg::Key(key) => pressed(model, key),
         Msg::Burst(_) if swallowed(model) => {}
@@ -113,6 +116,7 @@ fn dispatch(model: &mut Model, msg: Msg) {
 fn tick(model: &mut Model) {
     catch_up::accept_older_view(model);
 
+    model.motions.tick(model.now_ms);
     reveal::tick(model);
     lock::tick(model);
     secret_pages::tick(model);

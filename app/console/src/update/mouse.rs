@@ -71,12 +71,13 @@ fn click(model: &mut Model, at: ratatui::layout::Position) {
         model.list_mut(id).toggle_sort(Sort::Column(column));
         return model.needs(Rebuild::Rows);
     }
-    let lists = model.screen().lists().iter().enumerate();
-    let hit = lists.clone().find_map(|(place, id)| Some((place, *id, model.list(*id)?.viewport.row_at(at)?)));
-    let Some((place, id, row)) = hit else { return };
+    let mut lists = model.screen().lists().iter().enumerate();
+    let hit = lists.find_map(|(place, id)| Some((place, *id, model.list(*id)?.viewport.row_at(at)?)));
+    let Some((place, id, row)) = hit.or_else(|| super::map::machine_at(model, at)) else { return };
     let was = model.history.here().focus == place && model.list(id).and_then(List::position) == Some(row);
     model.history.here_mut().focus = place;
     model.list_mut(id).select_at(row);
+    super::map::follow_selection(model);
     if was {
         actions::perform(model, Action::Open);
     }

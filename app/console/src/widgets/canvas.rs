@@ -3,7 +3,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Position, Rect};
-use ratatui::style::Style;
+use ratatui::style::{Color, Modifier, Style};
 
 use super::text::Text;
 use super::{SafeText, line, strong, toned};
@@ -70,7 +70,9 @@ impl<'a, G> Canvas<'a, G> {
                 break;
             }
             let text = text.cut(usize::from(room));
-            let style = self.style(tone);
+            // Text that is written over a rule or a border does not take its colour.
+            let style =
+                Style::new().fg(Color::Reset).remove_modifier(Modifier::DIM | Modifier::BOLD).patch(self.style(tone));
             at = self.buffer.set_stringn(at, y, text.as_str(), usize::from(room), style).0;
         }
         at

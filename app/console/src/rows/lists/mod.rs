@@ -11,6 +11,9 @@ pub mod access {
     pub mod teams;
 }
 pub mod cluster {
+    pub mod files;
+    pub mod machines;
+    pub mod memory;
     pub mod nodes;
     pub mod overview;
     pub mod raft;
@@ -60,7 +63,9 @@ macro_rules! registry {
 // The tabs of a digit are in this order.
 registry! {
     Attention => cluster::overview::ATTENTION,
-    Memory => cluster::overview::MEMORY,
+    Memory => cluster::memory::MEMORY,
+    Machines => cluster::machines::MACHINES,
+    MachineTasks => cluster::machines::TASKS,
     Checks => monitoring::checks::CHECKS,
     Alerts => monitoring::alerts::ALERTS,
     Backups => monitoring::backups::BACKUPS,

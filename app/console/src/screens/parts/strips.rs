@@ -4,14 +4,11 @@
 use std::ops::Range;
 
 use ratatui::layout::Rect;
-use wardroom_view::{format, secrets};
+use wardroom_view::format;
 
-use super::list;
-use crate::model::{List, ListId, Model};
-use crate::rows::lists::secrets::search::TABLE_MAX;
+use crate::model::{List, ListId};
 use crate::screens::Canvas;
-use crate::theme::sign;
-use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, heading, names, warning};
+use crate::widgets::{SafeText, Text, below, dim, extent, heading};
 
 /// Room for a sentence beside the signs.
 const NOTE: u16 = 42;
@@ -121,96 +118,6 @@ pub fn groups(keys: &[String], name: impl Fn(&str) -> String) -> Vec<Group> {
     keys.chunk_by(|a, b| name(a) == name(b)).map(group).collect()
 }
 
-/// Groups sorted names by their first word from `start` on. If the first and the last name of some rows have this word
-/// and the sign behind it in common, all between them do, and are not examined.
-fn by_word<'a>(name: &dyn Fn(usize) -> &'a str, rows: Range<usize>, start: usize, found: &mut Vec<Group>) {
-    let word = |row: usize| {
-        let rest = name(row).get(start..).unwrap_or_default();
-        let mut words = rest.split_inclusive(|character: char| !character.is_alphanumeric());
-        words.next().unwrap_or_default()
-    };
-    let first = word(rows.start);
-    let last = word(rows.end - 1);
-    let group = first.trim_end_matches(|character: char| !character.is_alphanumeric());
-    if rows.len() > 1 && (first != last || first == group) {
-        let middle = rows.start.midpoint(rows.end);
-        by_word(name, rows.start..middle, start, found);
-        return by_word(name, middle..rows.end, start, found);
-    }
-    match found.last_mut() {
-        Some((known, before)) if known == group => before.end = rows.end,
-        _ => found.push((group.to_owned(), rows)),
-    }
-}
-
-/// The secrets as strips, if there are too many for a table and their names form groups.
-pub fn of_memory(model: &Model, width: u16) -> Option<Strips> {
-    let list = model.list(ListId::Memory).filter(|list| list.keys.len() > TABLE_MAX && list.sort.is_none())?;
-    let name = |row: usize| model.cluster.secrets.get(&list.keys[row]).map_or("", |secret| secret.name.as_str());
-    let rows = 0..list.keys.len();
-    // What the first and the last name have in common, all have.
-    let common = names::common_start([name(0), name(rows.end - 1)]);
-    let mut groups = Vec::new();
-    by_word(&name, rows, common, &mut groups);
-    let strips = Strips::new(ListId::Memory, &groups, width, 1);
-    let lines = strips.height();
-    let room = (model.size.height / 3).max(1);
-    let strips =
-        if lines > room { Strips::new(ListId::Memory, &groups, width, lines.div_ceil(room).into()) } else { strips };
-    (usize::from(strips.height()) * 3 < list.keys.len()).then_some(strips)
-}
-
-/// Draws the secrets in memory as a map.
-pub fn draw_memory(canvas: &mut Canvas<'_>, area: Rect, model: &Model, strips: &Strips) {
-    let Some(list) = model.list(ListId::Memory) else { return };
-    let focused = list::is_focused(model, ListId::Memory);
-    let files = model.states.all.sum();
-    let secrets = list.keys.len();
-    let note = dim(format!("{} of {}", format::count(files, "file"), format::count(secrets, "secret")));
-    let inner = canvas.section(area, "In memory right now", note, focused);
-    let sign = |id: &str| match model.states.files(id) {
-        held if held.owed > 0 => bad(sign::BAD),
-        held if held.waiting > 0 => warning(sign::WAITING),
-        held if held.proved > 0 => good(sign::GOOD),
-        _ => dim(sign::NOTHING),
-    };
-    let rank = |id: &str| match () {
-        () if !model.states.unproved.contains(id) => 0,
-        () if model.states.files(id).owed > 0 => 2,
-        () => 1,
-    };
-    let worst = match model.states.all {
-        held if held.owed > 0 => 2,
-        held => u8::from(held.waiting > 0),
-    };
-    let note = |id: &str| {
-        let held = model.states.files(id);
-        let name = model.cluster.secrets.get(id).map_or("", |secret| secret.name.as_str());
-        match () {
-            () if held.owed > 0 => bad(format!("{name}: {} to be erased", format::count(held.owed, "file"))),
-            () if held.waiting > 0 => warning(format!(
-                "{name}: {} {}",
-                format::count(held.waiting, "file"),
-                secrets::not_proved(&model.cluster)
-            )),
-            () => dim(format!("{name}: {}", format::count(held.sum(), "file"))),
-        }
-    };
-    let scale = match strips.scale {
-        1 => "EACH SIGN IS A SECRET   ".to_owned(),
-        several => format!("EACH SIGN IS {several} SECRETS   "),
-    };
-    let legend = heading(scale)
-        + good(sign::GOOD)
-        + dim(format!(" every file {}   ", secrets::proved(&model.cluster)))
-        + warning(sign::WAITING)
-        + dim(" not yet   ")
-        + bad(sign::BAD)
-        + dim(" to be erased");
-    let style = StripStyle { title: "PREFIX", legend, sign: &sign, rank: &rank, worst, note: &note, counts: true };
-    strips.draw(canvas, inner, list, focused, &style);
-}
-
 /// Breaks the groups into strips of at most `room` signs.
 fn strips(groups: &[Group], room: usize) -> Vec<Strip> {
     let of_group = |(group, rows): &Group| {
@@ -232,9 +139,7 @@ mod tests {
     fn every_row_has_a_sign_in_the_strip_of_its_group() {
         let names = ["a", "a_1", "a_2", "a1", "a_3", "b-1", "b-2"].map(str::to_owned);
         let word = |name: &str| name.split(['_', '-']).next().unwrap_or_default().to_owned();
-        let mut found = Vec::new();
-        by_word(&|row| &names[row], 0..names.len(), 0, &mut found);
-        assert_eq!(found, groups(&names, word));
+        let found = groups(&names, word);
         let found = strips(&found[..1], 2).into_iter().map(|strip| (strip.group, strip.first, strip.rows));
         let expected = [("a", true, 0..2), ("a", false, 2..3)];
         let expected = expected.map(|(group, first, rows)| (group.to_owned(), first, rows));

@@ -15,33 +15,31 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
         return None;
     }
     Some(match model.screen() {
-        ScreenId::Cluster => "Try: 4 lists the secrets; there r and y rotate one. :learn starts lessons",
+        ScreenId::Cluster => "Try: r and y rotate the selected secret. :learn starts lessons",
         ScreenId::Raft => "Try: D and y stop the leader, and another manager takes over",
-        ScreenId::Keys => "Try: move down, and each key lights up what it protects",
+        ScreenId::Keys => "Try: tab, and see what a thief would get from each machine or person",
         ScreenId::People => "Try: n adds a person or a runner. F4 brings the samples back",
         ScreenId::Backups => "Try: n writes a backup, and v checks its file",
-        ScreenId::Secrets => "Try: r and y rotate the selected secret. 4 again shows configs and more",
-        ScreenId::Secret(_) => "Try: b rolls back to an earlier value; . and \"it leaked\" shows who had it",
+        ScreenId::Secrets => "Try: r and y rotate the selected secret. ] shows configs and more",
+        ScreenId::Secret(_) => "Try: b rolls back to an earlier value",
         ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! leaves the variables that an environment lacks",
         ScreenId::Sources => "Try: t tests the source now",
         ScreenId::Services | ScreenId::Service(_) => "Try: l shows what the programs write when they get a new value",
         ScreenId::Nodes => "Try: D cuts a worker off; then revoke a secret that it has",
-        ScreenId::Checks => "Try: z mutes a finding, with a reason and an end",
-        ScreenId::Audit(_) => "Try: / and who=ben, or 7 again for every delivery",
+        ScreenId::Checks => "Try: z mutes a finding, with a reason and an expiry date",
+        ScreenId::Audit(_) => "Try: / and who=ben",
         _ => return None,
     })
 }
 
+pub const WHAT_IT_IS: &str = "wardroom stores secrets encrypted, delivers them to services and rotates them.";
+pub const WELCOME_HEIGHT: u16 = 12;
+
 pub fn welcome(canvas: &mut Canvas<'_>, area: Rect) {
     let inner = canvas.section(area, "Start here", Text::default(), false);
-    let offers = [
-        ("T", "try the demo: a temporary cluster in which secrets rotate"),
-        ("L", "learn with lessons, on a temporary cluster"),
-        ("n", "create your first secret in this cluster"),
-    ];
+    let offers = [("T", "try the demo"), ("L", "take a lesson"), ("n", "create a secret")];
     canvas.lines(inner, offers.map(|(letter, offer)| key(letter) + plain(format!("  {offer}"))));
-    let text = "This cluster runs inside this console. Quitting stops it and its services; its secrets stay on disk, \
-                encrypted, for the next start.";
+    let text = "This cluster runs inside the console. Quitting stops it; its secrets stay on disk, encrypted.";
     canvas.paragraph(below(inner, 4), text, Tone::Dim);
 }

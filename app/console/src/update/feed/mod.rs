@@ -11,6 +11,7 @@ use super::config_text;
 use super::operation::{edit, grants};
 use super::{lock, logs, reveal};
 use crate::effect::Ticket;
+use crate::model::motion::Motion;
 use crate::model::{Dirty, Level, Link, Model};
 use crate::operations::{Call, Response};
 use crate::rows::lists;
@@ -86,7 +87,11 @@ fn live(model: &mut Model) {
 
 /// Reports a new leader as information, not as a warning.
 fn observe(model: &mut Model) {
+    let before = model.leadership.last.clone();
     if let Some(sentence) = model.leadership.observe(&model.cluster, model.now_ms) {
+        if let Some(before) = before.filter(|_| model.shows_motion()) {
+            model.motions.start(Motion::Replaced { node_id: before.node_id }, model.now_ms);
+        }
         model.show_message(Level::Info, sentence);
         // The election was a moment ago. Its message does not hide the result of the change that has caused it.
         if let Some(message) = model.messages.back_mut() {

@@ -236,6 +236,8 @@ fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
     Some(match change {
         // That screen shows the progress itself.
         _ if matches!(model.screen(), ScreenId::Leak { .. }) => return None,
+        // The map shows these as they happen.
+        Change::Rotation { .. } | Change::Erasure { .. } if *model.screen() == ScreenId::Cluster => return None,
         Change::Rotation { secret_id } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),
         // The user may want to change more of them.
         Change::Service { .. } if shows_grants => return None,

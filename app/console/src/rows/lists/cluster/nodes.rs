@@ -26,13 +26,9 @@ pub static NODES: Description = Description {
         actions::MARK,
         actions::MARK_ALL,
         actions::OPEN,
-        Binding::new("join", &[char_key('n')], Action::Join).writing().bar("new").help("how a machine joins"),
-        Binding::change("labels", &[char_key('e')], OperationId::EditLabels)
-            .bar("edit")
-            .help("the labels that constraints use"),
-        Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveNode)
-            .bar("remove")
-            .help("remove it; it has to join again to come back"),
+        JOIN,
+        EDIT_LABELS,
+        REMOVE,
         SET_AVAILABILITY,
         PROMOTE_OR_DEMOTE,
         actions::SHOW_JOIN_TOKEN,
@@ -68,10 +64,18 @@ pub static JOINED: Description = Description {
     ..Description::new(joined_table)
 };
 
-const SET_AVAILABILITY: Binding = Binding::change("availability", NO_KEY, OperationId::SetAvailability)
+pub const JOIN: Binding =
+    Binding::new("join", &[char_key('n')], Action::Join).writing().bar("new").help("how a machine joins");
+pub const EDIT_LABELS: Binding = Binding::change("labels", &[char_key('e')], OperationId::EditLabels)
+    .bar("edit")
+    .help("the labels that constraints use");
+pub const REMOVE: Binding = Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveNode)
+    .bar("remove")
+    .help("remove it; it has to join again to come back");
+pub const SET_AVAILABILITY: Binding = Binding::change("availability", NO_KEY, OperationId::SetAvailability)
     .menu("drain")
     .help("or pause it, or let it take tasks again");
-const PROMOTE_OR_DEMOTE: Binding = Binding::change("role", NO_KEY, OperationId::PromoteOrDemoteNode)
+pub const PROMOTE_OR_DEMOTE: Binding = Binding::change("role", NO_KEY, OperationId::PromoteOrDemoteNode)
     .menu("promote or demote")
     .help("make it a manager, or a worker");
 

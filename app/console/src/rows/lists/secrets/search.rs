@@ -10,19 +10,14 @@ use crate::rows::lists::secrets::secret::{self, SecretColumn};
 use crate::rows::lists::services::grants;
 use crate::rows::{Table, filtering, lists};
 
-/// With more secrets than this, the overview shows each as one sign instead of a row in a table.
-pub const TABLE_MAX: usize = 60;
-
 /// The secrets of a list, by name, unless it shows only those of some services.
 pub fn in_order(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
-    // Of many secrets, the overview shows only those in memory.
-    let only_held = id == ListId::Memory && model.cluster.secret_count() > TABLE_MAX;
     let is_listed = match id {
         ListId::Secrets | ListId::Configs | ListId::Memory => true,
         ListId::MatrixSecrets => grants::filtered_services(model).is_none(),
         _ => false,
     };
-    is_listed.then_some(if only_held { &model.secrets.held } else { &model.secrets.all })
+    is_listed.then_some(&model.secrets.all)
 }
 
 /// Returns the wanted secrets that pass the filter, by name. A word is searched in what an operator has named, and in
@@ -78,16 +73,12 @@ pub fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
     if is_plain && configs.is_none() && !model.problems_only {
         return list.set_keys(all.clone(), all.len());
     }
-    let only_held = Rc::ptr_eq(all, &model.secrets.held);
     let wanted = |entry: &Entry| {
-        configs.is_none_or(|configs| entry.is_config == configs)
-            && (entry.is_held || !only_held)
-            && (!model.problems_only || entry.state.is_problem())
+        configs.is_none_or(|configs| entry.is_config == configs) && (!model.problems_only || entry.state.is_problem())
     };
     let total = model.secrets.iter().filter(|(_, entry)| wanted(entry)).count();
     let found = search(model, table, &list.filter, wanted);
-    // The map of the overview shows all at once.
-    let most = if id == ListId::Memory || by != Sort::Name { usize::MAX } else { most };
+    let most = if by == Sort::Name { most } else { usize::MAX };
     let mut found: Vec<(&String, &Entry)> =
         if is_reversed && by == Sort::Name { found.rev().take(most).collect() } else { found.take(most).collect() };
     match by {

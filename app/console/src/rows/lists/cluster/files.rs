@@ -1,0 +1,166 @@
+//! Finds the files in the workers' memory that the map shows, and the state of each.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Holding, HoldingState, RotationPhase, Secret, Task};
+use wardroom_view::states::FileCounts;
+use wardroom_view::{format, rotations, secrets};
+
+use crate::theme::{Tint, Tone, sign};
+use crate::widgets::{Text, toned};
+
+/// A file may have reports about several versions. The map shows the one whose state comes first here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FileState {
+    MustBeErased,
+    Failed,
+    Arriving,
+    Verified,
+    /// It still has the version that a rotation is replacing.
+    Old,
+    Erased,
+}
+
+impl FileState {
+    fn of(view: &ClusterView, holding: &Holding) -> Self {
+        match holding.state() {
+            HoldingState::Erased if !holding.owed => Self::Erased,
+            _ if is_being_replaced(view, holding) => Self::Old,
+            _ if holding.owed => Self::MustBeErased,
+            HoldingState::Failed => Self::Failed,
+            _ if secrets::is_proof(holding) => Self::Verified,
+            _ => Self::Arriving,
+        }
+    }
+
+    pub fn symbol(self) -> Text {
+        match self {
+            Self::MustBeErased | Self::Failed => toned(sign::BAD, Tone::Bad),
+            Self::Arriving => toned(sign::UNDER_WAY, Tone::Accent),
+            Self::Verified => toned(sign::GOOD, Tone::Good),
+            Self::Old => toned(sign::WAITING, Tone::Warning),
+            Self::Erased => toned(sign::NOTHING, Tone::Dim),
+        }
+    }
+
+    pub fn tint(self) -> Option<Tint> {
+        match self {
+            Self::MustBeErased | Self::Failed => Some(Tint::Bad),
+            Self::Arriving => Some(Tint::Accent),
+            Self::Verified => Some(Tint::Good),
+            Self::Old => Some(Tint::Warning),
+            Self::Erased => None,
+        }
+    }
+
+    /// The state that stands for several files: the one that is furthest from done.
+    pub fn of_all(files: &[File<'_>]) -> Option<Self> {
+        let by_urgency = [Self::MustBeErased, Self::Failed, Self::Arriving, Self::Old, Self::Verified, Self::Erased];
+        by_urgency.into_iter().find(|state| files.iter().any(|file| file.state == *state))
+    }
+}
+
+/// A revoked version has to go at once, and does not wait for the next one.
+fn is_being_replaced(view: &ClusterView, holding: &Holding) -> bool {
+    let Some(rotation) = view.rotation_of_secret(&holding.secret_id) else { return false };
+    rotations::is_running(rotation)
+        && rotation.phase() != RotationPhase::RollingBack
+        && rotation.from == holding.version
+        && secrets::is_sealed(view, &holding.secret_id, holding.version)
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct File<'a> {
+    pub holding: &'a Holding,
+    pub state: FileState,
+}
+
+impl File<'_> {
+    pub fn is_in_memory(&self) -> bool {
+        self.state != FileState::Erased
+    }
+}
+
+/// One file for each path of each task, in the order of the holdings' tasks. Erased files of ended tasks are left out.
+fn files<'a>(view: &'a ClusterView, holdings: impl Iterator<Item = &'a Holding>) -> Vec<File<'a>> {
+    let is_active = |file: &File<'_>| view.tasks.get(&file.holding.task_id).is_some_and(format::is_active);
+    let path = |file: &File<'a>| (&file.holding.task_id, &file.holding.secret_name, &file.holding.target);
+    let files = holdings.map(|holding| File { holding, state: FileState::of(view, holding) });
+    let mut files: Vec<File<'a>> = files.filter(|file| file.is_in_memory() || is_active(file)).collect();
+    files.sort_by_key(|file| (path(file), file.state, Reverse(file.holding.version)));
+    files.dedup_by_key(|file| path(file));
+    files
+}
+
+/// The files of a secret, and its values inside the files of templates.
+pub fn of_secret<'a>(view: &'a ClusterView, secret_id: &'a str) -> Vec<File<'a>> {
+    files(view, view.holdings.of(secret_id).chain(view.insertions.of(secret_id)))
+}
+
+pub fn of_task<'a>(view: &'a ClusterView, task: &Task) -> Vec<File<'a>> {
+    files(view, secrets::holdings_of(view, task).chain(secrets::insertions_of(view, task)))
+}
+
+/// Where one secret is.
+pub struct Spread<'a> {
+    pub secret: &'a Secret,
+    by_node: BTreeMap<&'a str, Vec<File<'a>>>,
+}
+
+impl<'a> Spread<'a> {
+    pub fn of(view: &'a ClusterView, secret: &'a Secret) -> Self {
+        let mut by_node: BTreeMap<&str, Vec<File<'_>>> = BTreeMap::new();
+        for file in of_secret(view, &secret.id) {
+            by_node.entry(&file.holding.node_id).or_default().push(file);
+        }
+        Self { secret, by_node }
+    }
+
+    pub fn on(&self, node_id: &str) -> &[File<'a>] {
+        self.by_node.get(node_id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the worker has the secret in memory, or is about to get it.
+    pub fn is_on(&self, node_id: &str) -> bool {
+        self.on(node_id).iter().any(File::is_in_memory)
+    }
+
+    /// Whether the worker has confirmed the erasure of a file, also for a task that has ended since.
+    pub fn was_erased_on(&self, view: &ClusterView, node_id: &str) -> bool {
+        let mut holdings = view.holdings.of(&self.secret.id).chain(view.insertions.of(&self.secret.id));
+        holdings.any(|holding| holding.node_id == node_id && holding.state() == HoldingState::Erased)
+    }
+
+    pub fn in_memory(&self) -> impl Iterator<Item = &File<'a>> {
+        self.by_node.values().flatten().filter(|file| file.is_in_memory())
+    }
+
+    pub fn worker_count(&self) -> usize {
+        self.by_node.keys().filter(|id| self.is_on(id)).count()
+    }
+}
+
+/// A symbol for each file in memory. If there are more than `most`, one symbol and their number.
+pub fn dots(files: &[File<'_>], most: usize) -> Text {
+    let mut states: Vec<FileState> = files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect();
+    if let Some(state) = FileState::of_all(files).filter(|_| states.len() > most) {
+        return state.symbol() + format::number(states.len()).into();
+    }
+    // Like a progress bar: what is done comes first.
+    states.sort_by_key(|state| (*state != FileState::Verified, *state));
+    states.into_iter().fold(Text::default(), |all, state| all + state.symbol())
+}
+
+/// One symbol for all files, and their number.
+pub fn counted(counts: FileCounts, is_rotating: bool) -> Text {
+    let state = if counts.owed > 0 {
+        FileState::MustBeErased
+    } else if counts.waiting > 0 || is_rotating {
+        FileState::Arriving
+    } else {
+        FileState::Verified
+    };
+    state.symbol() + format::number(counts.sum()).into()
+}

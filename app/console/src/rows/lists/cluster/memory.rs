@@ -1,0 +1,239 @@
+//! Describes the list beside the map: the secrets that workers have in memory. Of many, it shows the groups that their
+//! names form.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use wardroom_api::v1::Secret;
+use wardroom_spec::config_name::shown;
+use wardroom_view::format;
+use wardroom_view::secrets::{self, SecretState};
+
+use super::{files, overview};
+use crate::model::gathered::Gathered;
+use crate::model::map::SecretGroup;
+use crate::model::{List, ListId, Model, ScreenId, Tab};
+use crate::rows::lists::actions;
+use crate::rows::lists::secrets::{search, secret};
+use crate::rows::{Description, Destination, Selection, Table, cells};
+use crate::theme::sign;
+use crate::widgets::{Column, Text, dim, names, plain};
+
+/// With more secrets in memory, the list shows groups. With more groups, it lists the secrets again.
+const LISTED_MAX: usize = 60;
+/// The most secrets that are listed above the groups, because something happens to them.
+const ABOVE_GROUPS_MAX: usize = 8;
+const DOTS_MAX: usize = 6;
+
+pub static MEMORY: Description = Description {
+    tabs: &[Tab::new(1, "Map", ScreenId::Cluster)],
+    gather,
+    set_rows,
+    first_row,
+    select: secret::select,
+    open,
+    actions: &[
+        overview::TRY_DEMO,
+        overview::LESSONS,
+        actions::OPEN,
+        actions::ROTATE_SECRET,
+        actions::PAUSE_ROTATION,
+        actions::REVOKE_SECRET,
+        actions::SHOW_LEAK,
+        actions::CREATE_SECRET,
+        actions::GRANT_TO_SERVICE,
+        actions::ROLL_BACK_SECRET,
+        actions::EDIT_SECRET,
+        actions::FIND_LEAK,
+        actions::PRUNE_SECRET,
+        actions::WRITE_OFF_COPIES,
+        actions::REMOVE_SECRET,
+        actions::USED_BY,
+        actions::WHO_CAN_READ,
+        actions::BREAK_NODE,
+        overview::BACK_UP,
+        overview::ALL_CHECKS,
+    ],
+    ..Description::new(table)
+};
+
+/// The secret that is lit on the map.
+pub fn followed(model: &Model) -> Option<&Secret> {
+    model.cluster.secrets.get(model.selected(ListId::Memory)?)
+}
+
+/// The number of secrets and configs that the list leaves out because no worker has them.
+pub fn left_out(model: &Model) -> usize {
+    let held = model.secrets.held.len() + model.gathered.map.inserted.len();
+    let Some(list) = model.list(ListId::Memory) else { return 0 };
+    if held == 0 || !is_plain(model, list) {
+        return 0;
+    }
+    let is_extra = followed(model).is_some_and(|secret| !is_held(model, &secret.id));
+    model.cluster.secret_count().saturating_sub(held + usize::from(is_extra))
+}
+
+fn is_held(model: &Model, id: &str) -> bool {
+    model.states.files(id).sum() > 0 || model.gathered.map.inserted.contains(id)
+}
+
+fn is_plain(model: &Model, list: &List) -> bool {
+    list.filter.is_empty() && list.sort.is_none() && !model.problems_only
+}
+
+fn name_of<'a>(model: &'a Model, id: &str) -> &'a str {
+    model.cluster.secrets.get(id).map_or("", |secret| &secret.name)
+}
+
+fn gather(model: &Model, gathered: &mut Gathered) {
+    let inserted = model.cluster.insertions.values().filter(|holding| secrets::is_in_memory(holding));
+    let inserted = inserted.map(|holding| &holding.secret_id).filter(|id| model.states.files(id).sum() == 0);
+    gathered.map.inserted = inserted.cloned().collect();
+    let held = &model.secrets.held;
+    if held.len() <= LISTED_MAX {
+        return;
+    }
+    let name = |row: usize| name_of(model, &held[row]);
+    // What the first and the last name have in common, all have.
+    let common = names::common_start([name(0), name(held.len() - 1)]);
+    let mut groups = Vec::new();
+    if group_by_word(&name, 0..held.len(), common, &mut groups) {
+        let group = |(prefix, rows): (&str, Range<usize>)| SecretGroup {
+            prefix: prefix.to_owned(),
+            first_id: held[rows.start].clone(),
+            count: rows.len(),
+        };
+        gathered.map.groups = groups.into_iter().map(group).collect();
+    }
+}
+
+/// Groups sorted names by their start, up to the first separator after `common` bytes. If the first and the last name
+/// of some rows start alike, all between them do, and are not examined. Returns false if there are too many groups.
+fn group_by_word<'a>(
+    name: &dyn Fn(usize) -> &'a str,
+    rows: Range<usize>,
+    common: usize,
+    groups: &mut Vec<(&'a str, Range<usize>)>,
+) -> bool {
+    let prefix = |row: usize| {
+        let name = name(row);
+        let rest = name.get(common..).unwrap_or_default();
+        let word = rest.split_inclusive(|character: char| !character.is_alphanumeric()).next().unwrap_or_default();
+        name.get(..common + word.len()).unwrap_or(name)
+    };
+    let first = prefix(rows.start);
+    if rows.len() > 1 && first != prefix(rows.end - 1) {
+        let middle = rows.start.midpoint(rows.end);
+        return group_by_word(name, rows.start..middle, common, groups)
+            && group_by_word(name, middle..rows.end, common, groups);
+    }
+    match groups.last_mut() {
+        Some((known, before)) if *known == first => before.end = rows.end,
+        _ => groups.push((first, rows)),
+    }
+    groups.len() <= LISTED_MAX
+}
+
+/// A filter searches all secrets.
+fn set_rows(model: &Model, id: ListId, list: &mut List, most: usize) {
+    let facts = &model.gathered.map;
+    if !is_plain(model, list) || (model.secrets.held.is_empty() && facts.inserted.is_empty()) {
+        return search::set_rows(model, id, list, most);
+    }
+    // A demo that nobody has touched shows each rotation. Otherwise the selection never moves by itself.
+    let is_unattended = model.is_demo && !model.has_had_input && model.coach.is_none();
+    if is_unattended && let Some(rotated) = model.states.in_state(SecretState::Rolling).first() {
+        list.selected = Some(rotated.clone());
+    }
+    let mut keys = Rc::clone(&model.secrets.held);
+    if !facts.groups.is_empty() {
+        keys = Rc::new(grouped_keys(model));
+    }
+    // The selected secret stays, also after its last file was erased or its rotation has ended.
+    let selected = list.selected.iter().filter(|id| model.cluster.secrets.contains_key(*id));
+    for id in facts.inserted.iter().chain(selected) {
+        if !keys.contains(id) {
+            let at = list.position().filter(|_| list.selected.as_ref() == Some(id));
+            let at = at.unwrap_or(usize::MAX).min(keys.len());
+            Rc::make_mut(&mut keys).insert(at, id.clone());
+        }
+    }
+    list.searched.clear();
+    list.set_keys(keys, model.cluster.secret_count());
+}
+
+fn grouped_keys(model: &Model) -> Vec<String> {
+    let states = [SecretState::Rolling, SecretState::Paused, SecretState::Erasing];
+    let busy = states.into_iter().flat_map(|state| model.states.in_state(state));
+    let mut keys: Vec<String> = busy.take(ABOVE_GROUPS_MAX).cloned().collect();
+    // The map should always have a secret to light up.
+    if keys.is_empty() {
+        keys.extend(model.secrets.held.first().cloned());
+    }
+    let groups = model.gathered.map.groups.iter().map(SecretGroup::key);
+    let groups: Vec<String> = groups.filter(|key| !keys.contains(key)).collect();
+    keys.extend(groups);
+    keys
+}
+
+/// A secret that is being rotated, or else the one with the most files.
+fn first_row(model: &Model) -> Option<String> {
+    let rotated = model.states.in_state(SecretState::Rolling).first();
+    let first_held = model.secrets.held.iter().take(LISTED_MAX).rev();
+    rotated.or_else(|| first_held.max_by_key(|id| model.states.files(id).sum())).cloned()
+}
+
+fn group_of<'a>(model: &'a Model, key: &str) -> Option<&'a SecretGroup> {
+    model.gathered.map.groups.iter().find(|group| group.count > 1 && group.key() == key)
+}
+
+fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
+    match group_of(model, row.key) {
+        Some(group) => Some(Destination::Filtered(ScreenId::Cluster, group.prefix.clone())),
+        None => Destination::secret(model, row),
+    }
+}
+
+fn files_text(model: &Model, secret_id: &str) -> Text {
+    let counts = model.states.files(secret_id);
+    if counts.sum() > DOTS_MAX {
+        // A secret may have thousands of files, so these are not examined for each row.
+        let is_rotating = model.states.in_state(SecretState::Rolling).contains(secret_id);
+        return files::counted(counts, is_rotating);
+    }
+    let dots = files::dots(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
+    if dots.width() == 0 { dim(sign::NOTHING) } else { dots }
+}
+
+fn table(model: &Model) -> Table<'_> {
+    let cells = |key: &str| {
+        if let Some(group) = group_of(model, key) {
+            let name = dim(format!("{} ", sign::INTO)) + plain(shown(&group.prefix)) + dim("*");
+            return Some(cells![name, dim(format::number(group.count))]);
+        }
+        let secret = model.cluster.secrets.get(key)?;
+        Some(cells![plain(shown(&secret.name)), files_text(model, key).by_number(model.states.files(key).sum())])
+    };
+    Table::new([Column::new("SECRET"), Column::new("FILES")], Vec::new, cells).or_empty("none yet: n creates one")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sorted_names_are_grouped_by_their_first_word() {
+        let names = ["p.a", "p.a_1", "p.a_2", "p.a_3", "p.b-1", "p.b-2"];
+        let mut groups = Vec::new();
+        assert!(group_by_word(&|row| names[row], 0..names.len(), 2, &mut groups));
+        assert_eq!(groups, [("p.a", 0..1), ("p.a_", 1..4), ("p.b-", 4..6)]);
+    }
+
+    #[test]
+    fn the_search_ends_when_names_form_no_groups() {
+        let names: Vec<String> = (0..1_000).map(|number| format!("key{number}")).collect();
+        let mut groups = Vec::new();
+        assert!(!group_by_word(&|row| &names[row], 0..names.len(), 0, &mut groups));
+        assert_eq!(groups.len(), LISTED_MAX + 1);
+    }
+}

@@ -1,0 +1,288 @@
+//! Draws one worker as a box with its tasks and their files. The files of the selected secret are lit.
+
+use ratatui::layout::Rect;
+use wardroom_api::Word;
+use wardroom_api::v1::{Availability, Node, NodeState, Reading, Task, TaskState};
+use wardroom_spec::config_name::shown;
+use wardroom_view::{format, members, time};
+
+use super::Scene;
+use crate::model::ListId;
+use crate::model::map::Machine;
+use crate::model::motion::{Motion, Progress};
+use crate::rows::lists::cluster::files::{self, File, FileState};
+use crate::rows::lists::cluster::machines::{ShownTask, tasks_on};
+use crate::screens::Canvas;
+use crate::theme::{Tint, Tone, sign};
+use crate::widgets::{Border, SafeText, Text, accent, bad, dim, extent, good, plain, strong, toned, warning};
+
+/// From this width on, a file has a line of its own, and from the next one also its path.
+const FOR_FILES: u16 = 24;
+const FOR_PATHS: u16 = 46;
+/// The border and the last line.
+const FRAME_LINES: u16 = 3;
+const HEIGHT_MIN: u16 = 7;
+
+/// One line inside the box.
+struct Line {
+    left: Text,
+    right: Text,
+    tint: Option<Tint>,
+    /// The index of the task that it names. `None` for one of its files.
+    task: Option<usize>,
+}
+
+/// The height at which every file has a line.
+pub fn wanted_height(scene: &Scene<'_>, node: &Node) -> u16 {
+    let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
+    extent(lines_with_files(scene, &tasks)).saturating_add(FRAME_LINES + 1).max(HEIGHT_MIN)
+}
+
+fn lines_with_files(scene: &Scene<'_>, tasks: &[ShownTask<'_>]) -> usize {
+    let files = |shown: &ShownTask<'_>| task_of(scene, shown).map_or(0, |task| task.files.len());
+    tasks.iter().map(|shown| 1 + files(shown).max(usize::from(shown.is_lit))).sum()
+}
+
+fn task_of<'a>(scene: &Scene<'a>, shown: &ShownTask<'_>) -> Option<&'a Task> {
+    scene.model.cluster.tasks.get(shown.id)
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node) {
+    let is_cut = members::is_silent(&scene.model.cluster, node);
+    let border = if is_cut {
+        Border::Broken(Tone::Bad)
+    } else {
+        Border::Solid(if scene.is_lit(&node.id) { Tone::Accent } else { Tone::Line })
+    };
+    let (symbol, state) = status(node, is_cut);
+    let inner = canvas.boxed(area, border, symbol + " ".into() + strong(&node.hostname), state);
+    if scene.is_selected(Machine::Worker(&node.id)) {
+        canvas.select(Rect { height: 1, ..area });
+    }
+    if inner.height == 0 {
+        return;
+    }
+    let width = inner.width - 2;
+    canvas.text((inner.x + 1, inner.bottom() - 1), width, summary(scene, node, is_cut, width));
+    let room = Rect { height: inner.height - 1, ..inner };
+    let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
+    if tasks.is_empty() {
+        return canvas.lines(room, [dim("no tasks")]);
+    }
+    draw_tasks(canvas, room, scene, node, &tasks);
+}
+
+fn draw_tasks(canvas: &mut Canvas<'_>, room: Rect, scene: &Scene<'_>, node: &Node, tasks: &[ShownTask<'_>]) {
+    let model = scene.model;
+    let is_entered = scene.entered_worker() == Some(&node.id);
+    let selected =
+        model.selected(ListId::MachineTasks).filter(|_| is_entered && model.focused() == ListId::MachineTasks);
+    let selected = selected.and_then(|id| tasks.iter().position(|task| task.id == id));
+    let lines = lines(scene, node, tasks, room, selected);
+    let is_cut = members::is_silent(&model.cluster, node);
+    let mut rows = Vec::new();
+    for (y, line) in (room.y..room.bottom()).zip(lines) {
+        let width = room.width - 2;
+        let from = canvas.right((room.x + 1, y), width, line.right);
+        canvas.text((room.x + 1, y), from.saturating_sub(room.x + 2), line.left);
+        let row = Rect { y, height: 1, ..room };
+        // What an unreachable worker has is only what it said last.
+        if let Some(tint) = line.tint.filter(|tint| !is_cut || *tint == Tint::Bad) {
+            canvas.tint(row, tint);
+        }
+        if line.task.is_some() && line.task == selected {
+            canvas.select(row);
+        }
+        rows.extend(line.task.or(rows.last().copied()));
+    }
+    if let Some(list) = model.list(ListId::MachineTasks).filter(|_| is_entered) {
+        canvas.geometry.viewport(ListId::MachineTasks, list).set_lines(room, rows);
+    }
+}
+
+/// As much as fits: the files of all tasks, only those of the lit tasks, or one line for each task.
+fn lines(scene: &Scene<'_>, node: &Node, tasks: &[ShownTask<'_>], room: Rect, selected: Option<usize>) -> Vec<Line> {
+    let height = usize::from(room.height);
+    let one_line = |(at, task)| task_in_one_line(scene, node, task, at, room.width);
+    if room.width >= FOR_FILES && tasks.len() < height {
+        for opens_all in [true, false] {
+            let mut lines = Vec::new();
+            for (at, task) in tasks.iter().enumerate() {
+                let has_room = task_of(scene, task).is_none_or(|task| task.files.len() < height);
+                if has_room && (opens_all || task.is_lit) {
+                    lines.extend(task_with_files(scene, node, task, at, room.width));
+                } else {
+                    lines.push(one_line((at, task)));
+                }
+            }
+            if lines.len() <= height {
+                return lines;
+            }
+        }
+    }
+    let shown = if tasks.len() > height { height.saturating_sub(1).max(1) } else { height };
+    let first = selected.map_or(0, |at| (at + 1).saturating_sub(shown));
+    let mut lines: Vec<Line> = tasks.iter().enumerate().skip(first).take(shown).map(one_line).collect();
+    if tasks.len() > shown {
+        let left = dim(format!("and {} more", format::number(tasks.len() - shown)));
+        lines.push(Line { left, right: Text::default(), tint: None, task: None });
+    }
+    lines
+}
+
+fn status(node: &Node, is_cut: bool) -> (Text, Text) {
+    match (node.state(), node.availability()) {
+        _ if node.has_left() => (dim(sign::NOTHING), dim("has left")),
+        _ if is_cut => (bad(sign::BAD), Text::default()),
+        (NodeState::Ready, Availability::Drain) => (warning(sign::WAITING), warning("drained")),
+        (NodeState::Ready, Availability::Pause) => (warning(sign::WAITING), warning("paused")),
+        (NodeState::Ready, _) => (good(sign::GOOD), dim(if node.runner { "runner" } else { "" })),
+        _ => (dim(sign::WAITING), dim("no status yet")),
+    }
+}
+
+/// The last line: the longest sentence that fits.
+fn summary(scene: &Scene<'_>, node: &Node, is_cut: bool, width: u16) -> Text {
+    let held = scene.model.states.files_of_node(&node.id);
+    let files = format::count(held.sum(), "file");
+    let (tone, choices) = match &scene.spread {
+        _ if is_cut => {
+            let since_ms = if node.state() == NodeState::Down { node.state_since_ms } else { 0 };
+            let long = (since_ms > 0).then(|| format!("unreachable for {}", time::age(scene.model.now_ms, since_ms)));
+            (Tone::Bad, long.into_iter().chain(["unreachable".to_owned()]).collect())
+        }
+        Some(spread) if !spread.is_on(&node.id) => {
+            let name = shown(&spread.secret.name);
+            let verb = if spread.was_erased_on(&scene.model.cluster, &node.id) { "has erased" } else { "never gets" };
+            (Tone::Dim, vec![format!("{verb} {name}"), format!("{verb} it")])
+        }
+        _ if held.sum() == 0 => (Tone::Dim, vec!["no secrets in memory".to_owned(), "no secrets".to_owned()]),
+        _ => (Tone::Dim, vec![format!("{files} in memory"), files]),
+    };
+    let fitting = choices.into_iter().find(|text| SafeText::new(text).width() <= usize::from(width));
+    toned(fitting.unwrap_or_default(), tone)
+}
+
+fn task_name(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>) -> Text {
+    // The task of a global service is named after its node, which the box names already.
+    let name = task.name.strip_suffix(&node.id).map_or(task.name, |service| service.trim_end_matches('.'));
+    if task.is_lit || scene.spread.is_none() { plain(name) } else { dim(name) }
+}
+
+/// The files of the selected secret in this task.
+fn lit_files<'a>(scene: &Scene<'a>, node: &Node, task: &ShownTask<'_>) -> Vec<File<'a>> {
+    let on_node = scene.spread.iter().flat_map(|spread| spread.on(&node.id));
+    on_node.filter(|file| file.holding.task_id == task.id).copied().collect()
+}
+
+/// What is unusual about a task. `None` while it simply runs.
+fn task_state(scene: &Scene<'_>, shown: &ShownTask<'_>) -> Option<Text> {
+    let Some(task) = task_of(scene, shown) else { return Some(dim("ended")) };
+    match task.state() {
+        // Nobody knows what a task on an unreachable worker does.
+        _ if scene.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) => None,
+        TaskState::Running if !format::is_well(&task.health) => Some(warning("unhealthy")),
+        TaskState::Running => None,
+        TaskState::Failed | TaskState::Rejected => Some(bad(task.state().word())),
+        state if state < TaskState::Running => Some(accent("starting")),
+        _ => Some(dim("ended")),
+    }
+}
+
+/// What a task does with its file of the selected secret.
+fn file_word(file: &File<'_>) -> Text {
+    match (file.state, file.holding.reading()) {
+        (FileState::MustBeErased, _) => bad("must erase it"),
+        (FileState::Failed, _) => bad("failed"),
+        (FileState::Arriving, _) => accent("receiving"),
+        (FileState::Old, _) => warning("old version"),
+        (FileState::Erased, _) => good("erased"),
+        (FileState::Verified, Reading::Read) => dim("has read it"),
+        (FileState::Verified, Reading::Watched) => dim("not read yet"),
+        (FileState::Verified, Reading::Unknown) => Text::default(),
+    }
+}
+
+fn erasing(scene: &Scene<'_>, file: &File<'_>) -> Option<Progress> {
+    let motion = Motion::Erased { secret_id: file.holding.secret_id.clone(), task_id: file.holding.task_id.clone() };
+    scene.model.motions.progress(&motion, scene.model.now_ms).filter(|_| !file.is_in_memory())
+}
+
+fn has_just_arrived(scene: &Scene<'_>, file: &File<'_>) -> bool {
+    let motion = Motion::Delivered { secret_id: file.holding.secret_id.clone(), node_id: file.holding.node_id.clone() };
+    file.state == FileState::Verified && scene.model.motions.progress(&motion, scene.model.now_ms).is_some()
+}
+
+fn tint(scene: &Scene<'_>, file: &File<'_>, is_lit: bool) -> Option<Tint> {
+    if has_just_arrived(scene, file) {
+        Some(Tint::Accent)
+    } else if erasing(scene, file).is_some_and(|progress| progress.of(2) == 0) {
+        Some(Tint::Bad)
+    } else if is_lit || file.state <= FileState::Failed {
+        file.state.tint()
+    } else {
+        None
+    }
+}
+
+/// The name of an erased file turns into dots, letter by letter.
+fn fading(name: &str, progress: Progress) -> String {
+    let gone = progress.of(name.chars().count()) + 1;
+    sign::NOTHING.repeat(gone) + &name.chars().skip(gone).collect::<String>()
+}
+
+fn task_with_files(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Vec<Line> {
+    let lit = lit_files(scene, node, task);
+    let right = task_state(scene, task).or_else(|| lit.first().map(file_word)).unwrap_or_default();
+    let mut lines = vec![Line { left: task_name(scene, node, task), right, tint: None, task: Some(at) }];
+    lines.extend(lit.iter().map(|file| file_line(scene, file, true, width)));
+    let is_other = |file: &&File<'_>| lit.first().is_none_or(|lit| lit.holding.secret_id != file.holding.secret_id);
+    let all = task_of(scene, task).map(|task| files::of_task(&scene.model.cluster, task)).unwrap_or_default();
+    let others = all.iter().filter(is_other).filter(|file| file.is_in_memory() || erasing(scene, file).is_some());
+    lines.extend(others.map(|file| file_line(scene, file, false, width)));
+    lines
+}
+
+fn file_line(scene: &Scene<'_>, file: &File<'_>, is_lit: bool, width: u16) -> Line {
+    let name = shown(&file.holding.secret_name);
+    let is_bright = is_lit && file.is_in_memory();
+    let tone = if is_bright { Tone::Plain } else { Tone::Dim };
+    let symbol = if is_lit || file.state != FileState::Verified { file.state.symbol() } else { dim(sign::NOTHING) };
+    let mut left = Text::from(" ") + symbol + " ".into();
+    left = left + toned(erasing(scene, file).map_or_else(|| name.to_owned(), |progress| fading(name, progress)), tone);
+    if width >= FOR_PATHS && file.holding.target != name {
+        left = left + dim(format!("  as {}", file.holding.target));
+    }
+    let right = toned(format!("v{}", file.holding.version), tone);
+    Line { left, right, tint: tint(scene, file, is_lit), task: None }
+}
+
+/// The names of a task's secrets, or their number.
+fn other_files(task: &Task, room: usize) -> Text {
+    let names: Vec<&str> = task.files.iter().take(room).map(|file| shown(&file.secret_name)).collect();
+    let choices = [names.join(", "), format::count(task.files.len(), "file")];
+    dim(choices.into_iter().find(|text| text.len() <= room).unwrap_or_default())
+}
+
+fn task_in_one_line(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Line {
+    let left = task_name(scene, node, task);
+    let lit = lit_files(scene, node, task);
+    let Some(file) = lit.iter().min_by_key(|file| file.state) else {
+        let room = usize::from(width).saturating_sub(left.width() + 4);
+        let right =
+            task_state(scene, task).or_else(|| Some(other_files(task_of(scene, task)?, room))).unwrap_or_default();
+        return Line { left, right, tint: None, task: Some(at) };
+    };
+    let version = format!("v{}", file.holding.version);
+    let right = match erasing(scene, file) {
+        Some(progress) => dim(fading(&version, progress)),
+        None if file.is_in_memory() => {
+            let state = file.state.symbol() + plain(format!(" {version}"));
+            let word = task_state(scene, task).unwrap_or_else(|| file_word(file));
+            let fits = left.width() + word.width() + state.width() + 5 <= usize::from(width);
+            if fits { word + " ".into() + state } else { state }
+        }
+        None => file_word(file),
+    };
+    Line { left, right, tint: tint(scene, file, true), task: Some(at) }
+}

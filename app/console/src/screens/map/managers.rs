@@ -1,0 +1,206 @@
+//! Draws the managers in a row, with the connections on which the leader replicates its log. Each keeps its place, so
+//! that it is the leadership that moves.
+
+use ratatui::layout::Rect;
+use wardroom_api::v1::Secret;
+use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
+use wardroom_view::{format, secrets};
+
+use super::{Scene, place};
+use crate::model::map::Machine;
+use crate::model::motion::{Motion, Progress};
+use crate::rows::lists::cluster::raft::{self, LogPosition, log_position};
+use crate::screens::Canvas;
+use crate::theme::{Tint, Tone, sign};
+use crate::widgets::{Border, Text, accent, bad, dim, extent, line, plain, strong, toned, warning};
+
+const WIDTH_MIN: u16 = 15;
+const WIDTH_MAX: u16 = 32;
+const GAP_MIN: u16 = 3;
+
+/// What the connections to the workers need to know.
+pub struct Row {
+    pub height: u16,
+    /// The column below which the leader's connections begin.
+    pub leader_x: Option<u16>,
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Row {
+    let found = managers(&scene.model.cluster);
+    let count = extent(found.len()).max(1);
+    let width = ((area.width + GAP_MIN) / count).saturating_sub(GAP_MIN);
+    if width < WIDTH_MIN {
+        return draw_together(canvas, area, scene, &found);
+    }
+    let gap = if width > 20 { (area.width / 16).min(12) } else { GAP_MIN };
+    let width = ((area.width + gap) / count).saturating_sub(gap).clamp(WIDTH_MIN, WIDTH_MAX);
+    let left = area.x + area.width.saturating_sub(count * (width + gap) - gap) / 2;
+    // A Docker Swarm does not report its log.
+    let has_log = found.iter().any(|manager| manager.status.is_some_and(|status| status.last_index > 0));
+    let height = if scene.is_roomy && has_log { 4 } else { 3 };
+    let boxes: Vec<Rect> = (0..count).map(|at| Rect::new(left + at * (width + gap), area.y, width, height)).collect();
+    for (manager, area) in found.iter().zip(&boxes) {
+        draw_one(canvas, *area, scene, manager);
+    }
+    let leader = found.iter().position(Manager::leads);
+    for (at, pair) in boxes.windows(2).enumerate() {
+        let between = Rect::new(pair[0].right(), area.y + 1, gap, 1);
+        let is_rightwards = leader.is_none_or(|leader| leader <= at);
+        let follower = &found[if is_rightwards { at + 1 } else { at }];
+        if follower.lost.is_some() || (leader.is_none() && found[at].lost.is_some()) {
+            canvas.text((between.x, between.y), gap, super::wires::broken(gap));
+        } else if leader.is_some() {
+            draw_replication(canvas, between, scene, is_rightwards);
+        } else {
+            canvas.text((between.x, between.y), gap, line(sign::RULE.to_string().repeat(gap.into())));
+        }
+    }
+    if let Some(leader) = leader {
+        draw_election(canvas, scene, &found, &boxes, leader);
+    }
+    Row { height, leader_x: leader.map(|at| boxes[at].x + width / 2) }
+}
+
+fn storing(scene: &Scene<'_>) -> Option<Progress> {
+    let secret_id = scene.spread.as_ref()?.secret.id.clone();
+    scene.model.motions.progress(&Motion::Stored { secret_id }, scene.model.now_ms)
+}
+
+/// An arrow away from the leader. A new version travels along it.
+fn draw_replication(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, is_rightwards: bool) {
+    let shaft = sign::RULE.to_string().repeat(usize::from(area.width - 1));
+    let arrow = if is_rightwards { shaft + sign::RIGHT } else { format!("{}{shaft}", sign::LEFT) };
+    canvas.text((area.x, area.y), area.width, accent(arrow));
+    if let Some(progress) = storing(scene) {
+        let step = extent(progress.of(area.width.into()));
+        let x = if is_rightwards { area.x + step } else { area.right() - 1 - step };
+        canvas.text((x, area.y), 1, strong(sign::ENTRY));
+    }
+}
+
+/// The star travels from the last leader to the new one.
+fn draw_election(canvas: &mut Canvas<'_>, scene: &Scene<'_>, found: &[Manager<'_>], boxes: &[Rect], leader: usize) {
+    let to = boxes[leader];
+    for (manager, from) in found.iter().zip(boxes) {
+        let motion = Motion::Replaced { node_id: manager.node.id.clone() };
+        let Some(progress) = scene.model.motions.progress(&motion, scene.model.now_ms) else { continue };
+        let step = extent(progress.of(from.x.abs_diff(to.x).into()));
+        let x = if from.x < to.x { from.x + step } else { from.x - step };
+        canvas.chip((x + 2, to.y), 3, accent(sign::LEADER), Tint::Accent);
+    }
+}
+
+fn border(manager: &Manager<'_>) -> Border {
+    if manager.lost.is_some() {
+        Border::Broken(Tone::Bad)
+    } else if manager.leads() {
+        Border::Solid(Tone::Accent)
+    } else {
+        Border::Solid(Tone::Line)
+    }
+}
+
+fn state(manager: &Manager<'_>) -> Text {
+    if manager.leads() { accent("leader") } else { raft::state_text(manager) }
+}
+
+fn draw_one(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Manager<'_>) {
+    let name = raft::name(manager);
+    let has_state_in_title = extent(name.width() + state(manager).width()) + 9 <= area.width;
+    let inner = canvas.boxed(area, border(manager), name, state(manager));
+    // The leader's connections leave from the middle of the last line.
+    let has_state_below = !has_state_in_title && extent(state(manager).width()) + 4 < area.width / 2 + 1;
+    if has_state_below {
+        canvas.right((area.x, area.bottom() - 1), area.width - 2, Text::from(" ") + state(manager) + " ".into());
+    }
+    let shows_state = has_state_in_title || has_state_below;
+    let machine = Machine::Manager(&manager.node.id);
+    place(canvas, machine, area, false);
+    if scene.is_selected(machine) {
+        canvas.select(Rect { height: 1, ..area });
+    }
+    let (x, width) = (inner.x + 1, inner.width - 2);
+    if inner.height > 1 {
+        canvas.text((x, inner.y), width, log(scene, manager, width));
+    }
+    let y = inner.bottom() - 1;
+    let is_well = manager.answers() && manager.lag < LAG_NOTED && !manager.lacks_quorum() && !manager.learns;
+    match &scene.spread {
+        Some(spread) if is_well || shows_state => {
+            draw_versions(canvas, Rect::new(x, y, width, 1), scene, manager, spread.secret);
+        }
+        _ if shows_state => {
+            let count = scene.model.cluster.secret_count();
+            canvas.text(
+                (x, y),
+                width,
+                dim(if count == 0 { "no secrets yet".to_owned() } else { format::count(count, "secret") }),
+            );
+        }
+        _ => _ = canvas.text((x, y), width, state(manager)),
+    }
+}
+
+/// How much of the cluster's log this manager has. Even one missing entry shows.
+fn log(scene: &Scene<'_>, manager: &Manager<'_>, width: u16) -> Text {
+    let LogPosition { stored, last, .. } = log_position(scene.model, manager);
+    let index = format!(" {}", format::number(stored));
+    let cells = usize::from(width).saturating_sub("log ".len() + index.len());
+    let missing =
+        usize::try_from(manager.lag.saturating_mul(cells as u64).div_ceil(last.max(1))).unwrap_or(cells).min(cells);
+    let tone = if manager.lost.is_some() { Tone::Dim } else { Tone::FirstTask };
+    dim("log ") + toned(sign::ENTRY.repeat(cells - missing), tone) + line(sign::NOTHING.repeat(missing)) + dim(index)
+}
+
+/// The versions of the selected secret whose values the manager stores.
+fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager: &Manager<'_>, secret: &Secret) {
+    let Rect { x, y, width, .. } = area;
+    let is_behind = manager.lost.is_some() || manager.lag >= LAG_NOTED;
+    if is_behind && log_position(scene.model, manager).stored < secret.version_index {
+        canvas.text((x, y), width, warning("lacks the last change"));
+        return;
+    }
+    let is_stored = |number: &u32| secrets::is_sealed(&scene.model.cluster, &secret.id, *number);
+    let mut stored = secret.versions.iter().rev().map(|version| version.number).filter(is_stored);
+    let Some(newest) = stored.next() else {
+        canvas.text((x, y), width, dim("revoked"));
+        return;
+    };
+    let version = format!("v{newest}");
+    let end = if manager.lost.is_some() {
+        canvas.text((x, y), width, dim(format!(" {version} ")))
+    } else {
+        canvas.chip((x, y), width, accent(version), Tint::Accent)
+    };
+    let room = usize::from(area.right() - end);
+    let older = stored.next().map(|number| format!(" v{number}")).unwrap_or_default();
+    let texts = [format!("{older}  encrypted"), " encrypted".to_owned(), older];
+    let text = texts.into_iter().find(|text| text.len() <= room).unwrap_or_default();
+    canvas.text((end, y), area.right() - end, dim(text));
+}
+
+/// One box for all managers, if they do not fit side by side.
+fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, found: &[Manager<'_>]) -> Row {
+    let widest = found.iter().map(|manager| raft::name(manager).width()).max().unwrap_or(0);
+    let width = extent(widest + 2).min(area.width - 4);
+    let per_row = (area.width - 4) / width;
+    let height = (extent(found.len()).div_ceil(per_row) + 2).min(area.height / 2);
+    let quorum = Quorum::of(&scene.model.cluster);
+    let note = match quorum.tolerates() {
+        _ if !quorum.holds() => bad("no quorum"),
+        0 => warning("none may fail"),
+        count => dim(format!("{count} may fail")),
+    };
+    let count = plain(format::count(found.len(), "manager"));
+    let inner = canvas.boxed(Rect { height, ..area }, Border::Solid(Tone::Accent), count, note);
+    for (at, manager) in (0..per_row * inner.height).zip(found) {
+        let tile = Rect::new(inner.x + 1 + at % per_row * width, inner.y + at / per_row, width - 1, 1);
+        canvas.text((tile.x, tile.y), tile.width, raft::name(manager));
+        let machine = Machine::Manager(&manager.node.id);
+        place(canvas, machine, tile, false);
+        if scene.is_selected(machine) {
+            canvas.select(tile);
+        }
+    }
+    Row { height, leader_x: found.iter().any(Manager::leads).then_some(area.x + area.width / 2) }
+}

@@ -1,0 +1,168 @@
+//! Draws the cluster as a map: the managers above, the workers below, and the selected secret lit wherever it is.
+//!
+//! `managers` and `workers` draw the machines, `card` one worker with its tasks, and `wires` the connections with what
+//! travels on them. `secrets` is the column beside the map, and `attention` and `latest` are below it.
+
+mod attention;
+mod card;
+mod latest;
+mod managers;
+mod secrets;
+mod wires;
+mod workers;
+
+use ratatui::layout::Rect;
+use wardroom_api::v1::RotationPhase;
+use wardroom_spec::config_name::shown;
+use wardroom_view::{format, rotations};
+
+use super::Canvas;
+use super::parts::layout::columns;
+use super::parts::{list, tabs, tips};
+use crate::model::map::{Machine, MachinePlace};
+use crate::model::size::WIDE;
+use crate::model::{ListId, Model};
+use crate::rows::lists;
+use crate::rows::lists::cluster::files::{FileState, Spread};
+use crate::rows::lists::cluster::{machines, memory};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Text, bad, bar, below, dim, extent, plain, strong, warning};
+
+/// From this height on, the machines have air around them.
+const ROOMY: u16 = 28;
+/// With less room for the machines, only the secrets and the findings are drawn.
+const MACHINES_MIN: (u16, u16) = (34, 9);
+
+/// What every part of the map is drawn from.
+struct Scene<'a> {
+    model: &'a Model,
+    /// Where the selected secret is.
+    spread: Option<Spread<'a>>,
+    is_roomy: bool,
+}
+
+impl Scene<'_> {
+    fn is_lit(&self, node_id: &str) -> bool {
+        self.spread.as_ref().is_some_and(|spread| spread.is_on(node_id))
+    }
+
+    fn is_selected(&self, machine: Machine<'_>) -> bool {
+        self.model.focused() == ListId::Machines && machines::selected(self.model) == Some(machine)
+    }
+
+    /// The worker that has the focus, itself or in one of its tasks.
+    fn entered_worker(&self) -> Option<&str> {
+        match (self.model.focused(), machines::selected(self.model)?) {
+            (ListId::Machines | ListId::MachineTasks, Machine::Worker(id)) => Some(id),
+            _ => None,
+        }
+    }
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let spread = memory::followed(model).map(|secret| Spread::of(&model.cluster, secret));
+    let scene = Scene { model, spread, is_roomy: area.height >= ROOMY };
+    let is_focused = model.focused() != ListId::Attention;
+    let mut area = tabs::section(canvas, area, model, headline(&scene, area.width), is_focused);
+    if model.is_first_visit() {
+        canvas.lines(area, [plain(tips::WHAT_IT_IS)]);
+        area = below(area, 1);
+    }
+    let area = below(area, u16::from(scene.is_roomy));
+    let findings = attention::height(model, area).min(area.height / if is_focused { 4 } else { 2 });
+    let bottom = if scene.is_roomy { findings.max(7) + 1 } else { findings };
+    let above = Rect { height: area.height.saturating_sub(bottom), ..area };
+    let used = draw_map(canvas, above, &scene);
+    draw_below(canvas, below(area, used + u16::from(scene.is_roomy)), model);
+}
+
+/// Returns the height that it has used.
+fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
+    let [side, room] = columns(area, (area.width / 4 + 2).clamp(23, 44));
+    if room.width < MACHINES_MIN.0 || room.height < MACHINES_MIN.1 {
+        secrets::draw(canvas, area, scene);
+        return area.height;
+    }
+    let room = Rect { width: room.width - 1, ..room };
+    let row = managers::draw(canvas, room, scene);
+    let gap = wires::height(scene);
+    let drawn = workers::draw(canvas, below(room, row.height + gap), scene);
+    wires::draw(canvas, Rect { y: room.y + row.height, height: gap, ..room }, row.leader_x, &drawn.inlets);
+    let height = (row.height + gap + drawn.height).max(secrets::wanted_height(scene)).min(area.height);
+    let side = Rect { height, width: side.width - u16::from(scene.is_roomy), ..side };
+    // A tile has no room for its tasks.
+    let entered = scene.entered_worker().filter(|_| !drawn.has_cards);
+    match entered.and_then(|id| scene.model.cluster.nodes.get(id)) {
+        Some(node) => card::draw(canvas, Rect { x: side.x + 1, width: side.width - 2, ..side }, scene, node),
+        None => secrets::draw(canvas, side, scene),
+    }
+    height
+}
+
+fn draw_below(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    if area.width < WIDE {
+        attention::draw(canvas, area, model);
+        let rest = below(canvas.unused(area), 1);
+        if rest.height > 2 {
+            latest::draw(canvas, rest, model);
+        }
+        return;
+    }
+    let [left, right] = columns(area, area.width / 2);
+    attention::draw(canvas, left, model);
+    let rest = below(canvas.unused(left), 1);
+    if rest.height > 4 && !model.cluster.services.is_empty() {
+        list::draw_static(canvas, rest, "Services", Text::default(), &lists::table(model, ListId::Services));
+    }
+    latest::draw(canvas, right, model);
+}
+
+/// Notes the place of a machine that is drawn there.
+fn place(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect, shows_tasks: bool) {
+    canvas.geometry.machines.push(MachinePlace { key: machine.key(), area, drawn: area, shows_tasks });
+}
+
+/// Says what happens to the selected secret, or where it is.
+fn headline(scene: &Scene<'_>, width: u16) -> Text {
+    let model = scene.model;
+    let condition = model.list(ListId::Memory).map(|list| list::condition(list, &[])).unwrap_or_default();
+    if model.problems_only {
+        return warning("only problems: ! shows all  ") + condition;
+    }
+    let Some(spread) = &scene.spread else { return condition };
+    let name = shown(&spread.secret.name);
+    // The names of the tabs come first, and the list shows which secret is selected.
+    let room = width.saturating_sub(36);
+    let fitting = |long: Text, short: Text| if extent(long.width()) <= room { long } else { short };
+    let rotation = model.cluster.rotation_of_secret(&spread.secret.id).filter(|it| rotations::is_running(it));
+    if let Some(rotation) = rotation {
+        let (verb, tone) = match rotation.phase() {
+            RotationPhase::RollingBack => ("rolling back", Tone::Warning),
+            _ if rotation.paused => ("paused", Tone::Warning),
+            RotationPhase::Verifying => ("watching", Tone::Accent),
+            _ => ("rotating", Tone::Accent),
+        };
+        let count = rotations::count(rotation);
+        let versions = dim(format!("v{} {} ", rotation.from, sign::ARROW)) + plain(format!("v{}  ", rotation.to));
+        let tasks = plain(format!("  {} of {}", count.proven, format::count(count.tasks, "task")));
+        let progress = |cells| versions.clone() + bar(count.proven, count.tasks, cells, tone) + tasks.clone();
+        let verb = plain(format!("{verb} "));
+        return fitting(verb.clone() + strong(name) + "  ".into() + progress(20), verb + progress(8));
+    }
+    let left = spread.in_memory().filter(|file| file.state == FileState::MustBeErased).count();
+    if left > 0 {
+        let text = bad(format!("{} must be erased", format::count(left, "file")));
+        return fitting(strong(name) + ": ".into() + text.clone(), text);
+    }
+    if condition.width() > 0 {
+        return condition;
+    }
+    let place = match spread.in_memory().count() {
+        0 => "is on no worker".to_owned(),
+        files => {
+            let all = format::count(machines::workers(model).len(), "worker");
+            format!("is in {} on {} of {all}", format::count(files, "file"), format::number(spread.worker_count()))
+        }
+    };
+    fitting(strong(name) + dim(format!(" {place}")), dim(place.trim_start_matches("is ")))
+}

@@ -1,0 +1,122 @@
+//! Draws the column beside the map: the secrets in memory, the versions of the selected one, and the legend.
+
+use std::collections::BTreeSet;
+
+use ratatui::layout::Rect;
+use wardroom_api::v1::{Secret, Version, VersionState};
+use wardroom_spec::config_name::shown;
+use wardroom_view::copies::Erasure;
+use wardroom_view::due::{self, Renewal};
+use wardroom_view::{format, keys, secrets, sources, time};
+
+use super::Scene;
+use crate::model::{ListId, Model};
+use crate::rows::lists;
+use crate::rows::lists::cluster::files::{File, FileState, Spread};
+use crate::rows::lists::cluster::memory;
+use crate::screens::Canvas;
+use crate::screens::parts::{list, tips};
+use crate::theme::sign;
+use crate::widgets::{Text, bad, below, dim, extent, plain};
+
+const VERSIONS_SHOWN: usize = 3;
+/// The title, the versions, an empty line and three facts.
+const FACTS_HEIGHT: u16 = 8;
+const LEGEND_HEIGHT: u16 = 4;
+
+fn list_height(model: &Model) -> u16 {
+    let rows = model.list(ListId::Memory).map_or(0, |list| list.keys.len());
+    extent(rows.max(1)).saturating_add(1 + u16::from(memory::left_out(model) > 0))
+}
+
+pub fn wanted_height(scene: &Scene<'_>) -> u16 {
+    if scene.model.is_first_visit() {
+        return tips::WELCOME_HEIGHT;
+    }
+    list_height(scene.model).saturating_add(if scene.is_roomy { FACTS_HEIGHT + LEGEND_HEIGHT + 2 } else { 0 })
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) {
+    let model = scene.model;
+    if model.is_first_visit() {
+        return tips::welcome(canvas, area);
+    }
+    let for_facts = if scene.is_roomy && scene.spread.is_some() { FACTS_HEIGHT + 1 } else { 0 };
+    let height = list_height(model).min(area.height.saturating_sub(for_facts));
+    let left_out = memory::left_out(model);
+    let rows = Rect { height: height.saturating_sub(u16::from(left_out > 0)), ..area };
+    list::draw_body(canvas, rows, model, ListId::Memory, &lists::table(model, ListId::Memory));
+    // The selected secret stays marked while the keys move among the machines.
+    if let Some(list) = model.list(ListId::Memory).filter(|_| model.focused() != ListId::Memory) {
+        let viewport = canvas.geometry.viewport(ListId::Memory, list);
+        if let Some(line) = list.position().and_then(|at| viewport.line_of(at)) {
+            canvas.text((rows.x, rows.y + 1 + extent(line)), 1, dim(sign::INTO));
+        }
+    }
+    if left_out > 0 {
+        let text = format!("{} on no worker", format::number(left_out));
+        canvas.lines(below(Rect { height, ..area }, rows.height), [dim(text)]);
+    }
+    let Some(spread) = &scene.spread else { return };
+    let rest = below(area, height + 1);
+    if rest.height > 2 {
+        let inner = canvas.section(rest, shown(&spread.secret.name), Text::default(), false);
+        canvas.lines(inner, facts(model, spread, inner.width.saturating_sub(2).into()));
+    }
+    if rest.height > FACTS_HEIGHT + LEGEND_HEIGHT {
+        canvas.lines(below(rest, rest.height - LEGEND_HEIGHT), legend(model));
+    }
+}
+
+fn facts(model: &Model, spread: &Spread<'_>, width: usize) -> Vec<Text> {
+    let secret = spread.secret;
+    let versions = secret.versions.iter().rev().take(VERSIONS_SHOWN);
+    let mut lines: Vec<Text> = versions.map(|version| version_line(model, spread, version, width)).collect();
+    lines.push(Text::default());
+    let fact = |name: &str, value: String| dim(format!("{name:<11}")) + plain(value);
+    let readers = model.states.readers(&secret.id);
+    lines.push(fact("granted to", if readers.is_empty() { "no service".to_owned() } else { readers }));
+    lines.extend(sources::source_of(secret).map(|source| fact("comes from", source.to_owned())));
+    lines.extend(renewal(model, secret).map(|(name, value)| fact(name, value)));
+    lines
+}
+
+fn renewal(model: &Model, secret: &Secret) -> Option<(&'static str, String)> {
+    Some(match due::of_secret(secret)? {
+        (_, Renewal::Automatic { every_ms }) if every_ms > 0 => ("rotates", time::every(every_ms)),
+        (at_ms, _) => ("due", time::relative(model.now_ms, at_ms)),
+    })
+}
+
+fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: usize) -> Text {
+    let view = &model.cluster;
+    let secret = spread.secret;
+    let files: Vec<File<'_>> =
+        spread.in_memory().filter(|file| file.holding.version == version.number).copied().collect();
+    let tasks: BTreeSet<&str> = files.iter().map(|file| file.holding.task_id.as_str()).collect();
+    let state = match FileState::of_all(&files) {
+        Some(state) => state.symbol() + plain(format!(" in {}", format::count(tasks.len(), "task"))),
+        None if version.state() == VersionState::Failed => bad(sign::BAD) + " failed".into(),
+        None if secrets::is_sealed(view, &secret.id, version.number) => dim(format!("{} stored", sign::NOTHING)),
+        None if Erasure::after_revoke(view, &secret.id, version.number).is_complete() => {
+            dim(format!("{} erased", sign::NOTHING))
+        }
+        None => bad(sign::BAD) + " not erased".into(),
+    };
+    let name = plain(format!("v{} ", version.number)).padded(format!("v{} ", secret.current).len());
+    let text = name + state;
+    let age = time::age(model.now_ms, version.created_at_ms);
+    if text.width() + age.len() < width { text.padded(width - age.len()) + dim(age) } else { text }
+}
+
+fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
+    // Docker sends no receipts.
+    let done = if keys::is_docker_swarm(&model.cluster) { "there, says Docker" } else { "delivered and verified" };
+    [
+        (FileState::Verified, done),
+        (FileState::Arriving, "on its way"),
+        (FileState::Old, "still the old version"),
+        (FileState::MustBeErased, "must be erased"),
+    ]
+    .map(|(state, meaning)| state.symbol() + dim(format!(" {meaning}")))
+}

@@ -1,0 +1,249 @@
+//! Draws the workers with as much detail as fits: a card for each, a tile with its name, or a single symbol.
+
+use ratatui::layout::{Rect, Size};
+use wardroom_api::v1::Node;
+use wardroom_view::{format, members};
+
+use super::wires::Inlet;
+use super::{Scene, card, place};
+use crate::model::map::{Machine, MachinePlace};
+use crate::model::motion::{Motion, Progress};
+use crate::rows::lists::cluster::files::{self, FileState};
+use crate::rows::lists::cluster::machines;
+use crate::screens::Canvas;
+use crate::theme::{Tint, Tone, sign};
+use crate::widgets::{Border, SafeText, Text, bad, dim, extent, good, line, plain, strong};
+
+const CARD_WIDTH_MIN: u16 = 18;
+const CARD_WIDTH_MAX: u16 = 52;
+/// A card in one of several rows needs room for two tasks.
+const CARD_HEIGHT_MIN: u16 = 5;
+const TILE_DOTS: usize = 4;
+const TILE_NAME_MAX: usize = 14;
+
+pub struct Drawn {
+    pub height: u16,
+    pub has_cards: bool,
+    pub inlets: Vec<Inlet>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Card,
+    Tile,
+    Symbol,
+}
+
+/// Equal cells in rows, each with the space that follows it.
+#[derive(Clone, Copy)]
+struct Grid {
+    detail: Detail,
+    cell: Size,
+    per_row: u16,
+}
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Drawn {
+    let workers = machines::workers(scene.model);
+    if workers.is_empty() {
+        let text = "No machine runs tasks yet. 6 n shows how a worker joins.";
+        canvas.paragraph(area, text, Tone::Dim);
+        return Drawn { height: 2, has_cards: true, inlets: Vec::new() };
+    }
+    if extent(workers.len()).saturating_mul(CARD_WIDTH_MIN + 1) <= area.width + 1 {
+        draw_side_by_side(canvas, area, scene, &workers)
+    } else {
+        draw_together(canvas, area, scene, workers)
+    }
+}
+
+fn delivery(scene: &Scene<'_>, node: &Node) -> Option<(u32, Progress)> {
+    let spread = scene.spread.as_ref()?;
+    let motion = Motion::Delivered { secret_id: spread.secret.id.clone(), node_id: node.id.clone() };
+    let progress = scene.model.motions.progress(&motion, scene.model.now_ms)?;
+    let in_memory = spread.on(&node.id).iter().filter(|file| file.is_in_memory());
+    Some((in_memory.max_by_key(|file| file.holding.since_ms)?.holding.version, progress))
+}
+
+/// Each worker has a card and a connection of its own.
+fn draw_side_by_side(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, workers: &[&Node]) -> Drawn {
+    let count = extent(workers.len());
+    let gap = if area.width / count > 24 { 2 } else { 1 };
+    let width = ((area.width + gap) / count - gap).min(CARD_WIDTH_MAX);
+    let left = area.x + (area.width + gap - count * (width + gap)) / 2;
+    let wanted = workers.iter().map(|node| card::wanted_height(scene, node)).max().unwrap_or(0);
+    let height = wanted.min(area.height);
+    let mut inlets = Vec::new();
+    for (at, node) in (0..count).zip(workers) {
+        let area = Rect::new(left + at * (width + gap), area.y, width, height);
+        card::draw(canvas, area, scene, node);
+        place(canvas, Machine::Worker(&node.id), area, true);
+        inlets.push(Inlet {
+            x: area.x + width / 2,
+            is_lit: scene.is_lit(&node.id),
+            is_cut: members::is_silent(&scene.model.cluster, node),
+            delivery: delivery(scene, node),
+        });
+    }
+    Drawn { height, has_cards: true, inlets }
+}
+
+/// All workers are in one box, the unreachable ones first, then those with the selected secret.
+fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, mut workers: Vec<&Node>) -> Drawn {
+    workers.sort_by_cached_key(|node| (!members::is_silent(&scene.model.cluster, node), !scene.is_lit(&node.id)));
+    let is_lit = workers.iter().any(|node| scene.is_lit(&node.id));
+    let room = Rect { x: area.x + 2, y: area.y + 1, width: area.width - 4, height: area.height.saturating_sub(2) };
+    let grid = choose_grid(room, &workers);
+    let rows_per_page = (room.height / grid.cell.height).max(1);
+    let per_page = usize::from(grid.per_row) * usize::from(rows_per_page);
+    let selected = workers.iter().position(|node| scene.entered_worker() == Some(&node.id));
+    let first = selected.map_or(0, |at| at / per_page * per_page);
+    let rows = extent(workers.len().div_ceil(grid.per_row.into())).min(rows_per_page);
+    let height = (rows * grid.cell.height + 2).min(area.height);
+
+    let note = if workers.len() > per_page {
+        let last = (first + per_page).min(workers.len());
+        dim(format!("{} to {}", format::number(first + 1), format::number(last)))
+    } else {
+        dim(if is_lit { "those with the secret first" } else { "" })
+    };
+    let border = Border::Solid(if is_lit { Tone::Accent } else { Tone::Line });
+    canvas.boxed(Rect { height, ..area }, border, strong(format::count(workers.len(), "worker")), note);
+    canvas.text(
+        (area.x + 2, area.y + height.saturating_sub(1)),
+        area.width - 4,
+        totals(scene, &workers, area.width - 4),
+    );
+    for (at, node) in workers.iter().enumerate() {
+        let column = extent(at % usize::from(grid.per_row));
+        let row = extent(at / usize::from(grid.per_row));
+        let cell = |row: u16| {
+            let y = room.y.saturating_add(row.saturating_mul(grid.cell.height));
+            let height = if grid.detail == Detail::Card { grid.cell.height } else { 1 };
+            Rect::new(room.x + column * grid.cell.width, y, (grid.cell.width - 1).max(1), height)
+        };
+        let mut drawn = Rect::ZERO;
+        if (first..first + per_page).contains(&at) && room.height > 0 {
+            drawn = cell(row % rows_per_page);
+            draw_cell(canvas, drawn, scene, node, grid.detail);
+        }
+        let key = Machine::Worker(&node.id).key();
+        let shows_tasks = grid.detail == Detail::Card;
+        canvas.geometry.machines.push(MachinePlace { key, area: cell(row), drawn, shows_tasks });
+    }
+    let delivery = workers.iter().take(per_page).find_map(|node| delivery(scene, node));
+    let inlet = Inlet { x: area.x + area.width / 2, is_lit, is_cut: false, delivery };
+    Drawn { height, has_cards: grid.detail == Detail::Card, inlets: vec![inlet] }
+}
+
+/// The first grid in which all workers fit. If there is none, the densest one has pages.
+fn choose_grid(room: Rect, workers: &[&Node]) -> Grid {
+    let grid = |detail, width: u16, height| Grid {
+        detail,
+        cell: Size::new(width, height),
+        per_row: (room.width / width).max(1),
+    };
+    let rows = |grid: &Grid| extent(workers.len().div_ceil(grid.per_row.into()));
+    let cards = |width_min: u16| {
+        let mut cards = grid(Detail::Card, room.width / (room.width / width_min).max(1), 1);
+        cards.cell.height = (room.height / rows(&cards)).clamp(CARD_HEIGHT_MIN, 12);
+        cards
+    };
+    let name = workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(TILE_NAME_MAX);
+    let tile = extent(name + TILE_DOTS + 4);
+    let symbols = grid(Detail::Symbol, 1, 1);
+    let grids = [
+        cards(28),
+        cards(CARD_WIDTH_MIN + 1),
+        grid(Detail::Tile, tile + 1, 2),
+        grid(Detail::Tile, tile, 1),
+        grid(Detail::Symbol, 2, 1),
+    ];
+    grids.into_iter().find(|grid| rows(grid).saturating_mul(grid.cell.height) <= room.height).unwrap_or(symbols)
+}
+
+/// What the worker has of the selected secret.
+fn state(scene: &Scene<'_>, node: &Node) -> Option<FileState> {
+    FileState::of_all(scene.spread.as_ref()?.on(&node.id)).filter(|state| *state != FileState::Erased)
+}
+
+fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node, detail: Detail) {
+    if detail == Detail::Card {
+        return card::draw(canvas, area, scene, node);
+    }
+    let is_cut = members::is_silent(&scene.model.cluster, node);
+    let state = state(scene, node);
+    if detail == Detail::Tile {
+        draw_tile(canvas, area, scene, node, is_cut);
+    } else {
+        let symbol = match state {
+            _ if is_cut => bad(sign::BAD),
+            Some(state) => state.symbol(),
+            None if scene.spread.is_none() => good(sign::GOOD),
+            None => line(sign::NOTHING),
+        };
+        canvas.text((area.x, area.y), 1, symbol);
+    }
+    let tint = match state {
+        Some(_) if is_cut => Some(Tint::Bad),
+        Some(_) if delivery(scene, node).is_some() => Some(Tint::Accent),
+        Some(state) if detail == Detail::Tile => state.tint(),
+        _ => None,
+    };
+    if let Some(tint) = tint {
+        canvas.tint(area, tint);
+    }
+    if scene.entered_worker() == Some(&node.id) {
+        canvas.select(area);
+    }
+}
+
+fn draw_tile(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node, is_cut: bool) {
+    let held = scene.model.states.files_of_node(&node.id);
+    let dots = match &scene.spread {
+        Some(spread) => files::dots(spread.on(&node.id), TILE_DOTS),
+        None if held.sum() > 0 => files::counted(held, false),
+        None => Text::default(),
+    };
+    let name = SafeText::new(&node.hostname).cut_middle(TILE_NAME_MAX);
+    let name = if is_cut {
+        bad(sign::BAD) + bad(name)
+    } else if dots.width() > 0 {
+        Text::from(" ") + plain(name)
+    } else {
+        Text::from(" ") + dim(name)
+    };
+    let name = name.padded(usize::from(area.width).saturating_sub(TILE_DOTS + 1));
+    canvas.text((area.x, area.y), area.width, name + if is_cut { dots.dimmed() } else { dots });
+}
+
+/// Counts the workers by what they have of the selected secret, also those on other pages.
+fn totals(scene: &Scene<'_>, workers: &[&Node], width: u16) -> Text {
+    let (cut, reachable): (Vec<&Node>, Vec<&Node>) =
+        workers.iter().partition(|node| members::is_silent(&scene.model.cluster, node));
+    let states: Vec<Option<FileState>> = reachable.iter().map(|node| state(scene, node)).collect();
+    let count = |state: Option<FileState>| states.iter().filter(|known| **known == state).count();
+    let mut parts = vec![(bad(sign::BAD), cut.len(), "unreachable")];
+    for (state, word) in [
+        (FileState::MustBeErased, "must erase it"),
+        (FileState::Failed, "failed"),
+        (FileState::Verified, "have it"),
+        (FileState::Arriving, "receiving"),
+        (FileState::Old, "old"),
+    ] {
+        parts.push((state.symbol(), count(Some(state)), word));
+    }
+    if scene.spread.is_some() {
+        parts.push((line(sign::NOTHING), count(None), "without"));
+    }
+    parts.retain(|(_, count, _)| *count > 0);
+    let text = |has_words: bool| {
+        let mut text = Text::default();
+        for (symbol, count, word) in &parts {
+            let word = if has_words { format!(" {word} ") } else { " ".to_owned() };
+            text = text + " ".into() + symbol.clone() + plain(format!(" {}", format::number(*count))) + dim(word);
+        }
+        text
+    };
+    let long = text(true);
+    if long.width() <= usize::from(width) { long } else { text(false) }
+}
