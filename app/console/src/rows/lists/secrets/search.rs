@@ -18,7 +18,7 @@ pub fn in_order(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
     // Of many secrets, the overview shows only those in memory.
     let only_held = id == ListId::Memory && model.cluster.secret_count() > TABLE_MAX;
     let is_listed = match id {
-        ListId::Secrets | ListId::Configs | ListId::Memory => true,
+        ListId::Secrets | ListId::Configs | ListId::Memory | ListId::KeyValues => true,
         ListId::MatrixSecrets => grants::filtered_services(model).is_none(),
         _ => false,
     };

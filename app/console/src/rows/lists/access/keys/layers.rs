@@ -1,0 +1,278 @@
+//! Describes the keys around one value, from the unlock key to the key of its version. `core/keys/DESIGN.md` has the
+//! hierarchy.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::Secret;
+use wardroom_view::keys::{self, ManagerKeyInfo};
+use wardroom_view::{copies, format, time};
+
+use super::theft::Protection;
+use super::{AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_KEY, ROTATE_ROOT, SHOW_UNLOCK_KEY, values};
+use crate::input::{Code, char_key, key};
+use crate::model::gathered::Gathered;
+use crate::model::{ListId, Model, ScreenId, Tab};
+use crate::rows::binding::{Action, Binding};
+use crate::rows::details::{Details, when};
+use crate::rows::lists::actions;
+use crate::rows::lists::cluster::raft;
+use crate::rows::{Description, Destination, Row, Selection, Table};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Column, plain};
+
+pub static KEYS: Description = Description {
+    tabs: &[Tab::new(3, "Keys", ScreenId::Keys)],
+    across: Some(ListId::KeyValues),
+    filters: Some(ListId::KeyValues),
+    gather,
+    select,
+    details,
+    open,
+    actions: &[
+        actions::OPEN,
+        ROTATE_KEY.only_if(|_, row| row.key != MASTER),
+        Binding::new("next", &[key(Code::Tab)], Action::Next).bar("next part").help("the next list of the screen"),
+        Binding::new("right", &[key(Code::Right)], Action::Right).help("show the next secret"),
+        Binding::new("left", &[key(Code::Left)], Action::Left).help("show the previous secret"),
+        Binding::new("filter", &[char_key('/')], Action::Filter).bar("another secret").help("show a secret by name"),
+        SHOW_UNLOCK_KEY,
+        AUTOLOCK,
+        LOCK,
+        ROTATE_DISK_KEYS,
+        ROTATE_ROOT,
+        actions::SHOW_JOIN_TOKEN,
+    ],
+    ..Description::new(table)
+};
+
+// The keys of the rows. `r` finds what to rotate by the part before the slash.
+const UNLOCK: &str = "unlock-key";
+const DISK: &str = "disk/";
+const SWARM_DISKS: &str = "unreported";
+const MASTER: &str = "master";
+const VERSION: &str = "secret/chosen";
+
+/// A younger key has no age worth showing.
+const NEW_MS: i64 = 60_000;
+
+/// One key. It contains what it encrypts.
+pub struct Layer {
+    pub key: String,
+    /// The manager that has this disk key.
+    pub hostname: Option<String>,
+    pub name: String,
+    /// The colour that tells it from the other layers.
+    pub tone: Tone,
+    /// A short fact, such as its age.
+    pub note: String,
+    pub purpose: String,
+    pub alert: Option<Alert>,
+    /// Whether it protects nothing, or nobody knows its state.
+    pub is_broken: bool,
+}
+
+/// What is wrong with a key, or is happening to it.
+pub enum Alert {
+    /// With the step that is running, from 1.
+    Replacing(u64),
+    Warning(String),
+    Failure(String),
+}
+
+impl Alert {
+    pub fn symbol(&self) -> &'static str {
+        match self {
+            Self::Replacing(_) => sign::UNDER_WAY,
+            Self::Warning(_) => sign::WARNING,
+            Self::Failure(_) => sign::BAD,
+        }
+    }
+
+    pub fn tone(&self) -> Tone {
+        match self {
+            Self::Replacing(_) => Tone::Accent,
+            Self::Warning(_) => Tone::Warning,
+            Self::Failure(_) => Tone::Bad,
+        }
+    }
+
+    pub fn text(&self) -> String {
+        match self {
+            Self::Replacing(step) => format!("gets a new key, step {step} of {}", keys::STEPS.len()),
+            Self::Warning(text) | Self::Failure(text) => text.clone(),
+        }
+    }
+}
+
+impl Layer {
+    fn new(key: impl Into<String>, name: impl Into<String>, tone: Tone, purpose: impl Into<String>) -> Self {
+        let (key, name, purpose) = (key.into(), name.into(), purpose.into());
+        Self { key, hostname: None, name, tone, note: String::new(), purpose, alert: None, is_broken: false }
+    }
+}
+
+/// All layers from the outside in, with one disk key for each manager.
+pub fn all(model: &Model) -> Vec<Layer> {
+    let mut layers = vec![unlock_key(model)];
+    if keys::is_docker_swarm(&model.cluster) {
+        let purpose = "each manager encrypts its log with one";
+        let note = "not reported by Docker".to_owned();
+        layers.push(Layer { note, ..Layer::new(SWARM_DISKS, "Disk keys", Tone::FirstTask, purpose) });
+        return layers;
+    }
+    layers.extend(keys::of_managers(&model.cluster).iter().map(|manager| disk_key(model, manager)));
+    layers.extend([master_key(model), version_key(values::chosen(model))]);
+    layers
+}
+
+fn unlock_key(model: &Model) -> Layer {
+    let view = &model.cluster;
+    let is_swarm = keys::is_docker_swarm(view);
+    let purpose = if is_swarm { "encrypts each disk key" } else { "encrypts disk keys and master key" };
+    let mut layer = Layer::new(UNLOCK, "Unlock key", Tone::ThirdTask, purpose);
+    let protection = Protection::of(view);
+    layer.is_broken = protection.is_readable();
+    layer.alert = match protection {
+        Protection::Off => Some(Alert::Warning("autolock is off: disks are readable".to_owned())),
+        _ if !keys::is_unlock_key_active(view) => Some(Alert::Warning("the new key is not confirmed yet".to_owned())),
+        Protection::Lacking(names) => Some(Alert::Warning(format!("not in use on {}", copies::list(&names)))),
+        Protection::Unconfirmed | Protection::Unknown | Protection::Full => None,
+    };
+    layer.note = match &model.gathered.keys.unlock_key_form {
+        _ if !keys::autolock(view) && is_swarm => "none".to_owned(),
+        _ if !keys::autolock(view) => "in clear on each disk".to_owned(),
+        _ if layer.is_broken => String::new(),
+        Some(form) => format!("on no disk; last shown {form}"),
+        None => "on no disk; with the admins".to_owned(),
+    };
+    layer
+}
+
+fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
+    let hostname = &manager.node.hostname;
+    let uses = manager.live().into_iter().flat_map(|live| &live.uses);
+    let purpose = match uses.map(|used| used.log_bytes.saturating_add(used.snapshot_bytes)).sum() {
+        0 => "encrypts log and snapshots".to_owned(),
+        bytes => format!("encrypts log and snapshots, {}", format::size(bytes)),
+    };
+    let note = match manager.dek_since_ms() {
+        0 => String::new(),
+        since_ms if model.now_ms.saturating_sub(since_ms) < NEW_MS => "just created".to_owned(),
+        since_ms => format!("{} old", time::long(model.now_ms.saturating_sub(since_ms))),
+    };
+    Layer {
+        hostname: Some(hostname.clone()),
+        note,
+        alert: disk_alert(model, manager),
+        is_broken: manager.silent,
+        ..Layer::new(format!("{DISK}{}", manager.node.id), format!("Disk key of {hostname}"), Tone::FirstTask, purpose)
+    }
+}
+
+fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
+    if let Some(error) = manager.trouble() {
+        return Some(Alert::Failure(error.to_owned()));
+    }
+    if let Some(pending) = manager.pending() {
+        return Some(Alert::Replacing(keys::step_number(&pending.step)));
+    }
+    let warning = match (manager.silent, manager.outdated_unlock_key(&model.cluster)) {
+        (true, Some(_)) => "unreachable; old unlock key",
+        (true, None) => "unreachable",
+        (false, Some(_)) => "still needs an old unlock key",
+        (false, None) if !manager.is_known() => "no report yet",
+        (false, None) if (1..=model.now_ms).contains(&manager.dek_due_ms()) => "due for rotation",
+        (false, None) => return None,
+    };
+    Some(Alert::Warning(warning.to_owned()))
+}
+
+fn master_key(model: &Model) -> Layer {
+    let purpose = format!("encrypts {}", format::count(model.gathered.keys.version_keys, "version key"));
+    let note = "one for the cluster".to_owned();
+    Layer { note, alert: master_alert(&model.cluster), ..Layer::new(MASTER, "Master key", Tone::SecondTask, purpose) }
+}
+
+fn master_alert(view: &ClusterView) -> Option<Alert> {
+    let mismatched = keys::mismatched_sealing_roots(view, view.cluster.as_ref()?);
+    if mismatched.is_empty() {
+        return None;
+    }
+    Some(Alert::Failure(format!("{} has another key: restore it", mismatched.join(", "))))
+}
+
+fn version_key(secret: Option<&Secret>) -> Layer {
+    let layer = |name: &str, purpose: &str| Layer::new(VERSION, name, Tone::FourthTask, purpose);
+    let Some(secret) = secret else { return layer("Version key", "encrypts one value") };
+    let Some(version) = secret.current_version() else {
+        return Layer { is_broken: true, ..layer("Version key", "no version is current") };
+    };
+    let number = version.number;
+    let purpose = format!("XChaCha20-Poly1305, {}", format::size(version.size.into()));
+    Layer { note: format!("for v{number} alone"), ..layer(&format!("Key of v{number}"), &purpose) }
+}
+
+fn gather(model: &Model, gathered: &mut Gathered) {
+    let view = &model.cluster;
+    gathered.keys.version_keys = keys::data_keys(view);
+    // The cluster does not store whether the key was split, but each reading is on record.
+    let object = format!("epoch {}", keys::unlock_epoch(view));
+    let mut readings = view.audit.values().filter(|it| it.action == "unlock-key.read" && it.outcome == "ok");
+    gathered.keys.unlock_key_form = readings.rfind(|it| it.object == object).map(|it| it.detail.clone());
+}
+
+fn table(model: &Model) -> Table<'_> {
+    let row = |layer: Layer| Row::new(layer.key, layer.name).problem(layer.alert.is_some());
+    let cells = |key: &str| Some(vec![plain(all(model).into_iter().find(|layer| layer.key == key)?.name)]);
+    Table::new([Column::untitled()], move || all(model).into_iter().map(row).collect(), cells)
+}
+
+fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
+    if row.key == VERSION {
+        row.secret = values::chosen(model);
+    } else if let Some(id) = row.key.strip_prefix(DISK) {
+        row.node = model.cluster.nodes.get(id);
+    }
+}
+
+fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
+    if row.key == UNLOCK && !model.read_only() {
+        return Some(Destination::UnlockKey);
+    }
+    Destination::secret(model, row).or_else(|| Destination::node(model, row))
+}
+
+fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let explain = |title: &str, text: &str| Details::new(title, vec![("", plain(text))]);
+    match row.key {
+        UNLOCK => Some(unlock_key_details(model)),
+        SWARM_DISKS => Some(explain("Disk keys", "A Docker Swarm reports nothing about the keys of its disks.")),
+        MASTER => Some(explain(
+            "Master key",
+            "It encrypts the key of each version, and is never rotated. Every manager stores it, encrypted by the \
+             unlock key.",
+        )),
+        VERSION => Some(explain(
+            "Version key",
+            "Each version of a secret has a key of its own, which is erased when the version is destroyed. Rotating \
+             the secret creates a new version with a new key.",
+        )),
+        _ => raft::manager_details(model, row),
+    }
+}
+
+fn unlock_key_details(model: &Model) -> Details {
+    let autolock = if keys::autolock(&model.cluster) {
+        "on: a manager that restarts waits until somebody enters the key"
+    } else {
+        "off: each manager's disk holds the key to its own data"
+    };
+    let mut facts = vec![("autolock", plain(autolock))];
+    if let Some(cluster_keys) = keys::of_cluster(&model.cluster) {
+        facts.extend([
+            ("number", plain(keys::unlock_epoch(&model.cluster).to_string())),
+            ("created", when(model, cluster_keys.unlock_key_since_ms)),
+            ("confirmed", when(model, cluster_keys.unlock_key_kept_at_ms)),
+        ]);
+    }
+    Details::new("Unlock key", facts)
+}

@@ -1,0 +1,42 @@
+//! Describes the lists of the screen Keys:
+//!
+//! - `layers` the keys around one value, and `values` the secrets from which that value is chosen
+//! - `stolen` the things that a thief could take; `theft` decides what each of them opens
+//! - `certificates` and `tokens` who is trusted, and until when
+//! - `changes` how far a new root or new disk keys have spread
+
+pub mod certificates;
+mod changes;
+pub mod layers;
+pub mod stolen;
+mod theft;
+pub mod tokens;
+pub mod values;
+
+pub use certificates::CERTIFICATES;
+pub use changes::CHANGES;
+pub use layers::KEYS;
+pub use stolen::STOLEN;
+pub use tokens::TOKENS;
+pub use values::VALUES;
+
+use crate::input::char_key;
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, NO_KEY};
+
+const ROTATE_KEY: Binding = Binding::change("unlock-key", &[char_key('r')], OperationId::RotateUnlockKey)
+    .bar("rotate")
+    .help("the selected disk key or secret; else the unlock key");
+const SHOW_UNLOCK_KEY: Binding =
+    Binding::new("show-unlock-key", NO_KEY, Action::ShowUnlockKey).menu("show the unlock key").help("for 30 seconds");
+const AUTOLOCK: Binding = Binding::change("autolock", NO_KEY, OperationId::ToggleAutolock)
+    .menu("autolock")
+    .help("require the unlock key at every start, or not");
+const LOCK: Binding =
+    Binding::change("lock", NO_KEY, OperationId::Lock).menu("lock").help("lock the managers on the connected machine");
+const ROTATE_DISK_KEYS: Binding = Binding::change("disk-keys", NO_KEY, OperationId::RotateDiskKeys)
+    .menu("new disk keys")
+    .help("every manager encrypts its disk with a new key");
+const ROTATE_ROOT: Binding = Binding::change("root", NO_KEY, OperationId::RotateRoot)
+    .menu("new root")
+    .help("a new root certificate; nobody is disconnected");

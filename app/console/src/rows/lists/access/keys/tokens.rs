@@ -1,0 +1,89 @@
+//! Describes the list of the join tokens. The join page draws it as a table, and Keys as rows below the root.
+
+use wardroom_api::v1::{JoinTokenFacts, Role};
+use wardroom_api::{ClusterView, Word};
+use wardroom_view::attention::Check;
+use wardroom_view::{format, keys, members, time};
+
+use super::certificates::is_reported;
+use crate::input::char_key;
+use crate::model::{Model, ScreenId};
+use crate::operations::OperationId;
+use crate::rows::binding::{Action, Binding, ENTER};
+use crate::rows::details::Details;
+use crate::rows::lists::cluster::nodes;
+use crate::rows::{Description, Row, Selection, Table, cells};
+use crate::theme::sign;
+use crate::widgets::{Column, Text, dim, plain, warning};
+
+pub static TOKENS: Description = Description {
+    select: |_, row| row.token_role = Some(Role::of_word(row.key).unwrap_or(Role::Worker)),
+    details,
+    fix: |model, _| if *model.screen() == ScreenId::Join { nodes::join_command(model) } else { None },
+    actions: &[
+        Binding::new("open", ENTER, Action::ShowToken).bar("show the token").help("for 30 seconds"),
+        Binding::change("new", &[char_key('r'), char_key('n')], OperationId::RotateJoinToken)
+            .bar("rotate")
+            .help("a new token; the old one is refused at once"),
+    ],
+    ..Description::new(table)
+};
+
+pub fn of_key<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenFacts> {
+    members::join_token(view, Role::of_word(key)?)
+}
+
+/// Whether no machine can join with the token any more.
+pub fn is_spent(facts: &JoinTokenFacts, now_ms: i64) -> bool {
+    (1..=now_ms).contains(&facts.expires_at_ms) || (1..=facts.uses).contains(&facts.max_uses)
+}
+
+pub fn needs_rotation(model: &Model, facts: &JoinTokenFacts) -> bool {
+    is_reported(model, Check::JoinToken, facts.role().word())
+}
+
+/// What has to be done, or else how often the token was used.
+pub fn remark(model: &Model, facts: &JoinTokenFacts) -> Text {
+    match facts.uses {
+        _ if keys::is_docker_swarm(&model.cluster) => Text::default(),
+        _ if needs_rotation(model, facts) => warning(format!("{} needs a rotation", sign::WARNING)),
+        0 => dim("never used"),
+        _ => dim(format!("used {}", uses(facts))),
+    }
+}
+
+fn uses(facts: &JoinTokenFacts) -> String {
+    match facts.max_uses {
+        0 => format::count(facts.uses, "time"),
+        most => format!("{} of {most}", facts.uses),
+    }
+}
+
+fn table(model: &Model) -> Table<'_> {
+    let known = [Role::Worker, Role::Manager].into_iter().filter_map(|role| members::join_token(&model.cluster, role));
+    let row = |facts: &&JoinTokenFacts| {
+        Row::new(facts.role().word(), facts.role().word()).problem(needs_rotation(model, facts))
+    };
+    let cells = |facts: &&JoinTokenFacts| {
+        let expires =
+            if facts.expires_at_ms == 0 { "never".to_owned() } else { time::left(model.now_ms, facts.expires_at_ms) };
+        let used = if keys::is_docker_swarm(&model.cluster) { "unknown".to_owned() } else { uses(facts) };
+        cells![
+            plain(format!("{}s", facts.role().word())),
+            plain(time::clock_or_day(model.now_ms, facts.created_at_ms)).by_time(facts.created_at_ms),
+            plain(expires).by_time(facts.expires_at_ms),
+            plain(used).by_number(facts.uses)
+        ]
+    };
+    let columns = [Column::new("FOR"), Column::new("CREATED"), Column::new("EXPIRES"), Column::new("USED")];
+    Table::of(columns, known.collect(), row, cells)
+}
+
+fn details(_: &Model, row: &Selection<'_>) -> Option<Details> {
+    let role = row.token_role?;
+    let text = match role {
+        Role::Manager => "Its holder can add managers, and a manager gets every secret.",
+        _ => "Its holder can add machines that run tasks and get their secrets.",
+    };
+    Some(Details::new(format!("Join token for {}s", role.word()), vec![("", plain(text))]))
+}

@@ -1,0 +1,55 @@
+//! Draws what a thief would get, and explains the selected answer.
+
+use ratatui::layout::Rect;
+
+use crate::model::key_facts::Theft;
+use crate::model::{ListId, Model};
+use crate::rows::lists::access::keys::stolen;
+use crate::screens::Canvas;
+use crate::screens::parts::list;
+use crate::widgets::{Text, below, dim, extent, key, plain, wrap};
+
+/// The width of the list without its bars and nouns.
+pub const WIDTH_MIN: u16 = 35;
+/// Most explanations fit into this height, so that the list keeps its own while the selection moves.
+const EXPLANATION_HEIGHT: u16 = 8;
+/// A title, the headings and a few rows.
+const LIST_MIN: u16 = 8;
+
+pub fn has_room_to_explain(area: Rect) -> bool {
+    area.height > LIST_MIN + EXPLANATION_HEIGHT
+}
+
+/// Draws the list, and the explanation below it.
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let lines = stolen::selected(model).map_or(0, |theft| explanation(model, theft, area.width).len());
+    let mut reserved = extent(lines).saturating_add(1);
+    if has_room_to_explain(area) {
+        reserved = reserved.max(EXPLANATION_HEIGHT) + 1;
+    }
+    let height = area.height.saturating_sub(reserved).max(area.height / 2).min(list::height(model, ListId::Stolen));
+    draw_list(canvas, Rect { height, ..area }, model);
+    explain(canvas, below(area, height + u16::from(has_room_to_explain(area))), model);
+}
+
+pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    list::draw(canvas, area, model, ListId::Stolen, "If this is stolen", Text::default());
+}
+
+pub fn explain(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let Some(theft) = stolen::selected(model) else { return };
+    let inner = canvas.section(area, format!("Stolen: {}", theft.name), Text::default(), false);
+    canvas.lines(inner, explanation(model, theft, area.width));
+}
+
+fn explanation(model: &Model, theft: &Theft, width: u16) -> Vec<Text> {
+    let width = usize::from(width.saturating_sub(2));
+    let mut heading = dim(if theft.fix.is_preventive { "To prevent it" } else { "Afterwards" });
+    if model.focused() == ListId::Stolen && stolen::first_step(model, theft).is_some() {
+        heading = heading + dim(": ") + key("f") + dim(" starts this");
+    }
+    let mut lines: Vec<Text> = wrap(&theft.reason, width).into_iter().map(plain).collect();
+    lines.extend([Text::default(), heading]);
+    lines.extend(wrap(theft.fix.steps, width).into_iter().map(plain));
+    lines
+}
