@@ -141,8 +141,8 @@ fn unlock_key(model: &Model) -> Layer {
         _ if !keys::autolock(view) && is_swarm => "none".to_owned(),
         _ if !keys::autolock(view) => "in clear on each disk".to_owned(),
         _ if layer.is_broken => String::new(),
-        Some(form) => format!("on no disk; last shown {form}"),
-        None => "on no disk; with the admins".to_owned(),
+        Some(form) if form.contains("shares") => format!("on no disk; last shown {form}"),
+        _ => "on no disk; with the admins".to_owned(),
     };
     layer
 }
