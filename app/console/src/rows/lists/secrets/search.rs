@@ -13,7 +13,7 @@ use crate::rows::{Table, filtering, lists};
 /// The secrets of a list, by name, unless it shows only those of some services.
 pub fn in_order(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
     let is_listed = match id {
-        ListId::Secrets | ListId::Configs | ListId::Memory => true,
+        ListId::Secrets | ListId::Configs | ListId::Memory | ListId::KeyValues => true,
         ListId::MatrixSecrets => grants::filtered_services(model).is_none(),
         _ => false,
     };
