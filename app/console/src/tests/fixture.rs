@@ -4,7 +4,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
     Cluster, ClusterKeys, DekOrder, DekOrderDone, DekReason, DekUse, Election, Follower, JoinTokenFacts, KeyStatus,
-    LogStatus, ManagerKeys, ManagerStatus, Node, NodeState, Operator, OperatorRole, Role, Secret, Version,
+    LogStatus, ManagerKeys, ManagerStatus, Node, NodeState, Operator, OperatorRole, Role, Secret, TermStart, Version,
     VersionState,
 };
 
@@ -156,6 +156,11 @@ fn manager(view: &mut ClusterView, number: u64) {
             election(40, "id-mgr-1", 191 * MINUTE, 2100),
             election(41, "id-mgr-2", 6 * MINUTE, 1200),
         ],
+        terms: [(39, 8101), (40, 15_000), (41, 18_830)]
+            .into_iter()
+            .filter(|(_, index)| *index <= last)
+            .map(|(term, index)| TermStart { term, index })
+            .collect(),
         digest: "5be191f05be191f0".into(),
         log: Some(LogStatus {
             segments: 2,

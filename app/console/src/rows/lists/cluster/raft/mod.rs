@@ -1,21 +1,26 @@
-//! Describes the lists of the managers, and of the latest changes in their logs.
+//! Describes the list of the managers. `entries` lists their log entries, and `logs` compares their logs.
+
+pub mod entries;
+pub mod logs;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::AuditRecord;
+use wardroom_api::v1::LogStatus;
 use wardroom_view::managers::{LAG_NOTED, Manager, Quorum, managers};
-use wardroom_view::{format, history, keys, members, time};
+use wardroom_view::{format, keys, members, time};
 
-use crate::model::Model;
+use crate::input::{Code, key};
+use crate::model::{ListId, Model};
 use crate::operations::OperationId;
-use crate::rows::binding::{Binding, NO_KEY};
+use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
-use crate::rows::lists::monitoring::audit;
 use crate::rows::{Description, Destination, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
+pub use entries::CHANGES;
 
 pub static MANAGERS: Description = Description {
+    across: Some(ListId::Changes),
     first_row: |model| Some(model.cluster.leader()?.node_id.clone()),
     select: |model, row| row.node = model.cluster.nodes.get(row.key),
     details: manager_details,
@@ -24,19 +29,18 @@ pub static MANAGERS: Description = Description {
         Binding::change("step-down", NO_KEY, OperationId::StepDown)
             .menu("step down")
             .help("let the selected manager lead, or the best one"),
-        actions::NEXT_ACROSS,
-        actions::PREVIOUS_ACROSS,
+        OLDER_ENTRY,
+        NEWER_ENTRY,
         actions::BREAK_NODE,
     ],
     ..Description::new(managers_table)
 };
 
-pub static CHANGES: Description = Description {
-    follows_records: true,
-    select: audit::select,
-    details: audit::details,
-    ..Description::new(changes_table)
-};
+// The list of entries begins with the newest one, which is drawn at the right. So the directions are swapped.
+const OLDER_ENTRY: Binding =
+    Binding::new("left", &[key(Code::Left)], Action::Right).bar("older entry").help("the previous entry of the log");
+const NEWER_ENTRY: Binding =
+    Binding::new("right", &[key(Code::Right)], Action::Left).bar("newer").help("the next entry of the log");
 
 pub fn name(manager: &Manager<'_>) -> Text {
     let name = &manager.node.hostname;
@@ -53,7 +57,7 @@ pub fn name(manager: &Manager<'_>) -> Text {
 /// The manager's role in the Raft group, or how far it is behind.
 pub fn state_text(manager: &Manager<'_>) -> Text {
     match manager.status {
-        _ if manager.lost.is_some() => bad("no answer"),
+        _ if manager.lost.is_some() => bad("unreachable"),
         None => dim("no status yet"),
         Some(_) if manager.lacks_quorum() => warning("no quorum"),
         Some(status) if manager.leads() && status.term == 0 => dim("leads"),
@@ -61,8 +65,8 @@ pub fn state_text(manager: &Manager<'_>) -> Text {
         Some(_) if manager.learns => accent("copies the log"),
         Some(_) if manager.lag >= LAG_NOTED => warning(format!("{} behind", manager.lag)),
         Some(_) if manager.lag > 0 => dim(format!("{} behind", manager.lag)),
-        Some(status) if status.term == 0 => dim("reached"),
-        Some(_) => dim("in step"),
+        Some(status) if status.term == 0 => dim("reachable"),
+        Some(_) => dim("in sync"),
     }
 }
 
@@ -87,13 +91,20 @@ pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
     LogPosition { stored: last.saturating_sub(manager.lag), last, tone }
 }
 
-pub fn disk(manager: &Manager<'_>, wide: bool) -> Text {
-    match manager.status.and_then(|status| status.log.as_ref()).filter(|_| manager.answers()) {
-        Some(log) => {
-            let tenths = log.fsync_p50_us.saturating_add(50) / 100;
-            let size = if wide { format!(", {}", format::size(log.bytes)) } else { String::new() };
-            plain(format!("{}.{} ms a write{size}", tenths / 10, tenths % 10))
-        }
+/// `0.2 ms`
+pub fn sync_time(microseconds: u64) -> String {
+    let tenths = microseconds.saturating_add(50) / 100;
+    format!("{}.{} ms", tenths / 10, tenths % 10)
+}
+
+/// The figures of an unreachable manager are old, so they are left out.
+pub fn disk_status<'a>(manager: &Manager<'a>) -> Option<&'a LogStatus> {
+    if manager.answers() { manager.status?.log.as_ref() } else { None }
+}
+
+fn disk(manager: &Manager<'_>) -> Text {
+    match disk_status(manager) {
+        Some(log) => plain(format!("{} to sync, {}", sync_time(log.fsync_p50_us), format::size(log.bytes))),
         None => dim("unknown"),
     }
 }
@@ -109,13 +120,13 @@ pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
             name(manager),
             state_text(manager),
             (bar(stored, last, 12, tone) + plain(format!(" {}", format::number(stored)))).by_number(stored),
-            disk(manager, true).by_number(write_us),
+            disk(manager).by_number(write_us),
         ]
     };
     Table::of(
         vec![
             Column::new("MANAGER"),
-            Column::new("STANDING"),
+            Column::new("STATE"),
             Column::new("STORED").optional(1).unknown_to_docker(),
             Column::new("DISK").optional(2).unknown_to_docker(),
         ],
@@ -123,44 +134,6 @@ pub fn managers_table<'a>(model: &'a Model) -> Table<'a> {
         row,
         cells,
     )
-}
-
-fn record<'a>(model: &'a Model, key: &str) -> Option<&'a AuditRecord> {
-    model.cluster.audit.get(&key.parse().ok()?)
-}
-
-pub fn changes_table(model: &Model) -> Table<'_> {
-    let found = managers(&model.cluster);
-    let last = model.cluster.leader().map_or(0, |leader| leader.last_index);
-    let cells = move |key: &str| {
-        let record = record(model, key)?;
-        let who = history::who(&model.cluster, &record.actor);
-        let mut on = Text::default();
-        let mut stored_on = 0_usize;
-        // A Docker Swarm does not report how far its logs are.
-        for manager in found.iter().filter(|manager| !manager.learns && last > 0) {
-            let has = last.saturating_sub(manager.lag) >= record.index;
-            stored_on += usize::from(has);
-            on = on + if has { good(sign::GOOD) } else { warning(sign::WAITING) };
-        }
-        Some(cells![
-            plain(format::number(record.index)).by_number(record.index),
-            dim(time::clock_or_day(model.now_ms, record.at_ms)).by_time(record.at_ms),
-            plain(format!("{who} ")) + audit::sentence(model, record),
-            on.by_number(stored_on),
-        ])
-    };
-    Table::new(
-        vec![
-            Column::new("CHANGE").right_aligned().unknown_to_docker(),
-            Column::new("TIME").optional(2),
-            Column::new("WHAT"),
-            Column::new("STORED ON").optional(1).unknown_to_docker(),
-        ],
-        || model.cluster.audit.values().rev().map(audit::row).collect(),
-        cells,
-    )
-    .or_empty("nothing has been changed yet")
 }
 
 /// `None` unless the node of the row is a manager.
@@ -186,14 +159,12 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
         ),
     ];
     if let Some((status, log)) = manager.status.and_then(|status| Some((status, status.log.as_ref()?))) {
-        let ms = |us: u64| format!("{}.{} ms", (us + 50) / 1000, (us + 50) % 1000 / 100);
+        let size = format::size(log.bytes);
+        let (median, slow) = (sync_time(log.fsync_p50_us), sync_time(log.fsync_p99_us));
         facts.extend([
-            (
-                "log",
-                plain(format!("changes {} to {}, {}", status.first_index, status.last_index, format::size(log.bytes))),
-            ),
-            ("a write", plain(format!("takes {}, and 1 of 100 over {}", ms(log.fsync_p50_us), ms(log.fsync_p99_us)))),
-            ("snapshot", plain(format!("of change {}", status.snapshot_index))),
+            ("log", plain(format!("entries {} to {}, {size}", status.first_index, status.last_index))),
+            ("disk sync", plain(format!("median {median}, 99% within {slow}"))),
+            ("snapshot", plain(format!("up to entry {}", status.snapshot_index))),
         ]);
     }
     if let Some(found) = keys::of_manager(view, &node.id).filter(|_| !keys::is_docker_swarm(view)) {
@@ -203,35 +174,18 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
     facts
 }
 
-/// Describes how many managers have stored the changes, and how many may fail.
+/// Says how many managers may fail before the cluster cannot be changed.
 pub fn fault_tolerance(view: &ClusterView) -> Text {
     let quorum = Quorum::of(view);
-    let found = managers(view);
-    let voters = || found.iter().filter(|manager| !manager.learns);
-    let last = view.leader().map_or(0, |leader| leader.last_index);
-    let stored = voters().map(|manager| last.saturating_sub(manager.lag)).min().unwrap_or(0);
+    let Quorum { answering, members, .. } = quorum;
     if !quorum.holds() {
-        let answering = quorum.answering;
-        let all = quorum.members;
-        return bad(format!("{} {answering} of {all} managers answer: nothing can be changed", sign::BAD));
+        return bad(format!("{} {answering} of {members} managers answer: nothing can be changed", sign::BAD));
     }
-    let may_fail = match quorum.tolerates() {
-        0 if quorum.answering < quorum.members => {
-            return warning(format!(
-                "{} {} of {} answer: changes are safe, but no other manager may fail now",
-                sign::WARNING,
-                quorum.answering,
-                quorum.members
-            ));
-        }
-        0 => "none may fail".to_owned(),
-        1 => "any one may fail".to_owned(),
-        some => format!("any {some} may fail"),
-    };
-    let all = if quorum.members == 1 { "on 1 manager".to_owned() } else { format!("on all {}", quorum.members) };
-    if last == 0 {
-        // A Docker Swarm does not report its log.
-        return dim(may_fail);
+    match quorum.tolerates() {
+        0 if members == 1 => dim("the only manager: if it fails, changes stop"),
+        0 if answering < members => warning(format!("{} one more failure stops all changes", sign::WARNING)),
+        0 => dim("no manager may fail"),
+        1 => dim("any one manager may fail"),
+        some => dim(format!("any {some} managers may fail")),
     }
-    dim(format!("{} stored {all}; {may_fail}", format::count(stored, "change")))
 }
