@@ -32,14 +32,6 @@ pub fn without_common(names: &[&str]) -> (String, Vec<String>) {
     (common, parts)
 }
 
-/// Breaks a name that is longer than `width` after the separator that is nearest to its middle.
-pub fn in_two_lines(name: &str, width: usize) -> [String; 2] {
-    let separators = name.char_indices().filter(|(_, character)| !character.is_alphanumeric());
-    let breaks = separators.map(|(at, separator)| at + separator.len_utf8()).filter(|_| name.len() > width);
-    let (first, second) = name.split_at(breaks.min_by_key(|at| (*at).max(name.len() - at)).unwrap_or(name.len()));
-    [first.to_owned(), second.to_owned()]
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,13 +50,5 @@ mod tests {
         assert_eq!(short(&["a_tls_cert", "a_tls_key"]), is("a_tls_…", "cert key"));
         assert_eq!(short(&["db_password"]), is("", "db_password"));
         assert_eq!(short(&[]), is("", ""));
-    }
-
-    #[test]
-    fn only_long_names_are_broken_and_only_at_a_separator() {
-        assert_eq!(in_two_lines("prod.DATABASE_URL", 9), ["prod.", "DATABASE_URL"]);
-        assert_eq!(in_two_lines("db_password", 9), ["db_", "password"]);
-        assert_eq!(in_two_lines("tls_key", 9), ["tls_key", ""]);
-        assert_eq!(in_two_lines("verylongname", 9), ["verylongname", ""]);
     }
 }

@@ -2,8 +2,7 @@
 
 use wardroom_api::v1::Grant;
 
-use crate::model::ListId;
-use crate::model::{Level, Model};
+use crate::model::{Level, ListId, Model};
 use crate::operations::catalog::grant_secret;
 use crate::operations::{Edit, Pair};
 use crate::rows::lists;
@@ -71,7 +70,7 @@ pub fn undo(model: &mut Model) {
 /// Opens the page that sends all marks as one change.
 pub fn plan(model: &mut Model) {
     if model.staged.is_empty() {
-        return model.show_message(Level::Info, "nothing is marked yet: space gives or removes access");
+        return model.show_message(Level::Info, "nothing is marked yet: space adds or removes a grant");
     }
     super::open(model, grant_secret::staged_page());
 }

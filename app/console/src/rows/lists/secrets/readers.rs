@@ -1,4 +1,4 @@
-//! Describes the list of services and tasks that read a secret, with file, worker and proof.
+//! Describes the list of services and tasks that read a secret, with file, worker and state.
 
 use wardroom_api::v1::{Grant, HoldingState, Reading, Service, Task};
 use wardroom_view::order::Natural;
@@ -37,10 +37,10 @@ pub static READERS: Description = Description {
 
 /// One file in one task, or a file of a service without tasks.
 #[derive(Clone, Copy)]
-struct Reader<'a> {
-    service: &'a Service,
-    grant: &'a Grant,
-    task: Option<&'a Task>,
+pub struct Reader<'a> {
+    pub service: &'a Service,
+    pub grant: &'a Grant,
+    pub task: Option<&'a Task>,
 }
 
 impl Reader<'_> {
@@ -49,13 +49,13 @@ impl Reader<'_> {
         format!("{}/{task}/{}", self.service.id, self.grant.target)
     }
 
-    fn has_same_file(&self, other: &Self) -> bool {
+    pub fn has_same_file(&self, other: &Self) -> bool {
         (&self.service.id, &self.grant.target) == (&other.service.id, &other.grant.target)
     }
 }
 
 /// Returns the readers, sorted by service, file and task.
-fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
+pub fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
     let view = &model.cluster;
     let mut found = Vec::new();
     let services =
@@ -113,7 +113,7 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<C
     let grant = reader.grant;
     let file = match at {
         0 => plain(&grant.target),
-        1 => dim(format!("{}, {}:{}", format::mode(grant.mode), grant.uid, grant.gid)),
+        1 => dim(permissions(grant)),
         _ => Text::default(),
     };
     let [.., down, _, across] = sign::JOINTS;
@@ -129,38 +129,72 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<C
     };
     let Some(task) = reader.task else { return cells![strong(name), file + dim("   no task runs")] };
     let view = &model.cluster;
+    let delivery = Delivery::of(model, reader, task);
     cells![
         if same_service { Text::default() } else { strong(name) },
         file + branch + plain(format::with_hostnames(view, &task.name)),
-        plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) }),
-        has(model, reader, task),
+        worker(model, task),
+        delivery.state + delivery.verification,
         read(model, reader, task),
         if at == 0 { dim(service::on_rotation(grant)) } else { Text::default() },
     ]
 }
 
-/// The version in the task's file, and whether the worker has proved it.
-fn has(model: &Model, reader: &Reader<'_>, task: &Task) -> Text {
-    let view = &model.cluster;
-    let Some(file) = task.files.iter().find(|file| file.target == reader.grant.target) else {
-        return warning(sign::WAITING) + " waits for it".into();
-    };
-    let rotation = view.rotation_of_secret(&file.secret_id).filter(|it| rotations::is_running(it));
-    let version = format!("v{} ", file.version);
-    let version = if rotation.is_some_and(|it| it.to == file.version) { accent(version) } else { plain(version) };
-    match secrets::holding(view, task, file) {
-        Some(held) if held.state() == HoldingState::Failed => version + bad(format!("{} {}", sign::BAD, held.message)),
-        Some(held) if held.told && held.owed => version + bad(format!("{} revoked", sign::BAD)),
-        Some(held) if secrets::is_proof(held) => {
-            let since = time::clock_or_day(model.now_ms, held.since_ms);
-            version + good(sign::GOOD) + plain(format!(" {} {since}", secrets::proved(view)))
+/// `0440, 33:33`
+pub fn permissions(grant: &Grant) -> String {
+    let mode = format::mode(grant.mode);
+    if (grant.uid, grant.gid) == (0, 0) {
+        format!("{mode}, root")
+    } else {
+        format!("{mode}, {}:{}", grant.uid, grant.gid)
+    }
+}
+
+pub fn worker(model: &Model, task: &Task) -> Text {
+    plain(if task.node_id.is_empty() { "-" } else { model.cluster.hostname(&task.node_id) })
+}
+
+/// What is in a task's file.
+pub struct Delivery {
+    /// The version with a sign, or what is wrong.
+    pub state: Text,
+    /// The words for the sign in `state`, such as the time at which the worker has verified the file.
+    verification: Text,
+}
+
+impl Delivery {
+    pub fn of(model: &Model, reader: &Reader<'_>, task: &Task) -> Self {
+        let view = &model.cluster;
+        let problem = |state| Self { state, verification: Text::default() };
+        let Some(file) = task.files.iter().find(|file| file.target == reader.grant.target) else {
+            return problem(warning(sign::WAITING) + " waits for it".into());
+        };
+        if file.version == 0 {
+            return problem(bad(format!("{} revoked", sign::BAD)));
         }
-        _ => version + warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
+        let rotation = view.rotation_of_secret(&file.secret_id).filter(|it| rotations::is_running(it));
+        let version = format!("v{} ", file.version);
+        let version = if rotation.is_some_and(|it| it.to == file.version) { accent(version) } else { plain(version) };
+        match secrets::holding(view, task, file) {
+            Some(held) if held.state() == HoldingState::Failed => {
+                problem(version + bad(format!("{} {}", sign::BAD, held.message)))
+            }
+            Some(held) if held.told && held.owed => problem(version + bad(format!("{} revoked", sign::BAD))),
+            Some(held) if secrets::is_proof(held) => {
+                let since = time::clock_or_day(model.now_ms, held.since_ms);
+                let verification = plain(format!(" {} {since}", secrets::proved(view)));
+                Self { state: version + good(sign::GOOD), verification }
+            }
+            _ => {
+                let verification = plain(format!(" {}", secrets::not_proved(view)));
+                Self { state: version + warning(sign::WAITING), verification }
+            }
+        }
     }
 }
 
 /// Whether the task's own program has read its version.
-fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
+pub fn read(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
     let file = task.files.iter().find(|file| file.target == reader.grant.target);
     let held = file.and_then(|file| secrets::holding(&model.cluster, task, file));
     match held.map(|held| (held.reading(), held.read_at_ms)) {

@@ -1,0 +1,130 @@
+//! Determines what a cell of the matrix shows: whether a service has a secret, and whether its tasks have read it.
+
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{Grant, Reading, Secret, Service, Task, Version, VersionState};
+use wardroom_view::{format, grants, secrets};
+
+use crate::model::Model;
+use crate::operations::{Edit, Pair};
+use crate::theme::sign;
+use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
+
+/// In the order of the legend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CellState {
+    Read,
+    Unread,
+    /// No task runs, or the workers cannot see whether the file is read.
+    Granted,
+    /// Some task does not have the version that the grant means.
+    Pending,
+    Revoked,
+    ToAdd,
+    ToRemove,
+    NotGranted,
+}
+
+impl CellState {
+    pub fn of(model: &Model, service: &Service, tasks: &[&Task], secret: &Secret) -> Self {
+        let view = &model.cluster;
+        match model.staged.get(&Pair::new(&service.id, &secret.id)) {
+            Some(Edit::Add(_)) => return Self::ToAdd,
+            Some(Edit::Remove) => return Self::ToRemove,
+            None => {}
+        }
+        let files = files(service, secret);
+        let is_delivered = |grant: &&Grant| grants::is_settled(view, tasks, grant, grants::version(secret, grant));
+        if files.is_empty() {
+            Self::NotGranted
+        } else if files.iter().any(|grant| is_revoked(secret, grants::version(secret, grant))) {
+            Self::Revoked
+        } else if !tasks.is_empty() && !files.iter().all(is_delivered) {
+            Self::Pending
+        } else {
+            match Reads::of(view, tasks, &secret.id) {
+                Reads::Last(_) => Self::Read,
+                Reads::None => Self::Unread,
+                Reads::Unknown => Self::Granted,
+            }
+        }
+    }
+
+    pub fn sign(self) -> Text {
+        match self {
+            Self::Read => good(sign::GOOD),
+            Self::Unread => warning(sign::WAITING),
+            Self::Granted => plain(sign::ENTRY),
+            Self::Pending => accent(sign::UNDER_WAY),
+            Self::Revoked => bad(sign::BAD),
+            Self::ToAdd => accent("+"),
+            Self::ToRemove => bad("-"),
+            Self::NotGranted => line(sign::NOTHING),
+        }
+    }
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Unread => "not read",
+            Self::Granted => "granted",
+            Self::Pending => "pending",
+            Self::Revoked => "revoked",
+            Self::ToAdd => "to add",
+            Self::ToRemove => "to remove",
+            Self::NotGranted => "not granted",
+        }
+    }
+
+    pub fn short_legend(self) -> Text {
+        self.sign() + dim(format!(" {}", self.word()))
+    }
+
+    pub fn legend(self) -> Text {
+        match self {
+            Self::Read => self.sign() + dim(" granted and read"),
+            Self::Unread => self.sign() + dim(" granted, not read"),
+            Self::Pending => self.sign() + dim(" delivery pending"),
+            _ => self.short_legend(),
+        }
+    }
+}
+
+/// Whether the programs of some tasks have read any version of a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reads {
+    /// With the time of the latest read.
+    Last(i64),
+    None,
+    Unknown,
+}
+
+impl Reads {
+    pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
+        let holdings = tasks.iter().flat_map(|task| secrets::holdings_of(view, task));
+        let holdings: Vec<_> = holdings.filter(|holding| holding.secret_id == secret_id).collect();
+        let reads = holdings.iter().filter(|holding| holding.reading() == Reading::Read);
+        match reads.map(|holding| holding.read_at_ms).max() {
+            Some(at_ms) => Self::Last(at_ms),
+            None if !holdings.is_empty() && holdings.iter().all(|it| it.reading() == Reading::Watched) => Self::None,
+            None => Self::Unknown,
+        }
+    }
+}
+
+pub fn active_tasks<'a>(view: &'a ClusterView, service_id: &str) -> Vec<&'a Task> {
+    view.tasks.of(service_id).filter(|task| format::is_active(task)).collect()
+}
+
+/// The grants of one secret to a service. Each is a file.
+pub fn files<'a>(service: &'a Service, secret: &Secret) -> Vec<&'a Grant> {
+    service.spec.iter().flat_map(|spec| &spec.grants).filter(|grant| grant.secret_id == secret.id).collect()
+}
+
+/// Whether that version is gone. A revoked secret has no current version, for which 0 stands.
+pub fn is_revoked(secret: &Secret, version: u32) -> bool {
+    if version == 0 {
+        return !secret.versions.is_empty();
+    }
+    let mut states = secret.versions.iter().filter(|known| known.number == version).map(Version::state);
+    matches!(states.next(), Some(VersionState::Revoked | VersionState::Destroyed))
+}

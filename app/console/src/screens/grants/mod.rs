@@ -1,0 +1,113 @@
+//! Draws the Grants screen: the matrix of secrets and services, what is selected or marked in it, and the tree of
+//! everyone who can read the selected secret.
+
+mod cell;
+mod matrix;
+mod panel;
+mod tree;
+
+use ratatui::layout::Rect;
+use wardroom_api::v1::Secret;
+use wardroom_view::format;
+
+use super::Canvas;
+use super::parts::layout::columns;
+use super::parts::{list, tabs};
+use crate::model::size::{WIDE, WIDEST};
+use crate::model::{List, ListId, Model};
+use crate::rows::lists::secrets::versions::history_table;
+use crate::rows::lists::services::grants::{is_complete, selected_pair};
+use crate::rows::lists::services::service::grants_table;
+use crate::widgets::{Text, below, dim, extent, warning};
+use matrix::Matrix;
+
+/// The width that the panel needs beside the matrix.
+const PANEL_MIN: u16 = 44;
+/// The lines that the tables below the tree need.
+const RELATED_MIN: u16 = 8;
+/// From this height on, empty lines set off the headings.
+const ROOMY_FROM: u16 = 28;
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let (Some(services), Some(secrets)) = (model.list(ListId::Matrix), model.list(ListId::MatrixSecrets)) else {
+        return;
+    };
+    let inner = tabs::section(canvas, area, model, summary(model, services, secrets), true);
+    if secrets.keys.is_empty() {
+        return canvas.lines(inner, [dim(why_empty(model, services, secrets))]);
+    }
+    let is_roomy = area.height >= ROOMY_FROM;
+    let inner = below(inner, u16::from(is_roomy));
+    // The height does not depend on the tree, so that the matrix stays in place while the selection moves.
+    let top = Rect { height: (inner.height.saturating_mul(3) / 5).max(inner.height.min(5)), ..inner };
+    let reserved = if area.width >= WIDE { PANEL_MIN } else { 0 };
+    let matrix = Matrix::new(canvas, columns(top, top.width - reserved)[0], model, services, secrets, is_roomy);
+    matrix.draw(canvas);
+
+    let panel_width = area.width.saturating_sub(matrix.width()).min((area.width / 2).max(PANEL_MIN));
+    let rest = if panel_width >= PANEL_MIN {
+        let height = matrix.height().max(panel::HEIGHT).min(top.height);
+        let [_, side] = columns(Rect { height, ..top }, area.width - panel_width);
+        panel::draw(canvas, side, model, &matrix.legend());
+        below(inner, height + 1)
+    } else {
+        matrix.draw_short_legend(canvas);
+        let rest = below(inner, matrix.height() + u16::from(is_roomy || matrix.height() < top.height));
+        let marks = extent(model.staged.len());
+        let height = if marks == 0 { 0 } else { marks.saturating_add(1).min(rest.height / 2) };
+        panel::draw_marks(canvas, Rect { height, ..rest }, model);
+        below(rest, height)
+    };
+    if let Some(secret) = secrets.selected.as_ref().and_then(|id| model.cluster.secrets.get(id)) {
+        tree::draw(canvas, rest, model, secret, is_roomy);
+        draw_related(canvas, below(canvas.unused(rest), 1), model, secret);
+    }
+}
+
+/// Fills the rest of a large screen with the selected service's secrets and the selected secret's history.
+fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: &Secret) {
+    if area.height < RELATED_MIN || area.width < WIDEST {
+        return;
+    }
+    if let Some((service, _)) = selected_pair(model) {
+        let title = format!("Secrets of {}", format::service_name(service));
+        area = list::draw_static(canvas, area, &title, Text::default(), &grants_table(model, &service.id));
+    }
+    let title = format!("History of {}", secret.name);
+    list::draw_static(canvas, area, &title, Text::default(), &history_table(model, secret));
+}
+
+fn summary(model: &Model, services: &List, secrets: &List) -> Text {
+    let all = format::count(model.cluster.secret_count(), "secret");
+    if is_complete(model, secrets) {
+        let granted = format::number(secrets.keys.partition_point(|id| is_granted(model, id)));
+        let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
+        let grants = format::count(specs.map(|spec| spec.grants.len()).sum::<usize>(), "grant");
+        return dim(format!("{granted} of {all} granted, in {grants}"));
+    }
+    match [services, secrets].map(|list| list.filter.text()).concat().as_str() {
+        "" => dim(format!("{} of {all}", secrets.count())) + list::condition(secrets, &[]),
+        text => warning(format!(
+            "only '{text}': {} of {all}, {} of {}",
+            secrets.count(),
+            services.count(),
+            format::count(services.total, "service")
+        )),
+    }
+}
+
+fn why_empty(model: &Model, services: &List, secrets: &List) -> &'static str {
+    if model.problems_only {
+        "no secret has a problem; ! shows all"
+    } else if !services.filter.is_empty() {
+        "these services have no secrets; esc clears the filter"
+    } else if !secrets.filter.is_empty() {
+        "no service or secret matches the filter; esc clears it"
+    } else {
+        "nothing to grant yet: create a service and a secret first"
+    }
+}
+
+fn is_granted(model: &Model, secret_id: &str) -> bool {
+    !model.states.readers(secret_id).is_empty()
+}
