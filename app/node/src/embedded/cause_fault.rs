@@ -23,6 +23,9 @@ use crate::server::control_router::ControlRouter;
 const RECOVERY: Duration = Duration::from_secs(if cfg!(test) { 50 } else { 8 });
 /// Pause between two writes that measure a gap.
 const BETWEEN: Duration = Duration::from_millis(2);
+/// How long a manager may take to publish its status, and that status to reach the clients.
+const STATUS_WAIT: Duration = Duration::from_millis(400);
+const STATUS_DELIVERY: Duration = Duration::from_millis(50);
 
 /// What happens to the node. Completes a sentence that begins with its name.
 const EFFECTS: [(Fault, &str); 8] = [
@@ -110,8 +113,23 @@ impl Cluster {
             }
         };
         node.environment.faults.set_link(link);
+        if link == Link::Cut && leading_term(node).is_some() {
+            report_uncommitted_entry(node).await;
+        }
         node.router.set_reachable(link == Link::Up);
         Ok(())
+    }
+}
+
+/// Lets the clients of a leader that was just cut off see that it still accepts an entry, which it cannot commit. They
+/// are sent to another manager afterwards, and could never learn that there.
+async fn report_uncommitted_entry(node: &ClusterNode) {
+    let Some(manager) = node.router.manager() else { return };
+    let mut status = manager.status();
+    let before = status.borrow().last_index;
+    let reported = status.wait_for(|status| status.last_index > status.committed.max(before));
+    if timeout(STATUS_WAIT, reported).await.is_ok() {
+        sleep(STATUS_DELIVERY).await;
     }
 }
 
