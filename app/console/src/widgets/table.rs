@@ -22,11 +22,13 @@ pub struct Column {
     drop_level: u8,
     is_right_aligned: bool,
     is_unknown_to_docker: bool,
+    is_time_line: bool,
 }
 
 impl Column {
     pub fn new(title: impl Into<String>) -> Self {
-        Self { title: title.into(), drop_level: 0, is_right_aligned: false, is_unknown_to_docker: false }
+        let title = title.into();
+        Self { title, drop_level: 0, is_right_aligned: false, is_unknown_to_docker: false, is_time_line: false }
     }
 
     /// A table in which no column has a title has no line of headings.
@@ -46,6 +48,11 @@ impl Column {
     /// Leaves the column out on a Docker Swarm, where it would be empty.
     pub fn unknown_to_docker(self) -> Self {
         Self { is_unknown_to_docker: true, ..self }
+    }
+
+    /// For cells that are drawn to a scale. They are not cut, and get narrower with the terminal.
+    pub fn time_line(self) -> Self {
+        Self { is_time_line: true, ..self }
     }
 
     /// The first word of the title, by which a filter names the column.
@@ -75,6 +82,8 @@ pub struct Layout {
     /// Whether columns on the right are cut or missing.
     pub has_more: bool,
     pub headings: Vec<Heading>,
+    /// The place of the time line, if the table shows one.
+    pub time_line: Option<Range<u16>>,
 }
 
 /// The place of a column's heading on the screen.
@@ -98,10 +107,10 @@ fn cut(columns: &[Column], widths: &[u16], gap: u16, room: u16) -> Option<Vec<u1
         if missing == 0 {
             return Some(cut);
         }
-        let (at, limit) = if cut[last] > LAST && !columns[last].is_right_aligned {
+        let (at, limit) = if cut[last] > LAST && !columns[last].is_right_aligned && !columns[last].is_time_line {
             (last, LAST)
         } else {
-            let wide = (0..cut.len()).filter(|at| cut[*at] > MIDDLE);
+            let wide = (0..cut.len()).filter(|at| cut[*at] > MIDDLE && !columns[*at].is_time_line);
             (wide.max_by_key(|at| cut[*at])?, MIDDLE)
         };
         cut[at] -= missing.min(cut[at] - limit);
@@ -177,7 +186,7 @@ pub fn draw_with<G>(
         let bounded = rows.iter().filter(|row| row.len() > at + 1 || row.len() == columns.len());
         let cells = bounded.filter_map(|row| row.get(at)).map(Text::width).max().unwrap_or(0);
         let needed = cells.max(SafeText::new(&column.title).width());
-        *width = (*width).max(extent(needed));
+        *width = if column.is_time_line { extent(needed) } else { (*width).max(extent(needed)) };
     }
     let x = area.x + 1;
     let room = area.width.saturating_sub(2);
@@ -216,12 +225,16 @@ pub fn draw_with<G>(
             if column.is_right_aligned {
                 canvas.right((at, y), width, cell.clone());
             } else {
-                let end = canvas.text((at, y), width, shortened(cell, usize::from(width), *common));
+                let common = (*common).max(shared_with_twin(rows, index, cell, usize::from(width)));
+                let end = canvas.text((at, y), width, shortened(cell, usize::from(width), common));
                 let next = at.saturating_add(width).saturating_add(gap);
                 if options.is_linked && index > 0 && !ends && !(headed && number == 0) && next > end + 2 {
                     let rule = std::iter::repeat_n(sign::RULE, usize::from(next - end - 2));
                     canvas.text((end + 1, y), left.saturating_sub(end + 1 - at), line(rule.collect::<String>()));
                 }
+            }
+            if column.is_time_line {
+                layout.time_line = Some(at..at.saturating_add(width));
             }
             if headed && number == 0 {
                 layout.headings.push(Heading { x: at..at.saturating_add(width), column: index });
@@ -242,19 +255,35 @@ fn common(rows: &[Vec<Text>], at: usize, width: u16) -> usize {
     if is_long && listed().all(|name| !name.contains(' ')) { names::common_start(listed()) } else { 0 }
 }
 
+/// Returns the length of the beginning that a name shares with another one of its column, if both would look the same
+/// when they are cut to `width`.
+fn shared_with_twin(rows: &[Vec<Text>], at: usize, cell: &Text, width: usize) -> usize {
+    if cell.width() <= width {
+        return 0;
+    }
+    let name = cell.string();
+    if name.contains(' ') {
+        return 0;
+    }
+    let mut longest = 0;
+    for other in rows.iter().filter_map(|row| row.get(at)).map(Text::string).filter(|other| *other != name) {
+        let same = name.chars().zip(other.chars()).take_while(|(own, other)| own == other);
+        longest = longest.max(same.map(|(own, _)| own.len_utf8()).sum());
+    }
+    if longest + 1 >= width { longest } else { 0 }
+}
+
 /// Returns the cell without as much of the common beginning as has to be left out, so that it fits.
 fn shortened(cell: &Text, width: usize, common: usize) -> Text {
-    let [(text, tone)] = cell.0.as_slice() else { return cell.clone() };
-    if cell.width() <= width || common < 2 {
-        return cell.clone();
-    }
-    let text = text.as_str();
+    let Some((_, tone)) = cell.0.last().filter(|_| cell.width() > width && common >= 2) else { return cell.clone() };
+    let text = cell.string();
     let without = |beginning: usize| {
         let rests = text.split(", ").map(|name| format!("{}{}", sign::MORE, name.get(beginning..).unwrap_or(name)));
         SafeText::from(rests.collect::<Vec<_>>().join(", "))
     };
-    let is_end = |(at, character): &(usize, char)| *at < common && !character.is_alphanumeric();
-    let mut shorter = text.char_indices().filter(is_end).map(|(at, character)| without(at + character.len_utf8()));
+    let beginning = || text.char_indices().take_while(|(at, _)| *at < common);
+    let after_separators = beginning().filter(|(_, it)| !it.is_alphanumeric()).map(|(at, it)| at + it.len_utf8());
+    let mut shorter = after_separators.chain(beginning().map(|(at, _)| at)).map(without);
     toned(shorter.find(|text| text.width() <= width).unwrap_or_else(|| without(common)), *tone)
 }
 
@@ -303,6 +332,17 @@ mod tests {
          sh -c first   9B
          sh -c seco…   9B
         ");
+    }
+
+    #[test]
+    fn two_long_names_differ_among_others() {
+        insta::assert_snapshot!(drawn(18, &["db", "shop_payment_key_eu", "shop_payment_key_us"]), @r"
+         NAME        SIZE
+         db            9B
+         …key_eu       9B
+         …key_us       9B
+        ");
+        assert!(drawn(18, &["db", "shoppaymentkeyeu", "shoppaymentkeyus"]).contains("…ymentkeyus"));
     }
 
     #[test]
