@@ -1,17 +1,23 @@
-//! Draws the output of tasks: the time and the task of every line, and as much of its text as fits. While the user
-//! reads older lines, the view is held and new lines are collected.
+//! Draws the output of tasks: the time and the task of every line, and as much of its text as fits. Rotations of its
+//! secrets stand between the lines. While the user reads older lines, the view is held and new lines are collected.
+
+use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
 use unicode_width::UnicodeWidthChar;
+use wardroom_api::v1::RotationPhase;
 use wardroom_view::{format, time};
 
 use super::Canvas;
 use super::parts::layout::{flow, subject};
 use super::parts::list;
+use crate::model::geometry::NO_ROW;
 use crate::model::logs::{Line, LoggedTask, Logs, Stream, Subject};
 use crate::model::{List, ListId, Model, ScreenId};
 use crate::theme::{Tone, sign};
-use crate::widgets::{SafeText, Text, bad, below, dim, extent, good, line as rule, plain, toned, warning, wrap};
+use crate::widgets::{
+    SafeText, Text, accent, bad, below, dim, extent, good, line as rule, plain, toned, warning, wrap,
+};
 
 /// The width of a time, and of the longest name of a task beside a line.
 const TIME: u16 = 8;
@@ -82,6 +88,52 @@ fn note(logs: &Logs, list: Option<&List>) -> Text {
     toned(format!("/{}", logs.search()), Tone::Hit) + dim(format!("  {count}   ")) + state
 }
 
+/// A step of a rotation, which stands between the lines of output.
+struct Milestone {
+    at_ms: i64,
+    text: Text,
+}
+
+/// When the rotations of the service's secrets have started, and when they have failed. Oldest first.
+fn milestones(model: &Model) -> Vec<Milestone> {
+    let view = &model.cluster;
+    let ScreenId::Logs { service, .. } = model.screen() else { return Vec::new() };
+    let grants = view.services.get(service).and_then(|it| it.spec.as_ref()).into_iter().flat_map(|spec| &spec.grants);
+    let secret_ids: BTreeSet<&str> = grants.map(|grant| grant.secret_id.as_str()).collect();
+    let mut found = Vec::new();
+    for rotation in secret_ids.into_iter().flat_map(|id| view.rotations.of(id)) {
+        if rotation.services.iter().all(|part| part.service_id != *service) {
+            continue;
+        }
+        let name = &rotation.secret_name;
+        let started = accent(format!("{} rotation of {name} to v{} started", sign::RENEWED, rotation.to));
+        found.push(Milestone { at_ms: rotation.started_at_ms, text: started });
+        let failure = match rotation.phase() {
+            RotationPhase::RolledBack => format!("{name} rolled back to v{}", rotation.from),
+            RotationPhase::Failed => format!("rotation of {name} failed"),
+            _ => continue,
+        };
+        found.push(Milestone { at_ms: rotation.finished_at_ms, text: bad(format!("{} {failure}", sign::BAD)) });
+    }
+    found.sort_by_key(|milestone| milestone.at_ms);
+    found
+}
+
+/// The milestones between a line and the next one.
+fn milestones_after<'a>(all: &'a [Milestone], logs: &Logs, key: &str) -> &'a [Milestone] {
+    let Ok(number) = key.parse::<u64>() else { return &[] };
+    let Some(line) = logs.get(number) else { return &[] };
+    let until_ms = match logs.get(number + 1) {
+        Some(next) => next.at_ms,
+        // Lines that are not shown yet may come before them.
+        None if logs.is_held() => return &[],
+        None => i64::MAX,
+    };
+    let first = all.partition_point(|milestone| milestone.at_ms < line.at_ms);
+    let end = all.partition_point(|milestone| milestone.at_ms < until_ms);
+    all.get(first..end).unwrap_or_default()
+}
+
 /// Draws as many lines as fit. The selected line is always shown.
 fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: &List) {
     // The part that differs from the others of the service: `3` for `web.3`.
@@ -99,12 +151,13 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
         let text = line(key).map_or("", |line| line.text.as_str());
         if logs.wraps { broken(text, width) } else { vec![scrolled(text, logs.shift)] }
     };
+    let milestones = milestones(model);
     let room = usize::from(area.height);
     let at = list.position().unwrap_or(0);
     let mut from = canvas.geometry.viewport(ListId::Logs, list).scroll_to(Some(at), list.keys.len(), room);
     let mut needed = 0;
     for row in (from..=at).rev() {
-        needed += parts(&list.keys[row]).len();
+        needed += parts(&list.keys[row]).len() + milestones_after(&milestones, logs, &list.keys[row]).len();
         if needed > room {
             from = (row + 1).min(at);
             break;
@@ -112,6 +165,9 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
     }
     let mut shown = Vec::new();
     for (row, key) in list.keys.iter().enumerate().skip(from) {
+        if shown.len() >= room {
+            break;
+        }
         let Some(line) = line(key) else { continue };
         for (number, part) in parts(key).into_iter().enumerate() {
             let y = area.y + extent(shown.len());
@@ -132,20 +188,25 @@ fn lines(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs, list: 
             let before = if line.lost && number == 0 { warning("(earlier lines were lost) ") } else { Text::default() };
             let text = if line.ended {
                 let name = format::with_hostnames(&model.cluster, &line.task);
-                ending(&format!("{name} ended: {part}"), width)
+                ruled(dim(SafeText::prose(&format!("{name} ended: {part}"))), width)
             } else {
                 levels(part).marked(logs.search())
             };
             canvas.text((text_x, y), extent(width), before + text);
+        }
+        for milestone in milestones_after(&milestones, logs, key).iter().take(room - shown.len()) {
+            let text = dim(time::clock(milestone.at_ms)) + "  ".into();
+            let width = usize::from(area.width.saturating_sub(TIME + 4));
+            canvas.lines(below(area, extent(shown.len())), [text + ruled(milestone.text.clone(), width)]);
+            shown.push(NO_ROW);
         }
     }
     canvas.geometry.viewport(ListId::Logs, list).set_lines(area, shown);
     list::select(canvas, area, ListId::Logs, list, true);
 }
 
-/// A rule across the output that says how a task has ended.
-fn ending(message: &str, width: usize) -> Text {
-    let message = dim(SafeText::prose(message));
+/// A rule across the output with a message that no task has written.
+fn ruled(message: Text, width: usize) -> Text {
     let dashes = |length: usize| rule(std::iter::repeat_n(sign::RULE, length).collect::<String>());
     let rest = width.saturating_sub(message.width() + 4);
     dashes(2) + " ".into() + message + " ".into() + dashes(rest)
