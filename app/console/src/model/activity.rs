@@ -1,7 +1,8 @@
 //! Counts what happened to services and nodes within the last hour. The cluster keeps only the last tasks of each slot,
-//! so a service that fails again and again would seem to have failed only a few times.
+//! so a service that fails again and again would seem to have failed only a few times. For the same
+//! reason it remembers the deliveries of alerts. It also finds the tasks of each node, which the view has no index for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::audit::ReceiptKind;
 use wardroom_api::v1::{Node, Task, TaskState};
@@ -11,7 +12,9 @@ use wardroom_view::{format, keys, members};
 use crate::theme::Tone;
 
 const MINUTE_MS: i64 = 60_000;
-const HOUR_MS: i64 = 60 * MINUTE_MS;
+pub const HOUR_MS: i64 = 60 * MINUTE_MS;
+/// The most deliveries that are kept for one receiver.
+const DELIVERIES_MAX: usize = 200;
 
 /// The counts of successive minutes, the current one last. `None` if nothing is known about that time.
 pub type Minutes = Vec<Option<u32>>;
@@ -78,6 +81,10 @@ pub struct Activity {
     counts: BTreeMap<String, [Minutes; 2]>,
     /// The counts of an object to which nothing happened.
     quiet: [Minutes; 2],
+    /// By the name of a receiver: when it accepted a message.
+    deliveries: BTreeMap<String, BTreeSet<i64>>,
+    /// By the id of a node: the ids of its active tasks.
+    active_tasks: BTreeMap<String, Vec<String>>,
 }
 
 impl Activity {
@@ -114,6 +121,44 @@ impl Activity {
             }
         }
         self.count(view, now_ms);
+        self.note_deliveries(view);
+        self.index_tasks(view);
+    }
+
+    fn note_deliveries(&mut self, view: &ClusterView) {
+        let mut known = std::mem::take(&mut self.deliveries);
+        for receiver in view.monitoring.iter().flat_map(|monitoring| &monitoring.receivers) {
+            let mut times = known.remove(&receiver.name).unwrap_or_default();
+            if receiver.delivered_at_ms > 0 {
+                times.insert(receiver.delivered_at_ms);
+            }
+            if times.len() > DELIVERIES_MAX {
+                times.pop_first();
+            }
+            self.deliveries.insert(receiver.name.clone(), times);
+        }
+    }
+
+    fn index_tasks(&mut self, view: &ClusterView) {
+        self.active_tasks.clear();
+        for task in view.tasks.values().filter(|task| format::is_active(task)) {
+            self.active_tasks.entry(task.node_id.clone()).or_default().push(task.id.clone());
+        }
+    }
+
+    /// The last delivery to a receiver before the console was started, and all since then. Oldest first.
+    pub fn deliveries(&self, receiver: &str) -> impl Iterator<Item = i64> {
+        self.deliveries.get(receiver).into_iter().flatten().copied()
+    }
+
+    pub fn active_tasks<'a>(&'a self, view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a Task> {
+        self.active_tasks.get(node_id).into_iter().flatten().filter_map(|id| view.tasks.get(id))
+    }
+
+    /// When this task or an earlier one of its slot has failed.
+    pub fn failures_in_slot(&self, task: &Task) -> impl Iterator<Item = i64> {
+        let in_slot = self.failures.values().filter(|it| it.task == task.name && it.service_id == task.service_id);
+        in_slot.map(|failure| failure.at_ms)
     }
 
     fn count(&mut self, view: &ClusterView, now_ms: i64) {

@@ -47,4 +47,14 @@ pub struct ConfigText {
     pub ticket: Ticket,
     /// `None` until the answer has arrived. The error is a sentence.
     pub data: Option<Result<Vec<u8>, String>>,
+    /// `None` until the previous version is read too, or if there is none.
+    pub difference: Option<Difference>,
+}
+
+/// What has changed in a config since an earlier version.
+#[derive(Debug)]
+pub struct Difference {
+    pub since_version: u32,
+    /// Every line of both texts.
+    pub lines: Vec<(similar::ChangeTag, String)>,
 }

@@ -4,11 +4,12 @@ use ratatui::layout::Rect;
 use wardroom_view::exposure::Exposure;
 
 use super::Canvas;
+use super::charts::axis;
 use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
-use crate::rows::lists::secrets::leak::has_secret;
+use crate::rows::lists::secrets::leak::{has_secret, period};
 use crate::theme::sign;
 use crate::widgets::{Text, dim, extent, good, key, plain, warning, wrap};
 
@@ -30,6 +31,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
         all.iter().flat_map(|sentence| wrap(sentence, area.width.saturating_sub(2).into())).map(dim).collect()
     };
     let mut others = sentences(&exposure.others);
+    // The list says so itself only if it has no other rows.
+    if exposure.holders.is_empty() && model.selected(ListId::LeakHolders).is_some() {
+        others.insert(0, dim(exposure.without_holders()));
+    }
     let limits = sentences(&exposure.limits);
     let steps = extent(exposure.steps.len()) + 2;
     let [holders, below_holders, closing, cannot] = stack(
@@ -43,9 +48,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     );
     let title = format!("Who had {}", exposure.version_names());
     list::draw(canvas, holders, model, ListId::LeakHolders, &title, dim(exposure.period()));
+    axis::over_heading(canvas, holders, ListId::LeakHolders, &period(model));
     if others.len() > usize::from(below_holders.height) {
         others.truncate(usize::from(below_holders.height).saturating_sub(1));
-        others.push(warning(format!("{} more may have it: the report names all", sign::MORE)));
+        others.push(warning(format!("{} more may have it: the report lists all", sign::MORE)));
     }
     canvas.lines(below_holders, others);
     list::draw(canvas, closing, model, ListId::LeakSteps, "Closing it", progress(exposure));

@@ -2,6 +2,7 @@
 //! frame can know, such as scroll offsets and the places of rows, is returned as a [`Geometry`].
 
 mod audit;
+mod charts;
 mod cluster;
 mod grants;
 mod health;
@@ -28,10 +29,9 @@ use ratatui::layout::{Position, Rect};
 
 use crate::model::geometry::Geometry;
 use crate::model::size::{MIN_TERMINAL_SIZE, WIDEST, left_width};
-use crate::model::{Link, ListId, Model, Overlay, ScreenId};
-use crate::rows::lists;
+use crate::model::{Link, Model, Overlay, ScreenId};
 use crate::theme::{Theme, Tone, to_ascii};
-use crate::widgets::{self, Text, below};
+use crate::widgets;
 pub use parts::frame::{key_at, tab_at};
 use parts::layout::columns;
 use parts::{frame, list};
@@ -112,7 +112,10 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ScreenId::Raft => raft::draw(canvas, area, model),
         ScreenId::Keys => keys::draw(canvas, area, model),
         ScreenId::Checks => health::draw(canvas, area, model),
-        ScreenId::Alerts => alerts(canvas, area, model),
+        ScreenId::Alerts => charts::alerts::draw(canvas, area, model),
+        ScreenId::Backups => charts::backups::draw(canvas, area, model),
+        ScreenId::Secrets => charts::secrets::draw(canvas, area, model),
+        ScreenId::Nodes => charts::cards::draw(canvas, area, model),
         ScreenId::Leak { secret, version } => leak::draw(canvas, area, model, secret, *version),
         ScreenId::Join => nodes::draw_join(canvas, area, model),
         ScreenId::Secret(id) => secret::draw(canvas, area, model, id),
@@ -127,23 +130,13 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         _ => list::draw_alone(canvas, area, model),
     }
     if let Some(room) = right.or_else(|| preview::room_below(canvas, area, model)) {
-        preview::draw(canvas, room, model);
-    }
-}
-
-/// Without a receiver, shows what one would be told.
-fn alerts(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    list::draw_alone(canvas, area, model);
-    if model.selected(ListId::Alerts).is_none() {
-        let room = below(canvas.unused(area), 1);
-        let findings = lists::table(model, ListId::Attention);
-        list::draw_static(canvas, room, "What needs attention now", Text::default(), &findings);
+        charts::draw_selected(canvas, room, model);
     }
 }
 
 /// Splits off the room for the selected row.
 fn split_off(area: Rect, screen: &ScreenId) -> (Rect, Option<Rect>) {
-    if area.width < WIDEST || preview::needs_whole_width(screen) {
+    if area.width < WIDEST || charts::takes_whole_width(screen) || preview::needs_whole_width(screen) {
         return (area, None);
     }
     let [left, right] = columns(area, left_width(area.width));

@@ -2,26 +2,47 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Node;
-use wardroom_view::{keys, members};
+use wardroom_view::{format, keys, members, time};
 
+use super::charts::diagram::{Station, chain};
 use super::parts::layout::{Height, gone, stack, subject};
 use super::parts::list::{self, height};
-use super::parts::tabs;
+use super::parts::{details, tabs};
 use super::{Canvas, tasks};
 use crate::model::{ListId, Model};
+use crate::rows::details::Details;
 use crate::rows::lists;
-use crate::rows::lists::cluster::nodes::{files_table, status_text};
-use crate::widgets::{Text, below, dim};
-use crate::widgets::{extent, key, plain, strong, warning};
+use crate::rows::lists::cluster::nodes::{certificate_text, files_table, role_text, status_text};
+use crate::theme::{Tint, Tone};
+use crate::widgets::{Border, Text, below, dim, key, plain, strong, warning};
 
-/// Draws what the selected node has in memory, and its tasks, beside the list.
+/// The lines of the steps to join, with their title.
+const STEPS_HEIGHT: u16 = 6;
+/// The lines of the diagram above them, with an empty one.
+const DIAGRAM_HEIGHT: u16 = 4;
+
+/// Draws what the selected node has in memory, or the facts about one that runs no tasks.
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
-    let id = node.id.clone();
-
+    if !node.runs_tasks {
+        details::draw(canvas, area, &summary(model, node));
+        return;
+    }
     let area = list::draw_static(canvas, area, &node.hostname, status_text(model, node), &files_table(model, &node.id));
-    let tasks = lists::services::tasks::table(model, move |task| task.node_id == id);
-    let area = list::draw_static(canvas, area, "Its tasks", Text::default(), &tasks);
     tasks::activity(canvas, area, model, &node.id);
+}
+
+fn summary(model: &Model, node: &Node) -> Details {
+    let since = dim(format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms)));
+    let is_swarm = keys::is_docker_swarm(&model.cluster);
+    let facts = vec![
+        ("state", status_text(model, node) + since),
+        ("why", warning(model.cluster.lost_managers.get(&node.id).map_or("", String::as_str))),
+        ("role", role_text(model, node)),
+        ("address", plain(&node.address)),
+        ("version", plain(&node.version)),
+        ("certificate", if is_swarm { Text::default() } else { certificate_text(model, node) }),
+    ];
+    Details::new(&node.hostname, facts)
 }
 
 pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
@@ -41,37 +62,51 @@ pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 
 /// Draws what to do on a new machine, and the machines that have joined meanwhile.
 pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let is_swarm = keys::is_docker_swarm(&model.cluster);
-    let command = lists::cluster::nodes::join_command(model)
-        .unwrap_or_else(|| "(the manager's address is not known yet)".to_owned());
-    let step = |number: &str, text: &str| key(number) + plain(format!("  {text}"));
-    let mut steps = vec![
-        step(
-            "1",
-            if is_swarm {
-                "Install Docker on the new machine."
-            } else {
-                "Install wardroom on the new machine, and start its daemon."
-            },
-        ),
-        step("2", "Run there:  ") + strong(command),
-        step(
-            "3",
-            if is_swarm {
-                "Write the token in place of TOKEN; enter shows it."
-            } else {
-                "Paste the token when it asks; enter shows it."
-            },
-        ),
-    ];
-    steps.extend(
-        model.is_embedded.then(|| warning("This cluster runs in one process, and only this machine can reach it.")),
-    );
-    let text = extent(steps.len()) + 1;
-    let [above, tokens, joined] =
-        stack(area, [Height::new(text, text), Height::new(4, 4), Height::new(2, height(model, ListId::Joined))]);
-    let inner = tabs::section(canvas, above, model, Text::default(), false);
-    canvas.lines(inner, steps);
+    let tokens = Height::new(4, 4);
+    let joined = Height::new(2, height(model, ListId::Joined));
+    let has_diagram = area.height >= STEPS_HEIGHT + DIAGRAM_HEIGHT + 7;
+    let text = STEPS_HEIGHT + if has_diagram { DIAGRAM_HEIGHT } else { 0 };
+    let [above, tokens, joined] = stack(area, [Height::new(text, text), tokens, joined]);
+    let mut inner = tabs::section(canvas, above, model, Text::default(), false);
+    if has_diagram {
+        inner = below(join_diagram(canvas, inner, model), 1);
+    }
+    join_steps(canvas, inner, model);
     list::draw(canvas, tokens, model, ListId::Tokens, "Join tokens", Text::default());
     list::draw(canvas, joined, model, ListId::Joined, "New machines", Text::default());
+}
+
+/// Returns the area below.
+fn join_diagram(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+    let view = &model.cluster;
+    let manager = model.attached.as_ref().and_then(|id| view.nodes.get(id));
+    let stations = [
+        Station::new("new machine", dim("presents a token")).bordered(Border::Broken(Tone::Accent)),
+        Station::new(manager.map_or("a manager", |node| &node.hostname), dim("signs a certificate")),
+        Station::new(members::cluster_name(view), dim(format!("has {} now", format::count(view.nodes.len(), "node")))),
+    ];
+    chain(canvas, area, stations)
+}
+
+fn join_steps(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let (install, token) = if keys::is_docker_swarm(&model.cluster) {
+        ("Install Docker on the new machine.", "Replace TOKEN with the token; enter shows it.")
+    } else {
+        ("Install wardroom on the new machine, and start its daemon.", "Paste the token when it asks; enter shows it.")
+    };
+    let step = |number: &str, text: &str| key(number) + plain(format!("  {text}"));
+    let mut steps = vec![step("1", install), step("2", "Run this line there:"), Text::default(), step("3", token)];
+    if model.is_embedded {
+        steps.push(warning("This cluster runs in one process, and only this machine can reach it."));
+    }
+    canvas.lines(area, steps);
+    let line = below(area, 2);
+    if line.height == 0 {
+        return;
+    }
+    let Some(command) = lists::cluster::nodes::join_command(model) else {
+        return canvas.lines(line, [dim("   the manager's address is not known yet")]);
+    };
+    let end = canvas.chip((line.x + 3, line.y), line.width.saturating_sub(4), strong(command), Tint::Accent);
+    canvas.text((end + 2, line.y), line.right().saturating_sub(end + 3), key("c") + dim(" copy"));
 }

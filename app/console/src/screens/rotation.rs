@@ -5,18 +5,24 @@ use std::collections::BTreeMap;
 use ratatui::layout::Rect;
 use wardroom_api::Word;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
-use wardroom_view::{format, history, rotations, time};
+use wardroom_spec::config_name::shown;
+use wardroom_view::{format, history, rotations, secrets, time};
 
+use super::charts::diagram::fan;
 use super::parts::layout::{Height, gone, stack, subject};
 use super::parts::strips::{self, StripStyle, Strips};
-use super::{Canvas, logs};
+use super::{Canvas, logs, secret};
 use crate::model::{List, ListId, Model};
 use crate::rows::Status;
 use crate::rows::lists;
 use crate::rows::lists::secrets::rotation::{Sign, Versions, glyph, sign_label, signs, versions};
 use crate::rows::lists::services::service;
 use crate::theme::{Tone, sign};
+use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Column, Text, accent, bad, bar, below, dim, extent, good, heading, plain, strong, table, toned};
+
+/// The most symbols for the tasks of one service.
+const TASK_DOTS: usize = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(rotation) = model.cluster.rotations.get(id) else { return gone(canvas, area, "rotation") };
@@ -26,8 +32,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(list) = model.list(ListId::RotationTasks) else { return };
     let found = signs(model, rotation);
     let strips = Strips::new(ListId::RotationTasks, &strips::groups(&list.keys, |id| worker(model, id)), area.width, 1);
-    let tasks = strips.height().saturating_add(2);
-    let services = extent(rotation.services.len()).saturating_add(2);
+    let tasks = if found.is_empty() { 0 } else { strips.height().saturating_add(2) };
+    let services = if rotation.services.is_empty() { 0 } else { extent(rotation.services.len()).saturating_add(2) };
     let lines = logs::last_lines_height(model);
     let end = if area.height > 22 { 4 } else { 3 };
     let [progress, tasks, services, end, lines] = stack(
@@ -48,6 +54,26 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let inner = canvas.section(end, title, Text::default(), false);
     canvas.paragraph(inner, text, tone);
     logs::last_lines(canvas, lines, model);
+}
+
+/// Draws a rotation below its list: a branch with the tasks of each service, and the versions of the secret.
+pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotation) {
+    let inner = canvas.section(area, title(rotation), keys(model, rotation), false);
+    let root = strong(shown(&rotation.secret_name));
+    let branch = |part: &RotationProgress| {
+        let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
+        let groups = [
+            Dots { count: has, sign: sign::GOOD, tone: Tone::Good },
+            Dots { count: all - has, sign: sign::WAITING, tone: Tone::Dim },
+        ];
+        vec![plain(&part.service_name), dots(&groups, TASK_DOTS), service_state(model, rotation, part)]
+    };
+    let rest = fan(canvas, inner, root, rotation.services.len(), rotation.services.iter().map(branch));
+    let Outcome { text, tone, .. } = outcome(model, rotation);
+    let rest = canvas.paragraph(rest, text, tone);
+    if let Some(secret) = model.cluster.secrets.get(&rotation.secret_id) {
+        secret::newest_versions(canvas, below(rest, 1), model, secret);
+    }
 }
 
 pub fn title(rotation: &Rotation) -> String {
@@ -102,16 +128,20 @@ fn progress(model: &Model, rotation: &Rotation, service_id: Option<&str>) -> Tas
 
 /// The bar with the number of tasks that have the version they should have.
 pub fn measure(model: &Model, rotation: &Rotation, width: u16) -> Text {
-    let Status { tone, word, .. } = lists::services::tasks::rotation_state(rotation);
+    let status = lists::services::tasks::rotation_state(rotation);
+    let Status { tone, word, .. } = status;
     let Versions { to, from } = versions(rotation);
     let TaskCount { has, all } = progress(model, rotation, None);
+    if all == 0 {
+        return status.text() + dim(format!(", {}", lists::services::tasks::without_tasks(rotation)));
+    }
     let what = if to < from { format!("back on v{to}") } else { word.to_owned() };
     let left =
         time_to_go(rotation, model.now_ms).map(|left| format!("   about {} to go", time::counted(left.max(1000))));
     let figure = format!("  {has} of {}, {what}{}", format::count(all, "task"), left.unwrap_or_default());
     let width = usize::from(width.saturating_sub(3)).saturating_sub(figure.len());
     let tone = if to < from && has == all { Tone::Good } else { tone };
-    bar(has as u64, all.max(1) as u64, width, tone) + plain(figure)
+    bar(has as u64, all as u64, width, tone) + plain(figure)
 }
 
 /// The state of one service in the rotation.
@@ -147,10 +177,26 @@ pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
             let text = if message.is_empty() { "no reason is on record".to_owned() } else { message };
             Outcome { title: "Why it failed", text, tone: Tone::Bad }
         }
+        RotationPhase::Done if message.is_empty() => {
+            Outcome { title: "Result", text: result(model, rotation), tone: Tone::Dim }
+        }
         RotationPhase::Done => Outcome { title: "Result", text: message, tone: Tone::Dim },
         _ if !message.is_empty() => Outcome { title: "Now", text: message, tone: Tone::Plain },
         _ if rotation.from == 0 => if_it_fails("The tasks wait; there is no earlier value.".to_owned()),
         _ => if_it_fails(format!("If a task fails, every service returns to v{} automatically.", rotation.from)),
+    }
+}
+
+/// How long a successful rotation took, and what has become of the old version.
+fn result(model: &Model, rotation: &Rotation) -> String {
+    let took = time::counted(rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(1000));
+    let finished = format!("The rotation to v{} finished within {took}.", rotation.to);
+    match rotation.from {
+        0 => finished,
+        from if secrets::is_sealed(&model.cluster, &rotation.secret_id, from) => {
+            format!("{finished} The managers still store v{from}.")
+        }
+        from => format!("{finished} The managers have deleted v{from}."),
     }
 }
 
@@ -173,7 +219,7 @@ fn draw_tasks(
     let mut signs = vec![Sign::Has, Sign::Changing, Sign::Before, Sign::Failed];
     signs.retain(|sign| found.iter().any(|(_, known)| known == sign));
     let legend = signs.into_iter().map(|sign| glyph(sign) + dim(format!(" {}   ", sign_label(rotation, sign))));
-    let legend = legend.fold(heading("EACH SIGN IS A TASK   "), |all, one| all + one);
+    let legend = legend.fold(heading("ONE SYMBOL PER TASK   "), |all, one| all + one);
     let rank = |id: &str| match by_id.get(id) {
         Some((_, Sign::Failed)) => 2,
         Some((_, Sign::Changing)) => 1,

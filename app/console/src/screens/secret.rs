@@ -1,22 +1,26 @@
-//! Defines the list of secrets, and draws one secret: versions, readers, rotation and history.
+//! Draws one secret: versions, readers, rotation and history.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, Secret};
+use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{Copies, Erasure};
 use wardroom_view::{format, rotations, secrets, time};
 
 use super::Canvas;
+use super::charts::axis;
 use super::parts::layout::{Height, flow, gone, stack, subject};
 use super::parts::list::{self, height};
 use super::rotation::{self, Outcome};
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::readers;
-use crate::rows::lists::secrets::versions::{LIFE, copies_table, history_table, lifetime, versions_table};
+use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, versions_table};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, below, dim, extent, good, plain, warning};
+use crate::widgets::{Text, bad, below, dim, extent, good, plain, table, warning};
 
 /// The most open copies on the page of a secret.
 const COPIES_SHOWN: u16 = 5;
+/// The most versions in the preview of a secret.
+const VERSIONS_SHOWN: u16 = 6;
 /// How long a finished rotation stays on the page.
 const ROTATION_SHOWN_MS: i64 = 3_600_000;
 
@@ -30,7 +34,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let roomy = area.height > 22;
     let rotation = shown_rotation(model, secret);
     let progress = rotation.map_or(0, |rotation| progress_height(rotation, roomy));
-    let versions = height(model, ListId::Versions) - 1 + u16::from(roomy);
+    let versions = height(model, ListId::Versions);
     let readers = height(model, ListId::Readers);
     let history = if roomy { 8 } else { 0 };
     let open = model.cluster.open_copies.of(id).count() + Copies::of(&model.cluster, id, 0).machines.len();
@@ -47,10 +51,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         ],
     );
     list::draw(canvas, parts[0], model, ListId::Versions, "Versions", Text::default());
-    if roomy {
-        axis(canvas, parts[0], model, secret);
+    // The axis takes the line that is left below the versions.
+    if parts[0].height == versions {
+        axis::of_list(canvas, parts[0].bottom() - 1, ListId::Versions, &lifetime(model, secret));
     }
-    list::draw(canvas, parts[1], model, ListId::Readers, "Who reads it", Text::default());
+    list::draw(canvas, parts[1], model, ListId::Readers, "Who reads it", in_memory(model, secret));
     if let Some(rotation) = rotation {
         self::rotation(canvas, parts[2], model, rotation);
     }
@@ -67,13 +72,13 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
     let id = secret.id.as_str();
 
-    let mut area = list::draw_static(canvas, area, &secret.name, facts(model, secret), &versions_table(model, id));
+    let mut area = newest_versions(canvas, area, model, secret);
     if let Some(rotation) = shown_rotation(model, secret).filter(|it| rotations::is_running(it)) {
         let height = progress_height(rotation, false);
         self::rotation(canvas, Rect { height: height.min(area.height), ..area }, model, rotation);
         area = below(area, height + 1);
     }
-    let area = list::draw_static(canvas, area, "Who reads it", Text::default(), &readers::table(model, id));
+    let area = list::draw_static(canvas, area, "Who reads it", in_memory(model, secret), &readers::table(model, id));
     list::draw_static(canvas, area, "History", Text::default(), &history_table(model, secret));
 }
 
@@ -85,7 +90,7 @@ fn facts(model: &Model, secret: &Secret) -> Text {
     match (secrets::next_value(secret, model.now_ms), i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX)) {
         (Some(next), _) => facts.push(next),
         (None, 0) => {}
-        (None, age) => facts.push(format!("to be rotated by hand {}", time::every(age))),
+        (None, age) => facts.push(format!("rotate it manually {}", time::every(age))),
     }
     facts.extend(Some(format::labels(&secret.labels)).filter(|labels| labels != "-"));
     let facts = dim(facts.join(", "));
@@ -95,20 +100,28 @@ fn facts(model: &Model, secret: &Secret) -> Text {
     }
 }
 
-/// Draws the start and the end time below the timeline.
-fn axis(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) {
-    let Some(list) = model.list(ListId::Versions) else { return };
-    let &[number, word, ..] = canvas.geometry.viewport(ListId::Versions, list).columns.widths.as_slice() else {
-        return;
-    };
-    let rows = extent(secret.versions.len());
-    let x = area.x + 1 + number + word + 6;
-    let y = area.y.saturating_add(rows).saturating_add(1);
-    if y < area.bottom() && area.width > 90 {
-        let first = lifetime(model, secret).start;
-        canvas.text((x, y), 12, dim(time::clock_or_day(model.now_ms, first)));
-        canvas.right((x, y), extent(LIFE), dim("now"));
+fn in_memory(model: &Model, secret: &Secret) -> Text {
+    match model.states.files(&secret.id).sum() {
+        0 => Text::default(),
+        files => dim(format!("{} in memory", format::count(files, "file"))),
     }
+}
+
+/// Draws the newest versions on their time line. Returns the area below.
+pub fn newest_versions(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret) -> Rect {
+    if area.height < 2 {
+        return below(area, area.height);
+    }
+    let inner = canvas.section(area, shown(&secret.name), facts(model, secret), false);
+    let versions = versions_table(model, &secret.id, area.width);
+    let newest = versions.rows().into_iter().take(inner.height.min(VERSIONS_SHOWN).into());
+    let rows: Vec<Vec<Text>> = newest.map(|row| versions.cells(&row.key)).collect();
+    let layout = table::draw_with(canvas, inner, &versions.columns, &rows, table::Options::default());
+    let rest = below(inner, extent(rows.len()));
+    if let Some(place) = layout.time_line.filter(|_| rest.height > 0) {
+        axis::draw(canvas, place, rest.y, &lifetime(model, secret));
+    }
+    below(rest, if area.height > 16 { 2 } else { 1 })
 }
 
 fn shown_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {

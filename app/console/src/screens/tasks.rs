@@ -1,24 +1,88 @@
 //! Draws the rotations and the tasks of the cluster.
 
 use ratatui::layout::Rect;
+use wardroom_api::v1::{HoldingState, Reading, SecretFile, Task};
+use wardroom_spec::config_name::shown;
+use wardroom_view::{format, secrets, time};
 
-use super::Canvas;
+use super::charts::axis;
+use super::charts::diagram::fan;
 use super::parts::layout::{Height, stack};
 use super::parts::list::{self, height};
+use super::{Canvas, logs};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
+use crate::rows::lists::services::tasks::{recent_period, status};
 use crate::rows::{Row, Table};
-use crate::widgets::{Column, Text, dim, plain, spark};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Column, Text, accent, bad, below, dim, good, key, line, plain, spark, strong, warning};
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let rotations = height(model, ListId::Rotations);
-    let parts =
+    let [rotations, tasks] =
         stack(area, [Height::new(4, rotations.min(area.height / 2)), Height::new(5, height(model, ListId::Tasks))]);
-    list::draw(canvas, parts[0], model, ListId::Rotations, "Rotations", Text::default());
-    list::draw(canvas, parts[1], model, ListId::Tasks, "Tasks", Text::default());
+    list::draw(canvas, rotations, model, ListId::Rotations, "Rotations", Text::default());
+    let legend = accent(sign::GOOD) + dim(" a file arrived   ") + bad(sign::BAD) + dim(" failed");
+    let has_tasks = !model.cluster.tasks.is_empty();
+    list::draw(canvas, tasks, model, ListId::Tasks, "Tasks", if has_tasks { legend } else { Text::default() });
+    axis::over_heading(canvas, tasks, ListId::Tasks, &recent_period(model));
 }
 
-/// Draws the same with one bar for each minute, if there is room. Returns the area below.
+/// Draws a task with a branch for each of its files, and why it has a problem. Returns the area below.
+pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &Task) -> Rect {
+    let view = &model.cluster;
+    let status = status(model, task);
+    let since = dim(format!(" since {}", time::clock_or_day(model.now_ms, task.state_since_ms)));
+    let mut note = status.text() + since;
+    if matches!(status.tone, Tone::Bad | Tone::Warning) && !task.files.is_empty() {
+        note = note + "   ".into() + key("w") + dim(" why");
+    }
+    let mut rest = canvas.section(area, format::with_hostnames(view, &task.name), note, false);
+    if let Some(problem) = format::task_problem(task) {
+        rest = canvas.paragraph(rest, problem, Tone::Warning);
+    }
+    let worker = if task.node_id.is_empty() { dim("no worker yet") } else { strong(view.hostname(&task.node_id)) };
+    if task.files.is_empty() {
+        canvas.lines(rest, [worker + dim("   its service is granted no secret")]);
+        return below(rest, 2);
+    }
+    let files = task.files.iter().map(|file| file_cells(model, task, file));
+    below(fan(canvas, rest, worker, task.files.len(), files), 1)
+}
+
+fn file_cells(model: &Model, task: &Task, file: &SecretFile) -> Vec<Text> {
+    let view = &model.cluster;
+    let when = |at_ms| time::clock_or_day(model.now_ms, at_ms);
+    let held = secrets::holding(view, task, file);
+    let state = match held {
+        Some(held) if held.owed => bad(format!("{} to be erased", sign::BAD)),
+        Some(held) if held.state() == HoldingState::Failed => bad(format!("{} {}", sign::BAD, held.message)),
+        Some(held) if held.state() == HoldingState::Erased => dim(format!("{} erased", sign::NOTHING)),
+        Some(held) if secrets::is_proof(held) => {
+            good(sign::GOOD) + plain(format!(" {} {}", secrets::proved(view), when(held.since_ms)))
+        }
+        _ if format::is_active(task) => warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
+        _ => Text::default(),
+    };
+    let read = match held {
+        Some(held) if held.reading() == Reading::Read => dim(format!("read {}", when(held.read_at_ms))),
+        Some(held) if held.reading() == Reading::Watched => dim("not read yet"),
+        _ => Text::default(),
+    };
+    let name = shown(&file.secret_name);
+    let target = if file.target == name { Text::default() } else { dim(format!("as {}", file.target)) };
+    vec![plain(format!("{name} v{}", file.version)), state, read, target]
+}
+
+/// Draws what the failed tasks of a service wrote last, and its last hour.
+pub fn draw_recent(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service_id: &str) {
+    let height = logs::last_lines_height(model).min(area.height);
+    logs::last_lines(canvas, Rect { height, ..area }, model);
+    activity(canvas, if height > 0 { below(area, height + 1) } else { area }, model, service_id);
+}
+
+/// Draws the restarts and reads of a service or node, with one bar for each minute, if there is room. Returns the area
+/// below.
 pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) -> Rect {
     if area.height < 3 {
         return area;
@@ -28,7 +92,9 @@ pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) ->
         let minutes = model.activity.of(id, *event);
         let sum = minutes.iter().flatten().copied().reduce(|a, b| a + b);
         let sum = sum.map_or_else(|| dim("-"), |sum| plain(sum.to_string()));
-        vec![dim(event.label()), spark(minutes, event.tone()), sum]
+        let unknown = minutes.iter().take_while(|count| count.is_none()).count();
+        let bars = line(sign::NOTHING.repeat(unknown)) + spark(&minutes[unknown..], event.tone());
+        vec![dim(event.label()), bars, sum]
     };
     let events = if canvas.is_docker_swarm { vec![Event::Restart] } else { vec![Event::Restart, Event::Read] };
     let table = Table::of(vec![Column::untitled(); 3], events, row, cells);

@@ -2,17 +2,17 @@
 //! where it breaks.
 
 use ratatui::layout::Rect;
-use wardroom_view::why::Step;
-use wardroom_view::why::StepResult;
+use wardroom_view::why::{Link, Step, StepResult};
 
 use super::Canvas;
 use super::logs;
 use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
 use crate::model::{ListId, Model};
+use crate::rows::details::Details;
 use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, below, dim, good, key, plain, strong};
+use crate::widgets::{Text, bad, below, dim, extent, good, key, plain, strong};
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let found = chains(model);
@@ -51,10 +51,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool) -> Rect {
     let Some(link) = chain.problem() else {
         let inner = canvas.section(area, format!("{}: complete", chain.name), Text::default(), false);
-        let steps = chain.links.iter().fold(inner, |rest, link| {
-            canvas.paragraph(rest, format!("{}: {}", link.step.name(), link.text), Tone::Dim)
-        });
-        return below(steps, 1);
+        return below(complete_steps(canvas, inner, chain), 1);
     };
     let title = match link.holds {
         StepResult::NotYet => format!("{} waits at the {}", chain.name, link.step.name()),
@@ -65,7 +62,7 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool
     let inner = canvas.section(area, title, Text::default(), false);
     let mut rest = canvas.paragraph(inner, &link.text, Tone::Plain);
     if !link.next.is_empty() && link.next != link.command {
-        let label = strong("Remedy") + " ".into();
+        let label = strong("Fix") + " ".into();
         let end = canvas.text((rest.x + 1, rest.y), rest.width.saturating_sub(2), label);
         let right = Rect { x: end, width: rest.right().saturating_sub(end), ..rest };
         let Rect { y, height, .. } = canvas.paragraph(right, &link.next, Tone::Dim);
@@ -76,4 +73,21 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool
         rest = below(rest, 1);
     }
     below(rest, 1)
+}
+
+/// Draws a line for each step of a chain without a problem. Returns the area below.
+fn complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain) -> Rect {
+    let step = |link: &Link| {
+        let mark = if link.holds == StepResult::Open { dim(sign::NOTHING) } else { good(sign::GOOD) };
+        let text = match link.text.split_once(", ") {
+            // The second path, on the host, consists of ids. The details have it.
+            Some((in_task, _)) if link.step == Step::File => in_task,
+            _ => &link.text,
+        };
+        (link.step.name(), mark + dim(format!(" {text}")))
+    };
+    let lines = Details::new("", chain.links.iter().map(step).collect()).lines(area.width.saturating_sub(2).into());
+    let used = extent(lines.len());
+    canvas.lines(area, lines);
+    below(area, used)
 }

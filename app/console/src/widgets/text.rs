@@ -1,4 +1,4 @@
-//! Represents one line of text whose parts have different tones.
+//! Represents one line of text whose parts have different tones, and draws the charts that fit into one line.
 
 use std::ops::{Add, Range};
 
@@ -120,22 +120,91 @@ pub fn spark(counts: &[Option<u32>], tone: Tone) -> Text {
     toned(bars, if most == 0 { Tone::Line } else { tone })
 }
 
-/// Draws a time span on a timeline, from `start` to `end`, or to now if it has no end. The whole line covers
+/// Some things that are in the same state, and the symbol for one of them.
+pub struct Dots {
+    pub count: usize,
+    pub sign: &'static str,
+    pub tone: Tone,
+}
+
+/// One symbol for each thing. More than `most` things share that many symbols, and their number follows. A state never
+/// loses its last symbol.
+pub fn dots(groups: &[Dots], most: usize) -> Text {
+    let all: usize = groups.iter().map(|group| group.count).sum();
+    let mut shown: Vec<usize> = groups.iter().map(|group| group.count).collect();
+    if all > most {
+        shown = shown.into_iter().map(|count| (count * most).div_ceil(all)).collect();
+        let surplus = shown.iter().sum::<usize>() - most;
+        if let Some(largest) = shown.iter_mut().max() {
+            *largest = largest.saturating_sub(surplus).max(1);
+        }
+    }
+    let mut text = Text::default();
+    for (group, count) in groups.iter().zip(shown) {
+        text = text + toned(group.sign.repeat(count), group.tone);
+    }
+    if all > most { text + plain(format!(" {}", wardroom_view::format::number(all))) } else { text }
+}
+
+/// One line of a time line. What is drawn later covers what was drawn before.
+pub struct Track {
+    period: Range<i64>,
+    cells: Vec<(char, Tone)>,
+}
+
+impl Track {
+    pub fn new(period: Range<i64>, width: usize) -> Self {
+        let width = if period.is_empty() { 0 } else { width };
+        Self { period, cells: vec![(' ', Tone::Plain); width] }
+    }
+
+    /// The cell of a time. Times outside the period are at its ends.
+    pub fn place(&self, at_ms: i64) -> usize {
+        let Range { start, end } = self.period;
+        let Some(last) = self.cells.len().checked_sub(1) else { return 0 };
+        let share = i128::from(at_ms.clamp(start, end) - start) * last as i128 / i128::from(end - start);
+        usize::try_from(share).unwrap_or(0)
+    }
+
+    pub fn fill(&mut self, times: Range<i64>, glyph: char, tone: Tone) {
+        let first = self.place(times.start);
+        let last = self.place(times.end).max(first);
+        if let Some(cells) = self.cells.get_mut(first..=last) {
+            cells.fill((glyph, tone));
+        }
+    }
+
+    /// Draws a bar from `start` to `end`, or to now if it has no end.
+    pub fn span(&mut self, start: i64, end: Option<i64>, tone: Tone) {
+        let last = end.unwrap_or(self.period.end).max(start);
+        self.fill(start..last, sign::FULL, tone);
+        self.fill(last..last, if end.is_some() { sign::END } else { sign::NOW }, tone);
+    }
+
+    /// Draws a symbol, unless its time is before the period.
+    pub fn mark(&mut self, at_ms: i64, sign: &str, tone: Tone) {
+        if let Some(glyph) = sign.chars().next()
+            && at_ms >= self.period.start
+        {
+            self.fill(at_ms..at_ms, glyph, tone);
+        }
+    }
+
+    pub fn text(&self) -> Text {
+        let mut text = Text::default();
+        for run in self.cells.chunk_by(|a, b| a.1 == b.1) {
+            text = text + toned(run.iter().map(|(glyph, _)| glyph).collect::<String>(), run[0].1);
+        }
+        text
+    }
+}
+
+/// Draws a time span on a time line, from `start` to `end`, or to now if it has no end. The whole line covers
 /// `timeline`.
 pub fn span(timeline: Range<i64>, start: i64, end: Option<i64>, width: usize, tone: Tone) -> Text {
-    let Range { start: from, end: to } = timeline;
-    if width == 0 || to <= from {
-        return Text::default();
-    }
-    let place = |at: i64| {
-        let share = i128::from(at.clamp(from, to) - from) * (width as i128 - 1) / i128::from(to - from);
-        usize::try_from(share).unwrap_or(0)
-    };
-    let first = place(start);
-    let last = end.map_or(width - 1, place).max(first);
-    let mut cells: String = std::iter::repeat_n(sign::FULL, last - first).collect();
-    cells.push(if end.is_some() { sign::END } else { sign::NOW });
-    plain(" ".repeat(first)) + toned(cells, tone) + plain(" ".repeat(width - 1 - last))
+    let mut track = Track::new(timeline, width);
+    track.span(start, end, tone);
+    track.text()
 }
 
 #[cfg(test)]
@@ -149,6 +218,17 @@ mod tests {
         assert_eq!(drawn(1, 1000, 10), "━─────────");
         assert_eq!(drawn(999, 1000, 10), "━━━━━━━━━─");
         assert_eq!((drawn(0, 0, 4), drawn(9, 3, 4)), ("────".to_owned(), "━━━━".to_owned()));
+    }
+
+    #[test]
+    fn many_dots_keep_the_one_that_differs() {
+        let drawn = |failed, well| {
+            let failed = Dots { count: failed, sign: sign::BAD, tone: Tone::Bad };
+            dots(&[failed, Dots { count: well, sign: sign::GOOD, tone: Tone::Good }], 5).string()
+        };
+        assert_eq!(drawn(1, 2), "✕●●");
+        assert_eq!(drawn(1, 1999), "✕●●●● 2,000");
+        assert_eq!(drawn(0, 0), "");
     }
 
     #[test]

@@ -6,16 +6,21 @@ use wardroom_view::order::Natural;
 use wardroom_view::{format, keys, members, secrets, time};
 
 use crate::input::{char_key, ctrl};
-use crate::model::activity::Event;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::raft;
+use crate::rows::lists::secrets::secret::file_dots;
 use crate::rows::lists::services::tasks;
 use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, bad, dim, good, plain, strong, warning};
+use crate::widgets::text::{Dots, dots};
+use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, warning};
+
+/// The most symbols for the tasks or the files of one node.
+const DOTS: usize = 10;
+const CERTIFICATE_BAR: usize = 6;
 
 pub static NODES: Description = Description {
     tabs: &[Tab::new(6, "Nodes", ScreenId::Nodes).noun("node").aliases(&["no"])],
@@ -76,28 +81,69 @@ const PROMOTE_OR_DEMOTE: Binding = Binding::change("role", NO_KEY, OperationId::
     .help("make it a manager, or a worker");
 
 pub fn status_text(model: &Model, node: &Node) -> Text {
-    let status = match (node.state(), node.availability()) {
+    status(model, node).text()
+}
+
+pub fn status(model: &Model, node: &Node) -> Status {
+    match (node.state(), node.availability()) {
         _ if node.has_left() => Status::new(sign::NOTHING, Tone::Dim, "has left"),
         (NodeState::Down, _) => Status::new(sign::BAD, Tone::Bad, "down"),
         // The leader notices later that a manager is down.
-        _ if model.cluster.lost_managers.contains_key(&node.id) => Status::new(sign::BAD, Tone::Bad, "no answer"),
+        _ if model.cluster.lost_managers.contains_key(&node.id) => Status::new(sign::BAD, Tone::Bad, "unreachable"),
         (NodeState::Ready, Availability::Drain) => Status::new(sign::WAITING, Tone::Warning, "drained"),
         (NodeState::Ready, Availability::Pause) => Status::new(sign::WAITING, Tone::Warning, "takes no new tasks"),
         (NodeState::Ready, _) => Status::new(sign::GOOD, Tone::Good, "ready"),
         _ => Status::new(sign::WAITING, Tone::Dim, "no status yet"),
-    };
-    status.text()
+    }
 }
 
-fn raft_text(status: RaftStatus) -> Text {
-    match status {
-        RaftStatus::Leader => strong("leads"),
-        RaftStatus::Voter => plain("votes"),
-        RaftStatus::Learner | RaftStatus::Waiting => warning("copies the log"),
-        RaftStatus::Unreachable => bad("no answer"),
-        RaftStatus::Unknown => dim("no status yet"),
-        RaftStatus::Worker => dim("-"),
+/// The role, and for a manager its part in Raft.
+pub fn role_text(model: &Model, node: &Node) -> Text {
+    let role = plain(members::role_words(node, "becomes"));
+    match members::manager_status(&model.cluster, node) {
+        RaftStatus::Leader => role + accent(format!(" {} leader", sign::LEADER)),
+        RaftStatus::Learner | RaftStatus::Waiting => role + warning(", copies the log"),
+        RaftStatus::Voter | RaftStatus::Unreachable | RaftStatus::Unknown | RaftStatus::Worker => role,
     }
+}
+
+/// How much of the certificate's validity is left.
+pub fn certificate_text(model: &Model, node: &Node) -> Text {
+    let until_expiry = |from_ms: i64| u64::try_from(node.certificate_not_after_ms.saturating_sub(from_ms)).unwrap_or(0);
+    let left = until_expiry(model.now_ms);
+    let whole = until_expiry(node.certificate_not_before_ms);
+    // A node renews its certificate long before that.
+    let tone = if left < whole / 10 { Tone::Warning } else { Tone::Dim };
+    let words = time::long_left(model.now_ms, node.certificate_not_after_ms);
+    bar(left, whole, CERTIFICATE_BAR, tone) + plain(format!(" {words}"))
+}
+
+fn tasks_cell(model: &Model, node: &Node) -> Cell {
+    if !node.runs_tasks {
+        return Text::default().into();
+    }
+    let mut groups = [(sign::WARNING, Tone::Warning), (sign::UNDER_WAY, Tone::Accent), (sign::GOOD, Tone::Good)]
+        .map(|(sign, tone)| Dots { count: 0, sign, tone });
+    for task in model.activity.active_tasks(&model.cluster, &node.id) {
+        let tone = tasks::status(model, task).tone;
+        if let Some(group) = groups.iter_mut().find(|group| group.tone == tone) {
+            group.count += 1;
+        }
+    }
+    let count: usize = groups.iter().map(|group| group.count).sum();
+    if count == 0 { dim("none").by_number(0) } else { dots(&groups, DOTS).by_number(count) }
+}
+
+fn memory_cell(model: &Model, node: &Node) -> Cell {
+    let files = model.states.files_of_node(&node.id);
+    let text = if files.owed > 0 {
+        bad(format!("{} {} to be erased", sign::BAD, files.owed))
+    } else if members::is_silent(&model.cluster, node) {
+        file_dots(files, DOTS).dimmed()
+    } else {
+        file_dots(files, DOTS)
+    };
+    text.by_number(files.sum())
 }
 
 /// Managers first, each group sorted by name.
@@ -116,25 +162,15 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     };
     let cells = |id: &str| {
         let node = view.nodes.get(id)?;
-        let tasks = view.tasks_on_node(id).filter(|task| format::is_active(task)).count();
-        let held = model.states.files_of_node(id);
-        let memory = match (held.owed, held.sum()) {
-            (0, 0) => dim("-"),
-            (0, files) => plain(format::count(files, "file")),
-            (owed, _) => bad(format!("{owed} to be erased")),
-        };
         Some(cells![
             plain(&node.hostname),
-            plain(members::role_words(node, "becomes")),
+            role_text(model, node),
             status_text(model, node),
-            raft_text(members::manager_status(view, node)),
-            if node.runs_tasks { plain(tasks.to_string()).by_number(tasks) } else { dim("-").into() },
-            memory.by_number(held.sum()),
-            tasks::last_hour(model, id, Event::Restart),
-            tasks::last_hour(model, id, Event::Read),
-            plain(time::long_left(model.now_ms, node.certificate_not_after_ms)).by_time(node.certificate_not_after_ms),
-            plain(&node.version),
-            dim(format::labels(&node.labels)),
+            tasks_cell(model, node),
+            memory_cell(model, node),
+            certificate_text(model, node).by_time(node.certificate_not_after_ms),
+            dim(&node.version),
+            if node.labels.is_empty() { Text::default() } else { dim(format::labels(&node.labels)) },
         ])
     };
     Table::new(
@@ -142,14 +178,11 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             Column::new("NODE"),
             Column::new("ROLE"),
             Column::new("STATE"),
-            Column::new("RAFT").optional(3),
-            Column::new("TASKS").right_aligned().optional(2),
+            Column::new("TASKS").optional(2),
             Column::new("IN MEMORY").optional(1),
-            Column::new("RESTARTS, 1 H").optional(5),
-            Column::new("READS, 1 H").optional(8).unknown_to_docker(),
-            Column::new("CERTIFICATE").optional(4).unknown_to_docker(),
-            Column::new("VERSION").optional(6),
-            Column::new("LABELS").optional(7),
+            Column::new("CERTIFICATE").optional(3).unknown_to_docker(),
+            Column::new("VERSION").optional(4),
+            Column::new("LABELS").optional(5),
         ],
         rows,
         cells,

@@ -141,7 +141,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let count = |messages: u64| if messages == 0 { String::new() } else { format::count(messages, "message") };
     let facts = vec![
         ("error", warning(&receiver.error)),
-        ("fails since", when(model, receiver.failing_since_ms)),
+        ("failing since", when(model, receiver.failing_since_ms)),
         ("waiting", plain(count(receiver.waiting.into()))),
         ("dropped", warning(count(receiver.dropped))),
         ("last delivered", plain(&receiver.delivered)),

@@ -14,6 +14,7 @@ use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
     tabs: &[Tab::new(1, "Backups", ScreenId::Backups).noun("backup").not_on_docker_swarm()],
+    follows_records: true,
     remarks: Some(remarks),
     select: |model, row| {
         row.backup = of_key(model, row.key);
@@ -46,7 +47,8 @@ fn key(backup: &BackupRecord) -> String {
     format!("{}/{}", backup.index, backup.at_ms)
 }
 
-fn all(model: &Model) -> impl Iterator<Item = &BackupRecord> {
+/// Newest first.
+pub fn all(model: &Model) -> impl Iterator<Item = &BackupRecord> {
     model.cluster.monitoring.iter().flat_map(|monitoring| monitoring.backups.iter().rev())
 }
 
@@ -79,7 +81,7 @@ fn table(model: &Model) -> Table<'_> {
         ])
     };
     let columns = [
-        Column::new("MADE"),
+        Column::new("CREATED"),
         Column::new("FILE"),
         Column::new("ON").optional(1),
         Column::new("SIZE").right_aligned().optional(3),
@@ -87,7 +89,7 @@ fn table(model: &Model) -> Table<'_> {
         Column::new("VERIFIED"),
     ];
     Table::new(columns, rows, cells)
-        .or_empty("no backup is on record; without one, a lost cluster is gone: n makes one")
+        .or_empty("no backup is on record, so a lost cluster cannot be restored: n creates one")
 }
 
 /// The schedule.
@@ -95,7 +97,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut remarks: Vec<Text> = vec![match schedule {
         Some(schedule) => accent(sign::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
-        None => dim("no backup is written by itself: e sets a schedule"),
+        None => dim("no backups are scheduled: e sets a schedule"),
     }];
     if let Some(due) = due::of_backups(&model.cluster).filter(|due| due.at_ms > model.now_ms) {
         remarks.push(dim(format!("  the next one is due {}", time::relative(model.now_ms, due.at_ms))));
@@ -111,7 +113,7 @@ fn details(model: &Model, backup: &BackupRecord) -> Details {
     let unverified = if backup.verified_at_ms == 0 { "; v opens it with its key" } else { "" };
     let facts = vec![
         ("file", plain(backups::place(backup))),
-        ("made", when(model, backup.at_ms) + plain(format!(", by {}", by(model, backup)))),
+        ("created", when(model, backup.at_ms) + plain(format!(", by {}", by(model, backup)))),
         ("size", plain(format::size(backup.bytes))),
         ("verified", verified(model, backup) + dim(unverified)),
         ("restore", dim("$ ") + plain("wardroom backup restore FILE") + dim(", on a machine without a cluster")),

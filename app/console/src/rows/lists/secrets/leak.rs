@@ -1,11 +1,13 @@
 //! Describes the lists of a leak: who had the value, and the steps that close it.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use wardroom_api::v1::AuditRecord;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
+use wardroom_view::access::history::Reader;
 use wardroom_view::exposure::{Exposure, Holder, Leaked, Step};
-use wardroom_view::format;
+use wardroom_view::{format, time};
 
 use crate::input::char_key;
 use crate::model::gathered::Gathered;
@@ -13,9 +15,10 @@ use crate::model::{Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, remedy};
-use crate::rows::{Cell, Description, Row, Selection, Table};
-use crate::theme::sign;
-use crate::widgets::{Column, dim, good, plain, warning};
+use crate::rows::{Cell, Description, Row, Selection, Table, cells};
+use crate::theme::{Tone, sign};
+use crate::widgets::text::Track;
+use crate::widgets::{Column, Text, dim, good, plain, warning};
 
 pub static STEPS: Description = Description {
     gather,
@@ -38,7 +41,7 @@ pub static HOLDERS: Description = Description {
 const ACTIONS: &[Binding] = &[
     Binding::new("remedy", &[char_key('f')], Action::Remedy)
         .writing()
-        .bar("remedy")
+        .bar("fix")
         .help("the page of the next command that helps"),
     Binding::new("save-report", &[char_key('S')], Action::Change(OperationId::SaveLeakReport))
         .bar("save the report")
@@ -62,21 +65,79 @@ pub fn has_secret(model: &Model, name: &str) -> bool {
     model.cluster.left_out.all == 0 || model.cluster.secret_named(name).is_some()
 }
 
+/// Somebody or something that had the value, or could read it.
+enum Exposed<'a> {
+    Holder(&'a Holder),
+    Reader(&'a Reader),
+    Backups(&'a Exposure),
+}
+
+/// From the creation of the value, or the first delivery on record, until now.
+pub fn period(model: &Model) -> Range<i64> {
+    let exposure = model.gathered.exposure.iter();
+    let starts = exposure.flat_map(|it| it.holders.iter().map(|holder| holder.from_ms).chain([it.created_at_ms]));
+    let start = starts.filter(|at_ms| *at_ms > 0).min().unwrap_or(model.now_ms);
+    start..model.now_ms.max(start + 1)
+}
+
 pub fn holders_table(model: &Model) -> Table<'_> {
-    let holders = model.gathered.exposure.iter().flat_map(|exposure| &exposure.holders);
-    let row = |holder: &&Holder| Row::new(holder.who(), holder.name.clone()).problem(!holder.is_erased());
-    let cells = |holder: &&Holder| {
-        let mark = if holder.is_erased() { good(sign::GOOD) } else { warning(sign::WAITING) };
-        let shared = |column| Cell::of(column, *holder, &());
-        vec![shared(&WHO), shared(&WHERE), shared(&WHEN), shared(&NOW).after(mark)]
+    let mut all = Vec::new();
+    if let Some(exposure) = &model.gathered.exposure {
+        all.extend(exposure.holders.iter().map(Exposed::Holder));
+        all.extend(exposure.readers.iter().map(Exposed::Reader));
+        if !exposure.backups.is_empty() {
+            all.push(Exposed::Backups(exposure));
+        }
+    }
+    let row = |exposed: &Exposed<'_>| match exposed {
+        Exposed::Holder(holder) => Row::new(holder.who(), holder.name.clone()).problem(!holder.is_erased()),
+        Exposed::Reader(reader) => {
+            Row::new(format!("reader/{}/{}", reader.name, reader.time.from_ms), reader.name.clone())
+        }
+        Exposed::Backups(_) => Row::new("backups", "backups"),
     };
+    let period = period(model);
+    let width = usize::from(model.size.width / 3);
+    let cells = move |exposed: &Exposed<'_>| exposed_cells(exposed, Track::new(period.clone(), width));
     let columns = [
         Column::new(WHO.heading),
-        Column::new(WHERE.heading).optional(1),
-        Column::new(WHEN.heading).optional(2),
+        Column::new("TIME LINE").optional(1).time_line(),
         Column::new(NOW.heading),
+        Column::new(WHERE.heading).optional(2),
+        Column::new(WHEN.heading).right_aligned().optional(3),
     ];
-    Table::of(columns, holders.collect(), row, cells).or_empty("no delivery is on record")
+    Table::of(columns, all, row, cells).or_empty("no delivery is on record")
+}
+
+fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
+    match exposed {
+        Exposed::Holder(holder) => {
+            let (mark, tone) = if holder.is_erased() {
+                (good(sign::GOOD), Tone::Good)
+            } else {
+                (warning(sign::WAITING), Tone::Warning)
+            };
+            track.span(holder.from_ms, holder.until_ms(), tone);
+            let shared = |column| Cell::of(column, *holder, &());
+            let track = track.text().by_time(holder.from_ms);
+            vec![shared(&WHO), track, shared(&NOW).after(mark), shared(&WHERE), shared(&WHEN)]
+        }
+        Exposed::Reader(reader) => {
+            track.fill(reader.time.from_ms..reader.time.until_ms, sign::BROKEN_RULE, Tone::Dim);
+            let until = reader.time.end_ms().map(|at_ms| format!("until {}", time::day_and_minute(at_ms)));
+            let track = track.text().by_time(reader.time.from_ms);
+            let state = dim(format!("{} could read it", sign::NOTHING));
+            cells![plain(&reader.name), track, state, Text::default(), dim(until.unwrap_or_default())]
+        }
+        Exposed::Backups(exposure) => {
+            for backup in &exposure.backups {
+                track.mark(backup.at_ms, sign::ENTRY, Tone::Warning);
+            }
+            let who = plain(format::count(exposure.backups.len(), "backup"));
+            let state = warning(sign::ENTRY) + plain(" written with it");
+            cells![who, track.text(), state, Text::default(), Text::default()]
+        }
+    }
 }
 
 pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
@@ -107,7 +168,7 @@ fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
 fn step_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let step = model.gathered.exposure.as_ref()?.steps.iter().find(|step| step.goal == row.key)?;
     let state = if step.is_done { "done" } else { "open" };
-    Some(Details::new(&step.goal, vec![(state, plain(&step.proof)), ("remedy", remedy(&step.command))]))
+    Some(Details::new(&step.goal, vec![(state, plain(&step.proof)), ("fix", remedy(&step.command))]))
 }
 
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {

@@ -58,11 +58,10 @@ pub fn signs<'a>(model: &'a Model, rotation: &Rotation) -> Vec<(&'a Task, Sign)>
     let view = &model.cluster;
     let concerns = |task: &&Task| {
         let failed = matches!(task.state(), TaskState::Failed | TaskState::Rejected);
-        let counts = format::is_active(task) || (failed && task.state_since_ms >= rotation.started_at_ms);
-        counts && rotation.services.iter().any(|part| part.service_id == task.service_id)
+        format::is_active(task) || (failed && task.state_since_ms >= rotation.started_at_ms)
     };
     let mut newest: BTreeMap<(&str, &str), &Task> = BTreeMap::new();
-    for task in view.tasks.values().filter(concerns) {
+    for task in rotation.services.iter().flat_map(|part| view.tasks_of_service(&part.service_id)).filter(concerns) {
         let kept = newest.entry((&task.service_id, &task.name)).or_insert(task);
         let rank = |task: &Task| (format::is_active(task), task.created_at_ms);
         if rank(kept) < rank(task) {

@@ -1,10 +1,12 @@
 //! Describes the lists of the secrets and of the configs.
 
-use wardroom_api::v1::Secret;
+use wardroom_api::teams::owns;
 use wardroom_api::v1::schedule::Source;
+use wardroom_api::v1::{Secret, Team};
 use wardroom_spec::config_name::shown;
 use wardroom_view::due::{self, Renewal};
-use wardroom_view::secrets::{self, SecretState, created_at_ms};
+use wardroom_view::secrets::{SecretState, created_at_ms};
+use wardroom_view::states::FileCounts;
 use wardroom_view::{format, sources, time};
 
 use crate::input::{char_key, ctrl};
@@ -15,7 +17,11 @@ use crate::rows::lists::actions;
 use crate::rows::lists::secrets::search;
 use crate::rows::{Cell, Description, Destination, Selection, Status, Table};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, dim, good, plain, toned, warning};
+use crate::widgets::text::{Dots, dots};
+use crate::widgets::{Column, Text, accent, dim, good, plain, strong, toned, warning};
+
+/// The most symbols for the files of one secret.
+const FILE_DOTS: usize = 6;
 
 pub static SECRETS: Description = Description {
     tabs: &[Tab::new(4, "Secrets", ScreenId::Secrets).noun("secret").aliases(&["sec"])],
@@ -120,12 +126,12 @@ impl SecretColumn {
     fn definition(self) -> Column {
         match self {
             Self::Name => Column::new("SECRET"),
-            Self::Version => Column::new("VERSION").optional(4),
+            Self::Version => Column::new("VERSION"),
             Self::State => Column::new("STATE"),
-            Self::Origin => Column::new("COMES FROM").optional(2),
-            Self::Due => Column::new("DUE").optional(3).unknown_to_docker(),
-            Self::InMemory => Column::new("IN MEMORY").optional(5),
-            Self::UsedBy => Column::new("USED BY").optional(1),
+            Self::Origin => Column::new("COMES FROM").optional(4),
+            Self::Due => Column::new("DUE").optional(1).unknown_to_docker(),
+            Self::InMemory => Column::new("IN MEMORY").optional(2),
+            Self::UsedBy => Column::new("USED BY").optional(3),
             Self::Age => Column::new("AGE").right_aligned().optional(6),
             Self::Size => Column::new("SIZE").right_aligned().optional(8).unknown_to_docker(),
             Self::Labels => Column::new("LABELS").optional(7),
@@ -138,8 +144,8 @@ pub fn table(model: &Model) -> Table<'_> {
 }
 
 pub fn configs_table(model: &Model) -> Table<'_> {
-    use SecretColumn::{Age, Labels, Name, Size, State, UsedBy, Version};
-    let mut table = with_columns(model, &[Name, Version, State, UsedBy, Age, Size, Labels]);
+    use SecretColumn::{Age, InMemory, Labels, Name, Size, State, UsedBy, Version};
+    let mut table = with_columns(model, &[Name, Version, State, InMemory, UsedBy, Age, Size, Labels]);
     table.columns[0] = Column::new("CONFIG");
     table.or_empty("there is no config yet: n creates one")
 }
@@ -152,26 +158,61 @@ fn origin(secret: &Secret) -> Text {
         (Some(Source::Follow(_)), false) => failed(sources::source_of(secret).unwrap_or_default()),
         (Some(Source::Hook(name)), true) => plain(format!("hook {name}")),
         (Some(Source::Hook(name)), false) => failed(&format!("hook {name}")),
-        (Some(Source::Generate(_)), _) => plain("generated"),
+        (Some(Source::Generate(_)), _) => dim("generated"),
         (None, _) if secret.current_version().or(secret.versions.last()).is_some_and(|version| version.generated) => {
-            plain("generated")
+            dim("generated")
         }
-        (None, _) => plain("given"),
+        (None, _) => dim("manual"),
     }
 }
 
 fn due_cell(model: &Model, secret: &Secret) -> Cell {
-    match due::of_secret(secret) {
-        None => dim("-").into(),
-        Some((at_ms, Renewal::Automatic { every_ms })) => plain(time::every(every_ms)).by_time(at_ms),
-        Some((at_ms, renewal)) => {
-            let tone = if crate::rows::lists::secrets::due::is_soon(model, at_ms, renewal) {
-                Tone::Warning
-            } else {
-                Tone::Plain
-            };
-            toned(format!("{}, by hand", time::relative(model.now_ms, at_ms)), tone).by_time(at_ms)
+    let Some((at_ms, renewal)) = due::of_secret(secret) else { return Text::default().into() };
+    let when = if at_ms > model.now_ms {
+        format!("in {}", time::span(at_ms - model.now_ms))
+    } else {
+        format!("{} ago", time::age(model.now_ms, at_ms))
+    };
+    let text = match renewal {
+        Renewal::Automatic { .. } => accent(sign::RENEWED) + plain(format!(" {when}")),
+        Renewal::ByPerson if at_ms.saturating_sub(model.now_ms) < due::SOON_MS => {
+            warning(format!("{} {when}", sign::WARNING))
         }
+        Renewal::ByPerson => dim(sign::WAITING) + plain(format!(" {when}")),
+    };
+    text.by_time(at_ms)
+}
+
+/// A symbol for each file in the memory of workers, the worst first.
+pub fn file_dots(files: FileCounts, most: usize) -> Text {
+    let groups = [
+        Dots { count: files.owed, sign: sign::BAD, tone: Tone::Bad },
+        Dots { count: files.waiting, sign: sign::WAITING, tone: Tone::Warning },
+        Dots { count: files.proved, sign: sign::GOOD, tone: Tone::Good },
+    ];
+    dots(&groups, most)
+}
+
+/// The team that limits the operator of this session.
+pub fn own_team(model: &Model) -> Option<&Team> {
+    let myself = model.myself()?;
+    model.cluster.teams.as_ref()?.teams.iter().find(|team| team.name == myself.team)
+}
+
+/// The first word of a name with the separator after it, such as `prod.`, if another secret begins with it too.
+pub fn shared_prefix<'a>(model: &Model, name: &'a str) -> Option<&'a str> {
+    let prefix = &name[..=name.find(['.', '_', '-'])?];
+    model.secrets.beginning_with(&prefix.to_lowercase()).nth(1)?;
+    Some(prefix)
+}
+
+fn name_cell(model: &Model, secret: &Secret) -> Text {
+    let name = shown(&secret.name);
+    match (own_team(model), shared_prefix(model, name)) {
+        (Some(team), _) if owns(&team.patterns, &secret.name) => strong(name),
+        (Some(_), _) => dim(name),
+        (None, Some(prefix)) => toned(prefix, Tone::FirstTask) + plain(&name[prefix.len()..]),
+        (None, None) => plain(name),
     }
 }
 
@@ -179,19 +220,16 @@ fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table
     let cell = move |id: &str, column: usize| {
         let secret = model.cluster.secrets.get(id)?;
         Some(match columns.get(column)? {
-            SecretColumn::Name => plain(shown(&secret.name)).into(),
+            SecretColumn::Name => name_cell(model, secret).into(),
             SecretColumn::Version => match secret.current {
                 0 => plain("-").into(),
                 current => plain(format!("v{current}")).by_number(current),
             },
             SecretColumn::State => status_of(model.states.state(secret, model.now_ms)).text().into(),
             SecretColumn::Age => plain(time::age(model.now_ms, created_at_ms(secret))).by_age(created_at_ms(secret)),
-            SecretColumn::InMemory => match (model.states.files(id).proved, model.states.files(id).sum()) {
-                (_, 0) => dim(sign::NOTHING).into(),
-                (proved, all) if proved == all => plain(format::count(all, "file")).by_number(all),
-                (proved, all) => {
-                    warning(format!("{proved} of {all} {}", secrets::proved(&model.cluster))).by_number(all)
-                }
+            SecretColumn::InMemory => match model.states.files(id) {
+                files if files.sum() == 0 => dim(sign::NOTHING).into(),
+                files => file_dots(files, FILE_DOTS).by_number(files.sum()),
             },
             SecretColumn::UsedBy => plain(model.states.readers(id)).into(),
             SecretColumn::Origin => origin(secret).into(),
@@ -200,6 +238,7 @@ fn with_columns<'a>(model: &'a Model, columns: &'static [SecretColumn]) -> Table
                 0 => dim("-").into(),
                 size => plain(format::size(size.into())).by_number(size),
             },
+            SecretColumn::Labels if secret.labels.is_empty() => Text::default().into(),
             SecretColumn::Labels => dim(format::labels(&secret.labels)).into(),
         })
     };

@@ -29,11 +29,15 @@ pub static SOURCES: Description = Description {
     actions: &[
         Binding::new("open", ENTER, Action::Open).bar("its secrets").help("the secrets that follow it"),
         Binding::change("new", &[char_key('n')], OperationId::AddSource).bar("new").help("a new source"),
-        Binding::new("test", &[char_key('t')], Action::Test).bar("test").help("have a manager try its login now"),
+        Binding::new("test", &[char_key('t')], Action::Test)
+            .bar("test")
+            .help("have a manager test its credentials now"),
         Binding::change("import", &[char_key('i')], OperationId::ImportFromSource)
             .bar("import")
             .help("a secret for each value below a path"),
-        Binding::change("edit", &[char_key('e')], OperationId::ReplaceLogin).bar("edit").help("a new login or address"),
+        Binding::change("edit", &[char_key('e')], OperationId::ReplaceLogin)
+            .bar("edit")
+            .help("new credentials or a new address"),
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveSource)
             .bar("remove")
             .help("remove a source that no secret follows"),
@@ -54,19 +58,19 @@ fn gather(model: &Model, gathered: &mut Gathered) {
 }
 
 /// The ids of the secrets that follow the source.
-fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
+pub fn followers<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
     model.gathered.followers.get(&source.name().to_lowercase()).map_or(&[], Vec::as_slice)
 }
 
 fn state(model: &Model, source: &Source<'_>) -> Text {
     let failed = |text: String| warning(format!("{} {text}", sign::WARNING));
     match (source.error(), source.failing_since_ms(), source.checks.last()) {
-        (Some(_), Some(since_ms), _) => failed(format!("fails since {}", time::clock_or_day(model.now_ms, since_ms))),
-        (Some(_), None, _) => failed("its login fails".to_owned()),
+        (Some(_), Some(since_ms), _) => failed(format!("failing since {}", time::clock_or_day(model.now_ms, since_ms))),
+        (Some(_), None, _) => failed("its credentials fail".to_owned()),
         (None, _, Some(last)) => {
             good(sign::GOOD) + plain(format!(" answered {}", time::clock_or_day(model.now_ms, last.at_ms)))
         }
-        // A login is stored only after a manager has tested it.
+        // Credentials are stored only after a manager has tested them.
         (None, _, None) => {
             let stored_ms = secrets::created_at_ms(source.login);
             dim(format!("{} last tested {}", sign::WAITING, time::clock_or_day(model.now_ms, stored_ms)))
@@ -92,8 +96,8 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
             plain(format::number(followers)).by_number(followers),
             match source.login_ends_at_ms() {
                 Some(at_ms) => plain(time::relative(model.now_ms, at_ms)).by_time(at_ms),
-                None if source.has_login() => dim("not known").into(),
-                None => dim("no login").into(),
+                None if source.has_login() => dim("unknown").into(),
+                None => dim("no credentials").into(),
             },
         ]
     };
@@ -103,14 +107,14 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new("ADDRESS").optional(3),
         Column::new("STATE"),
         Column::new("SECRETS").right_aligned(),
-        Column::new("LOGIN ENDS").optional(2),
+        Column::new("EXPIRES").optional(2),
     ];
     Table::of(columns, Source::all(&model.cluster), row, cells)
         .or_empty("there is no source yet: n adds Vault, AWS, Azure, a database or a CA")
 }
 
-/// One sign for each check, oldest first.
-fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
+/// One bar for each check, oldest first, and a sentence that counts them in the same colours.
+pub fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
     let shown = &source.checks[source.checks.len().saturating_sub(CHECKS_SHOWN)..];
     let Some(first) = shown.first() else {
         return dim("none since it was stored or the managers started; t tests it now");
@@ -120,19 +124,52 @@ fn checks(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
         let mut versions = followers.iter().flat_map(|secret| &secret.versions);
         versions.any(|version| (0..SAME_CHECK_MS).contains(&(version.created_at_ms - check.at_ms)))
     };
-    let sign = |check: &&SourceCheck| match () {
-        () if !check.error.is_empty() => warning(&middle),
-        () if brought_value(check) => accent(&high),
-        () => good(&low),
-    };
-    let since = dim(format!("  since {}   ", time::clock_or_day(model.now_ms, first.at_ms)));
-    let legend = accent(&high) + dim(" a new value  ") + warning(&middle) + dim(" failed");
-    shown.iter().map(sign).fold(Text::default(), |all, sign| all + sign) + since + legend
+    let mut bars = Text::default();
+    let mut failed = 0_usize;
+    let mut new_values = 0_usize;
+    for check in shown {
+        if !check.error.is_empty() {
+            failed += 1;
+            bars = bars + warning(&middle);
+        } else if brought_value(check) {
+            new_values += 1;
+            bars = bars + accent(&high);
+        } else {
+            bars = bars + good(&low);
+        }
+    }
+    let since = time::clock_or_day(model.now_ms, first.at_ms);
+    let mut text = bars + dim(format!("  {} since {since}", format::count(shown.len(), "check")));
+    if new_values > 0 {
+        text = text + dim(", ") + accent(format!("{new_values} with a new value"));
+    }
+    if failed > 0 {
+        text = text + dim(", ") + warning(format!("{failed} failed"));
+    }
+    text
+}
+
+/// Where a secret's value is at its source.
+pub fn path(secret: &Secret) -> &str {
+    sources::followed(secret).and_then(|follow| follow.from.split_once(':')).map_or("", |(_, path)| path)
+}
+
+/// The first of the secrets that follow the source, by name.
+pub fn first_followers<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
+    let first = followers(model, source).iter().take(FOLLOWERS_SHOWN);
+    let mut secrets: Vec<&Secret> = first.filter_map(|id| model.cluster.secrets.get(id)).collect();
+    secrets.sort_by_key(|secret| Natural(&secret.name));
+    secrets
+}
+
+/// Why the source fails, or one of these secrets. Empty if none does.
+pub fn cause<'a>(source: &Source<'a>, followers: &[&'a Secret]) -> &'a str {
+    let mut of_secrets = followers.iter().map(|secret| secret.schedule_error.as_str());
+    source.error().or_else(|| of_secrets.find(|error| !error.is_empty())).unwrap_or_default()
 }
 
 /// `kv/shop#stripe -> stripe_key v2 -> api`.
 fn way(model: &Model, secret: &Secret) -> Text {
-    let path = sources::followed(secret).and_then(|follow| follow.from.split_once(':')).map_or("", |(_, path)| path);
     let arrow = || line(format!(" {} ", sign::TO));
     let readers = model.states.readers(&secret.id);
     let end = match secret.schedule_error.as_str() {
@@ -140,15 +177,12 @@ fn way(model: &Model, secret: &Secret) -> Text {
         _ => warning(format!("   {} keeps its last value", sign::WARNING)),
     };
     let readers = if readers.is_empty() { dim("nobody") } else { plain(readers) };
-    plain(path) + arrow() + plain(format!("{} v{}", secret.name, secret.current)) + arrow() + readers + end
+    plain(path(secret)) + arrow() + plain(format!("{} v{}", secret.name, secret.current)) + arrow() + readers + end
 }
 
 fn details(model: &Model, source: &Source<'_>) -> Details {
     let all = followers(model, source);
-    let shown = all.iter().take(FOLLOWERS_SHOWN).filter_map(|id| model.cluster.secrets.get(id));
-    let mut shown: Vec<&Secret> = shown.collect();
-    shown.sort_by_key(|secret| Natural(&secret.name));
-    let of_secret = || shown.iter().map(|secret| secret.schedule_error.as_str()).find(|error| !error.is_empty());
+    let shown = first_followers(model, source);
     let stored = source.login.current_version().map_or_else(String::new, |version| {
         format!(
             "stored on {} by {}",
@@ -158,10 +192,10 @@ fn details(model: &Model, source: &Source<'_>) -> Details {
     });
     let mut facts = vec![
         ("state", state(model, source)),
-        ("cause", warning(source.error().or_else(of_secret).unwrap_or_default())),
+        ("cause", warning(cause(source, &shown))),
         ("checks", checks(model, source, &shown)),
         ("address", plain(source.address())),
-        (if source.has_login() { "login" } else { "settings" }, plain(stored)),
+        (if source.has_login() { "credentials" } else { "settings" }, plain(stored)),
     ];
     let none = all.is_empty().then(|| dim("none yet: i imports some, and a new secret can have its value from here"));
     let more = (all.len() > shown.len()).then(|| dim(format!("and {} more", format::number(all.len() - shown.len()))));

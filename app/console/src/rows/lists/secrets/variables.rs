@@ -1,6 +1,6 @@
 //! Describes the list of the environments: a row for each variable, and a column for each environment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::Check;
@@ -37,7 +37,7 @@ pub static VARIABLES: Description = Description {
             .only_if(|_, row| row.secret.is_some()),
         Binding::new("remedy", &[char_key('f')], Action::Remedy)
             .writing()
-            .bar("remedy")
+            .bar("fix")
             .help("give the missing variable a value"),
         Binding::new("edit", &[char_key('e')], Action::EditSecret)
             .writing()
@@ -59,14 +59,57 @@ fn gather(model: &Model, gathered: &mut Gathered) {
     }
 }
 
-/// Names the other environments in which the leader has found the same value.
-fn same_as(model: &Model, secret: &Secret) -> Text {
+/// What is known about the values of one variable. The console never sees them.
+pub enum Comparison<'a> {
+    /// Fewer than two environments have a value.
+    Single,
+    /// The leader has found the same password or key in these environments.
+    Equal(Vec<&'a str>),
+    /// No two values have the same length.
+    Different,
+    Unknown,
+}
+
+impl<'a> Comparison<'a> {
+    pub fn of(model: &'a Model, variable: &str) -> Self {
+        let ids = model.gathered.variables.get(variable).into_iter().flat_map(BTreeMap::values);
+        let secrets: Vec<&Secret> = ids.filter_map(|id| model.cluster.secrets.get(id)).collect();
+        let sizes: Vec<u32> = secrets.iter().filter_map(|secret| Some(secret.current_version()?.size)).collect();
+        if sizes.len() < 2 {
+            return Self::Single;
+        }
+        // Docker reports every size as 0. The sizes come first, because a finding outlasts its cause for a while.
+        if !sizes.contains(&0) && sizes.iter().collect::<BTreeSet<_>>().len() == sizes.len() {
+            return Self::Different;
+        }
+        for secret in secrets {
+            let equal: Vec<&str> = with_same_value(model, secret)
+                .filter(|other| other.name == variable)
+                .map(|other| other.environment)
+                .collect();
+            if equal.len() > 1 {
+                return Self::Equal(equal);
+            }
+        }
+        Self::Unknown
+    }
+
+    fn text(&self) -> Text {
+        match self {
+            Self::Single => Text::default(),
+            Self::Equal(environments) => warning(format!("{} {}", sign::WARNING, environments.join(" = "))),
+            Self::Different => good(sign::GOOD) + plain(" different"),
+            Self::Unknown => dim(format!("{} unknown", sign::WAITING)),
+        }
+    }
+}
+
+/// The variables in which the leader has found this secret's value, including its own.
+pub fn with_same_value<'a>(model: &'a Model, secret: &Secret) -> impl Iterator<Item = Variable<'a>> + use<'a> {
     let mut findings = model.cluster.monitoring.iter().flat_map(|monitoring| &monitoring.findings);
     let same = findings.find(|it| Check::of(&it.name) == Some(Check::SameValue) && it.secret_ids.contains(&secret.id));
-    let others = same.into_iter().flat_map(|it| &it.secret_ids).filter(|id| **id != secret.id);
-    let others = others.filter_map(|id| environments::variable(model.cluster.secrets.get(id)?));
-    let others: Vec<&str> = others.map(|variable| variable.environment).collect();
-    if others.is_empty() { Text::default() } else { warning(format!(" = {}", others.join(", "))) }
+    let ids = same.into_iter().flat_map(|finding| &finding.secret_ids);
+    ids.filter_map(|id| environments::variable(model.cluster.secrets.get(id)?))
 }
 
 pub fn table<'a>(model: &'a Model) -> Table<'a> {
@@ -85,21 +128,21 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
             Some(secret) => {
                 let age = time::age(model.now_ms, secrets::created_at_ms(secret));
                 let version = good(sign::GOOD) + plain(format!(" v{}", secret.current));
-                (version + dim(format!(", {age} old")) + same_as(model, secret)).by_number(secret.current)
+                (version + dim(format!(", {age} old"))).by_number(secret.current)
             }
         };
         let readers = in_each.values().map(|id| model.states.readers(id)).filter(|readers| !readers.is_empty());
         let readers = readers.collect::<Vec<_>>().join(", ");
-        let readers = if readers.is_empty() { dim("-") } else { plain(readers) };
+        let readers = if readers.is_empty() { dim("no service") } else { plain(readers) };
         Some(
             std::iter::once(Cell::from(plain(name)))
                 .chain(environments.iter().map(cell))
-                .chain([readers.into()])
+                .chain([Comparison::of(model, name).text().into(), readers.into()])
                 .collect(),
         )
     };
     let columns = std::iter::once(Column::new("VARIABLE")).chain(environments.iter().map(Column::new));
-    let columns = columns.chain([Column::new("USED BY").optional(1)]);
+    let columns = columns.chain([Column::new("VALUES").optional(1), Column::new("USED BY").optional(2)]);
     Table::new(columns.collect::<Vec<_>>(), rows, cells)
         .by_name()
         .or_empty("there is no environment yet: i imports a .env file")

@@ -40,23 +40,27 @@ pub static VERSIONS: Description = Description {
         actions::CANCEL_ROTATION,
         actions::WHO_CAN_READ,
     ],
-    ..Description::new(|model| versions_table(model, model.screen().object_id()))
+    ..Description::new(|model| versions_table(model, model.screen().object_id(), model.size.width))
 };
 
-pub const LIFE: usize = 26;
+/// The least width of the time line, and the room that the other columns need.
+const TIME_LINE_MIN: u16 = 22;
+const BESIDE_TIME_LINE: u16 = 62;
 
 /// The most records that the history of a secret shows.
 const HISTORY: usize = 20;
 
-pub fn versions_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
+/// The time line takes what the other columns leave of `width`.
+pub fn versions_table<'a>(model: &'a Model, id: &str, width: u16) -> Table<'a> {
+    let time_line = usize::from(width.saturating_sub(BESIDE_TIME_LINE).max(TIME_LINE_MIN));
     let secret = model.cluster.secrets.get(id).into_iter();
     let versions = secret.flat_map(|secret| secret.versions.iter().rev().map(move |version| (secret, version)));
     let row = |(_, version): &(&Secret, &'a Version)| {
         Row::new(version.number.to_string(), &version.name).at(version.created_at_ms)
     };
-    let cells = |(secret, version): &(&Secret, &Version)| version_cells(model, secret, version);
+    let cells = move |(secret, version): &(&Secret, &Version)| version_cells(model, secret, version, time_line);
     Table::of(
-        vec![Column::untitled(), Column::untitled(), Column::untitled().optional(1), Column::untitled()],
+        vec![Column::untitled(), Column::untitled(), Column::untitled().optional(1).time_line(), Column::untitled()],
         versions.collect(),
         row,
         cells,
@@ -99,7 +103,7 @@ impl VersionPhase {
     }
 }
 
-fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text> {
+fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: usize) -> Vec<Text> {
     let view = &model.cluster;
     let running = view.rotation_of_secret(&secret.id).filter(|it| rotations::is_running(it));
     let arrives = running.is_some_and(|it| it.to == version.number);
@@ -125,7 +129,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
     let from = version.created_at_ms;
     let until = version.state_since_ms;
     let lives = is_current || leaves;
-    let life = span(lifetime(model, secret), from, (!lives).then_some(until), LIFE, status.tone);
+    let life = span(lifetime(model, secret), from, (!lives).then_some(until), time_line, status.tone);
     let who = history::who(view, &version.created_by);
     // Docker does not report the size.
     let size = match version.size {
@@ -136,12 +140,12 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
         VersionPhase::ToBeErased if keys::is_docker_swarm(view) => {
             bad(format!("still in {}", format::count(owed, "file")))
         }
-        VersionPhase::ToBeErased => bad(format!("{} of erasure missing", format::count(owed, "proof"))),
+        VersionPhase::ToBeErased => bad(format!("{} not confirmed", format::count(owed, "erasure"))),
         VersionPhase::NotErased if !left.stored.is_empty() => {
             bad(format!("its value stays in {}", secrets::version_names(left.stored)))
         }
         VersionPhase::NotErased if left.lost.is_empty() => {
-            bad(format!("{} of erasure missing", format::count(left.pending.len(), "proof")))
+            bad(format!("{} not confirmed", format::count(left.pending.len(), "erasure")))
         }
         VersionPhase::NotErased => bad(format!("{} never confirmed", format::count(left.lost.len(), "erasure"))),
         VersionPhase::InUse if leaves => {
@@ -158,7 +162,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version) -> Vec<Text>
             warning("still stored by Docker")
         }
         // Docker does not record when a version has ended.
-        _ if keys::is_docker_swarm(view) => dim(format!("made {}", day(from))),
+        _ if keys::is_docker_swarm(view) => dim(format!("created {}", day(from))),
         VersionPhase::Kept if model.read_only() => dim(format!("{} to {}", day(from), day(until))),
         VersionPhase::Kept => dim(format!("{} to {}; b rolls back", day(from), day(until))),
         _ => dim(format!("{} to {}", day(from), day(until))),
@@ -200,21 +204,17 @@ pub fn history_table<'a>(model: &'a Model, secret: &Secret) -> Table<'a> {
             dim(time::clock_or_day(model.now_ms, record.at_ms)),
             plain(history::who(&model.cluster, &record.actor)),
             audit::sentence(model, record),
-            dim(format!("record {}", record.sequence)),
         ])
     };
-    Table::new(
-        vec![Column::untitled(), Column::untitled().optional(1), Column::untitled(), Column::untitled().optional(2)],
-        rows,
-        cells,
+    Table::new(vec![Column::untitled(), Column::untitled().optional(1), Column::untitled()], rows, cells).or_empty(
+        if keys::is_docker_swarm(&model.cluster) {
+            "no change with wardroom is on record"
+        } else if model.has_all_records() {
+            "no record is left"
+        } else {
+            "none among the newest records; h shows all"
+        },
     )
-    .or_empty(if keys::is_docker_swarm(&model.cluster) {
-        "no change with wardroom is on record"
-    } else if model.has_all_records() {
-        "no record is left"
-    } else {
-        "none among the newest records; h shows all"
-    })
 }
 
 fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
@@ -222,9 +222,21 @@ fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    let secret = row.secret?;
-    let version = secret.versions.iter().find(|version| Some(version.number) == row.version)?;
+    let (secret, version) = selected(row)?;
+    let mut facts = version_facts(model, &secret.id, version);
+    facts.extend([("name", dim(&version.name)), ("key check", dim(&version.key_check))]);
+    Some(Details::new(format!("{} v{}", secret.name, version.number), facts))
+}
+
+/// The details without what only identifies the version.
+pub fn summary(model: &Model, row: &Selection<'_>) -> Option<Details> {
+    let (secret, version) = selected(row)?;
     Some(Details::new(format!("{} v{}", secret.name, version.number), version_facts(model, &secret.id, version)))
+}
+
+fn selected<'a>(row: &Selection<'a>) -> Option<(&'a Secret, &'a Version)> {
+    let secret = row.secret?;
+    Some((secret, secret.versions.iter().find(|version| Some(version.number) == row.version)?))
 }
 
 fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'static> {
@@ -239,10 +251,10 @@ fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'st
         (false, _) => "deleted",
     };
     vec![
-        ("made", plain(format!("{}{}", time::date(version.created_at_ms), history::by(view, &version.created_by)))),
+        ("created", plain(format!("{}{}", time::date(version.created_at_ms), history::by(view, &version.created_by)))),
         ("value", plain(sealed)),
         (
-            "ends",
+            "expires",
             plain(if version.ends_at_ms == 0 {
                 String::new()
             } else {
@@ -251,7 +263,5 @@ fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'st
         ),
         ("valid for", plain(version.certificate_names.join(", "))),
         ("in memory", plain(holders.collect::<Vec<_>>().join(", "))),
-        ("name", dim(&version.name)),
-        ("key check", dim(&version.key_check)),
     ]
 }

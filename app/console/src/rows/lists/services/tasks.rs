@@ -1,22 +1,24 @@
 //! Describes the lists of the tasks and of the rotations.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Rotation, RotationPhase, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
-use crate::model::activity::Event;
+use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
 use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
 use crate::rows::{Cell, Description, Destination, Fold, Row, Selection, Status, Table, cells};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, bar, dim, good, plain, spark, strong, warning};
+use crate::widgets::text::{Dots, Track, dots};
+use crate::widgets::{Column, Text, bar, dim, plain, spark, strong, warning};
 
 pub static TASKS: Description =
-    Description { select, details, open: Destination::service, ..Description::new(|model| table(model, |_| true)) };
+    Description { select, details, open: Destination::service, ..Description::new(table_with_time_lines) };
 
 pub static ROTATIONS: Description = Description {
     select: |model, row| {
@@ -29,6 +31,13 @@ pub static ROTATIONS: Description = Description {
 };
 
 const BAR: usize = 16;
+/// The most symbols for the files of one task.
+const FILE_DOTS: usize = 6;
+/// The least width of a task's time line, and the room that the other columns need.
+const TIME_LINE_MIN: u16 = 20;
+const BESIDE_TIME_LINE: u16 = 72;
+/// The place of the time line among the columns.
+const TIME_LINE_COLUMN: usize = 4;
 
 /// Active tasks first, by service and slot. Then ended tasks, newest first.
 fn sorted<'a>(model: &Model, tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a Task> {
@@ -45,6 +54,37 @@ fn sorted<'a>(model: &Model, tasks: impl Iterator<Item = &'a Task>) -> Vec<&'a T
 
 /// The tasks that are wanted.
 pub fn table<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a) -> Table<'a> {
+    table_of(model, wanted, columns(), |task| cells(model, task))
+}
+
+fn table_with_time_lines(model: &Model) -> Table<'_> {
+    let mut columns = columns();
+    columns.insert(TIME_LINE_COLUMN, Column::new("TIME LINE").optional(2).time_line());
+    let cells = |task: &Task| {
+        let mut cells = cells(model, task);
+        cells.insert(TIME_LINE_COLUMN, time_line(model, task).by_time(task.created_at_ms));
+        cells
+    };
+    table_of(model, |_| true, columns, cells)
+}
+
+fn columns() -> Vec<Column> {
+    vec![
+        Column::new("TASK"),
+        Column::new("STATE"),
+        Column::new("WORKER").optional(1),
+        Column::new("FILES").optional(2),
+        Column::new("SINCE").right_aligned().optional(3),
+        Column::new("WHY").optional(4),
+    ]
+}
+
+fn table_of<'a>(
+    model: &'a Model,
+    wanted: impl Fn(&Task) -> bool + 'a,
+    columns: Vec<Column>,
+    cells: impl Fn(&Task) -> Vec<Cell> + 'a,
+) -> Table<'a> {
     let rows = move || {
         let row = |task: &'a Task| {
             Row::new(&task.id, &task.name)
@@ -54,49 +94,86 @@ pub fn table<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a) -> Table
         };
         sorted(model, model.cluster.tasks.values().filter(|task| wanted(task))).into_iter().map(row).collect()
     };
-    let cells = |id: &str| model.cluster.tasks.get(id).map(|task| cells(model, task));
-    Table::new(
-        vec![
-            Column::new("TASK"),
-            Column::new("STATE"),
-            Column::new("WORKER").optional(1),
-            Column::new("FILES").optional(2),
-            Column::new("SINCE").right_aligned().optional(3),
-            Column::new("WHY").optional(4),
-        ],
-        rows,
-        cells,
-    )
-    .or_empty("no task runs")
-    .folded(Fold { noun: "ended task", is_past: true })
+    Table::new(columns, rows, move |id: &str| model.cluster.tasks.get(id).map(&cells))
+        .or_empty("no task runs")
+        .folded(Fold { noun: "ended task", is_past: true })
 }
 
-fn cells(model: &Model, task: &Task) -> Vec<Cell> {
-    let view = &model.cluster;
-    let is_healthy = format::is_well(&task.health);
+/// The last hour, or the life of a younger cluster.
+pub fn recent_period(model: &Model) -> Range<i64> {
+    let created_at_ms = model.cluster.cluster.as_ref().map_or(0, |cluster| cluster.created_at_ms);
+    let start = model.now_ms.saturating_sub(HOUR_MS).max(created_at_ms);
+    start..model.now_ms.max(start + 1)
+}
+
+/// The life of a task, with the arrival of its files and the failures in its slot.
+fn time_line(model: &Model, task: &Task) -> Text {
+    let period = recent_period(model);
+    let end = if format::is_active(task) { None } else { Some(task.state_since_ms) };
+    let width = usize::from(model.size.width.saturating_sub(BESIDE_TIME_LINE).max(TIME_LINE_MIN));
+    let mut track = Track::new(period.clone(), width);
+    if end.is_none_or(|end| end >= period.start) {
+        track.span(task.created_at_ms, end, status(model, task).tone);
+    }
+    let held = task.files.iter().filter_map(|file| secrets::holding(&model.cluster, task, file));
+    for held in held.filter(|held| secrets::is_proof(held)) {
+        track.mark(held.since_ms, sign::GOOD, Tone::Accent);
+    }
+    for at_ms in model.activity.failures_in_slot(task) {
+        track.mark(at_ms, sign::BAD, Tone::Bad);
+    }
+    track.text()
+}
+
+pub fn status(model: &Model, task: &Task) -> Status {
     let word = task.state().word();
-    let status = match task.state() {
-        _ if members::is_unreachable(view, task) => Status::new(sign::WARNING, Tone::Warning, "node down"),
-        TaskState::Running if is_healthy => Status::new(sign::GOOD, Tone::Good, word),
+    match task.state() {
+        _ if members::is_unreachable(&model.cluster, task) => Status::new(sign::WARNING, Tone::Warning, "node down"),
+        TaskState::Running if format::is_well(&task.health) => Status::new(sign::GOOD, Tone::Good, word),
         TaskState::Running => Status::new(sign::WARNING, Tone::Warning, word),
         TaskState::Failed | TaskState::Rejected => Status::new(sign::BAD, Tone::Bad, word),
         _ if format::is_active(task) => Status::new(sign::UNDER_WAY, Tone::Accent, word),
         _ => Status::new(sign::NOTHING, Tone::Dim, word),
+    }
+}
+
+fn verified_files(model: &Model, task: &Task) -> usize {
+    task.files.iter().filter(|file| secrets::is_proved(&model.cluster, task, file)).count()
+}
+
+/// A symbol for each file of an active task.
+pub fn file_dots(model: &Model, task: &Task) -> Text {
+    let verified = verified_files(model, task);
+    let groups = [
+        Dots { count: verified, sign: sign::GOOD, tone: Tone::Good },
+        Dots { count: task.files.len() - verified, sign: sign::WAITING, tone: Tone::Warning },
+    ];
+    dots(&groups, FILE_DOTS)
+}
+
+fn cells(model: &Model, task: &Task) -> Vec<Cell> {
+    let view = &model.cluster;
+    let verified = verified_files(model, task);
+    let files = if task.files.is_empty() || !format::is_active(task) {
+        Text::default()
+    } else if verified == task.files.len() {
+        file_dots(model, task) + dim(format!(" {}", secrets::proved(view)))
+    } else {
+        file_dots(model, task) + plain(format!(" {verified} of {}", task.files.len()))
     };
-    let proved = task.files.iter().filter(|file| secrets::is_proved(view, task, file)).count();
-    let files = task.files.len();
-    let files = match () {
-        () if files == 0 || !format::is_active(task) => dim("-"),
-        () if proved == files => good(sign::GOOD) + plain(format!(" {files} {}", secrets::proved(view))),
-        () => warning(sign::WAITING) + plain(format!(" {proved} of {files} {}", secrets::proved(view))),
+    let why = match format::task_problem(task) {
+        Some(problem) => warning(problem),
+        // Its message only says that it has started.
+        None if task.state() == TaskState::Running => Text::default(),
+        None => dim(&task.message),
     };
     cells![
         plain(format::with_hostnames(view, &task.name)),
-        status.text(),
+        status(model, task).text(),
         plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) }),
-        files.by_number(proved),
+        files.by_number(verified),
         plain(time::age(model.now_ms, task.state_since_ms)).by_age(task.state_since_ms),
-        format::task_problem(task).map_or_else(|| dim(&task.message), warning),
+        why,
     ]
 }
 
@@ -124,6 +201,11 @@ pub fn rotation_state(rotation: &Rotation) -> Status {
     }
 }
 
+/// For a rotation that changes no task. Tasks that were started after it may well use the secret.
+pub fn without_tasks(rotation: &Rotation) -> &'static str {
+    if rotations::is_running(rotation) { "no task reads it" } else { "no task used it then" }
+}
+
 pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
     let rows = || {
         let mut found: Vec<&Rotation> = model.cluster.rotations.values().collect();
@@ -148,7 +230,7 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
             plain(format!("v{}", rotation.to)).by_number(rotation.to),
             status.text(),
             if count.tasks == 0 {
-                dim(if rotations::is_running(rotation) { "no task reads it" } else { "no task then" }).into()
+                dim(without_tasks(rotation)).into()
             } else {
                 (bar(count.proven, count.tasks, BAR, status.tone) + plain(figure)).by_number(count.proven)
             },
@@ -164,13 +246,13 @@ pub fn rotations_table<'a>(model: &'a Model) -> Table<'a> {
             Column::new("STATE"),
             Column::new("HAVE IT"),
             Column::new("BY").optional(2),
-            Column::new("BEGAN").optional(1),
+            Column::new("STARTED").optional(1),
             Column::new("WHY").optional(3),
         ],
         rows,
         cells,
     )
-    .or_empty("no recent rotations")
+    .or_empty("no recent rotation: r on a secret starts one")
     .folded(Fold { noun: "earlier rotation", is_past: true })
 }
 
@@ -201,6 +283,6 @@ fn task_facts(model: &Model, task: &Task) -> Facts<'static> {
         ("file", plain(format!("{} v{} as {}: {word}", file.secret_name, file.version, file.target)))
     }));
     facts.extend(secrets::service_path(view, task).map(|path| ("path", plain(path))));
-    facts.push(("folder", plain(&task.secrets_dir)));
+    facts.push(("directory", plain(&task.secrets_dir)));
     facts
 }

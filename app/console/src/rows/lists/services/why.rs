@@ -21,7 +21,7 @@ pub static WHY: Description = Description {
         actions::OPEN,
         Binding::new("remedy", &[char_key('f')], Action::Remedy)
             .writing()
-            .bar("remedy")
+            .bar("fix")
             .help("the page of the command that helps"),
         Binding::new("copy", &[char_key('c')], Action::Copy).bar("copy").help("the command that helps"),
     ],

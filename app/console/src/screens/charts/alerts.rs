@@ -1,0 +1,106 @@
+//! Draws the receivers of alerts, and a strip of the deliveries to each. Without a receiver, draws where alerts stop.
+
+use std::ops::Range;
+
+use ratatui::layout::Rect;
+use wardroom_api::v1::{Finding, Monitoring, Receiver, Severity};
+use wardroom_spec::duration;
+use wardroom_view::format;
+use wardroom_view::order::Natural;
+
+use super::axis;
+use super::diagram::{Station, chain};
+use crate::model::{ListId, Model};
+use crate::rows::lists;
+use crate::rows::lists::services::tasks::recent_period;
+use crate::screens::Canvas;
+use crate::screens::parts::list;
+use crate::theme::{Tone, sign};
+use crate::widgets::text::{Dots, Track, dots};
+use crate::widgets::{Border, Column, Text, below, dim, extent, good, plain, table, toned, warning};
+
+/// The most findings on the time line.
+const FINDINGS_MAX: usize = 6;
+const WAITING_DOTS: usize = 4;
+/// The room for the names before the strips and for the notes after them.
+const NAME_WIDTH: usize = 20;
+const NOTE_WIDTH: usize = 18;
+
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    list::draw_alone(canvas, area, model);
+    let Some(monitoring) = &model.cluster.monitoring else { return };
+    let rest = below(canvas.unused(area), 1);
+    if monitoring.receivers.is_empty() {
+        without_receiver(canvas, rest, model, monitoring);
+    } else if rest.height >= 4 {
+        strips(canvas, rest, model, monitoring);
+    }
+}
+
+fn without_receiver(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
+    let nobody = warning(format!("{} none", sign::WARNING));
+    let stations = [
+        Station::new("checks", plain(format::count(model.problems.len(), "finding"))),
+        Station::new("leader", plain(format!("waits {}", duration::short(monitoring.delay_ms)))),
+        Station::new("receivers", nobody).bordered(Border::Broken(Tone::Warning)),
+    ];
+    let rest = below(chain(canvas, area, stations), 1);
+    let findings = lists::table(model, ListId::Attention);
+    list::draw_static(canvas, rest, "What needs attention now", Text::default(), &findings);
+}
+
+fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
+    let note = dim("the last one, and all since this console started");
+    let inner = canvas.section(area, "Deliveries", note, false);
+    let period = period(model, monitoring);
+    let width = usize::from(inner.width).saturating_sub(NAME_WIDTH + NOTE_WIDTH + 8).max(10);
+    let new_track = || Track::new(period.clone(), width);
+    let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
+    receivers.sort_by_key(|receiver| Natural(&receiver.name));
+    let mut rows: Vec<Vec<Text>> = receivers.iter().map(|it| receiver_strip(model, it, new_track())).collect();
+    let findings =
+        monitoring.findings.iter().filter(|it| matches!(it.severity(), Severity::Failure | Severity::Warning));
+    rows.extend(findings.take(FINDINGS_MAX).map(|finding| finding_strip(finding, new_track())));
+    rows.truncate(usize::from(inner.height.saturating_sub(1)));
+    let columns = [Column::untitled(), Column::untitled().time_line(), Column::untitled().optional(1)];
+    let layout = table::draw_with(canvas, inner, &columns, &rows, table::Options::default());
+    if let Some(place) = layout.time_line {
+        axis::draw(canvas, place, inner.y + extent(rows.len()), &period);
+    }
+}
+
+/// At least the last hour, and far enough back for the first event of every receiver.
+fn period(model: &Model, monitoring: &Monitoring) -> Range<i64> {
+    let recent = recent_period(model);
+    let events = monitoring
+        .receivers
+        .iter()
+        .flat_map(|receiver| model.activity.deliveries(&receiver.name).take(1).chain([receiver.failing_since_ms]));
+    events.filter(|at_ms| *at_ms > 0).fold(recent.start, i64::min)..recent.end
+}
+
+fn receiver_strip(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<Text> {
+    track.fill(i64::MIN..i64::MAX, sign::RULE, Tone::Line);
+    if !receiver.error.is_empty() {
+        track.fill(receiver.failing_since_ms..model.now_ms, sign::BROKEN_RULE, Tone::Warning);
+        track.mark(receiver.failing_since_ms, sign::BAD, Tone::Bad);
+    }
+    let mut delivered = 0_usize;
+    for at_ms in model.activity.deliveries(&receiver.name) {
+        track.mark(at_ms, sign::GOOD, Tone::Good);
+        delivered += 1;
+    }
+    let note = match receiver.waiting as usize {
+        0 if !receiver.error.is_empty() => warning(format!("{} failing", sign::WARNING)),
+        0 if delivered == 0 => dim("nothing yet"),
+        0 => good("nothing waits"),
+        count => dots(&[Dots { count, sign: sign::WAITING, tone: Tone::Warning }], WAITING_DOTS) + warning(" waiting"),
+    };
+    vec![plain(&receiver.name), track.text(), note]
+}
+
+fn finding_strip(finding: &Finding, mut track: Track) -> Vec<Text> {
+    let tone = if finding.severity() == Severity::Failure { Tone::Bad } else { Tone::Warning };
+    track.span(finding.since_ms, None, tone);
+    vec![dim("finding"), track.text(), toned(&finding.what, tone)]
+}

@@ -1,0 +1,85 @@
+//! Draws the charts around the lists: time lines, cards, and diagrams of the selected row. `axis` and `diagram` are
+//! what they share; each of the other files belongs to one list.
+
+pub mod alerts;
+pub mod axis;
+pub mod backups;
+pub mod cards;
+mod config;
+pub mod diagram;
+pub mod secrets;
+mod source;
+mod variable;
+
+use ratatui::layout::Rect;
+use wardroom_api::v1::Task;
+
+use super::parts::details;
+use super::{Canvas, nodes, preview, rotation, secret, service, tasks};
+use crate::model::{ListId, Model, ScreenId};
+use crate::rows::lists::secrets::versions;
+use crate::rows::{Selection, selection};
+
+/// With fewer lines, a title would stand over almost nothing.
+const PREVIEW_HEIGHT_MIN: u16 = 4;
+
+/// Whether the charts of a screen use all columns, so that its selected row is drawn below them.
+pub fn takes_whole_width(screen: &ScreenId) -> bool {
+    matches!(
+        screen,
+        ScreenId::Alerts
+            | ScreenId::Backups
+            | ScreenId::Configs
+            | ScreenId::Environments
+            | ScreenId::Nodes
+            | ScreenId::Secret(_)
+            | ScreenId::Sources
+            | ScreenId::Tasks
+    )
+}
+
+/// Draws the selected row as a diagram, if its list has one, and else as its facts.
+pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let row = selection::of(model);
+    match (model.focused(), row.task, row.node) {
+        (ListId::Configs, ..) => config::draw(canvas, area, model, row.secret),
+        (ListId::Variables, ..) => variable::draw(canvas, area, model, &row),
+        (ListId::Sources, ..) => source::draw(canvas, area, model, row.source.as_ref()),
+        (ListId::Nodes, _, Some(node)) => nodes::draw_preview(canvas, area, model, node),
+        (ListId::Versions, ..) => {
+            if let Some(summary) = versions::summary(model, &row) {
+                details::draw(canvas, area, &summary);
+            }
+        }
+        (ListId::Rotations, ..) => {
+            if let Some(rotation) = model.cluster.rotations.get(row.key) {
+                rotation::draw_preview(canvas, area, model, rotation);
+            }
+        }
+        (
+            ListId::Tasks
+            | ListId::NodeTasks
+            | ListId::ServiceTasks
+            | ListId::RotationTasks
+            | ListId::Readers
+            | ListId::Why,
+            Some(task),
+            _,
+        ) => draw_task(canvas, area, model, &row, task),
+        _ => preview::draw(canvas, area, model),
+    }
+}
+
+/// Draws the task, and below it what its screen does not show yet.
+fn draw_task(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection<'_>, task: &Task) {
+    let rest = tasks::draw_preview(canvas, area, model, task);
+    if rest.height < PREVIEW_HEIGHT_MIN {
+        return;
+    }
+    match (model.focused(), row.secret, row.service) {
+        (ListId::Tasks, ..) => tasks::draw_recent(canvas, rest, model, &task.service_id),
+        (ListId::RotationTasks | ListId::Why, Some(secret), _) => secret::draw_preview(canvas, rest, model, secret),
+        (ListId::NodeTasks | ListId::Readers, _, Some(service)) => service::draw_preview(canvas, rest, model, service),
+        _ => {}
+    }
+}
