@@ -2,6 +2,7 @@
 //! table. A letter has one meaning: it never looks in one list and changes something in another.
 
 pub mod former;
+mod menu;
 mod offers;
 mod rights;
 mod table;
@@ -11,7 +12,9 @@ use std::collections::BTreeMap;
 use crate::input::{Key, KeyOverrides, ctrl};
 use crate::model::{ListId, Model, Overlay, ScreenId};
 pub use crate::rows::binding::{Action, Binding};
-pub use offers::{Offer, bar, menu, offers};
+use crate::rows::lists;
+pub use menu::{common_offers, menu, menu_key};
+pub use offers::{Offer, bar, offers};
 
 /// What receives the keys: a list of the screen, or an overlay or page in front of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +43,13 @@ pub fn context(model: &Model) -> Context {
         Some(Overlay::Shown(_)) => Context::Shown,
         None if model.lock.is_some() => Context::Lock,
         None if model.operation.is_some() => Context::Change,
-        None => Context::List(movement_list(model)),
+        None => list_context(model),
     }
+}
+
+/// The context of the selected row, even while a page is in front of it.
+pub fn list_context(model: &Model) -> Context {
+    Context::List(lists::of_selected_row(model, movement_list(model)))
 }
 
 /// The list in which the movement keys move. In the matrix this is always the list of secrets.

@@ -3,9 +3,9 @@
 use wardroom_api::v1::OperatorRole;
 use wardroom_view::keys;
 
-use super::{Action, Binding, Context, bindings, context, movement_list, rights, takes_text};
+use super::{Action, Binding, Context, bindings, context, rights, takes_text};
 use crate::input::Key;
-use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage};
+use crate::model::{ListId, Model, Overlay, RevealKind, RevealStage, ScreenId};
 use crate::operations::OperationId;
 use crate::operations::catalog::{edit_config, open_copies, rollback};
 use crate::rows::{Selection, lists, selection};
@@ -38,13 +38,14 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
     }
     let has_row = || model.selected(model.focused()).is_some();
     match binding.action {
-        Action::Next | Action::Previous => model.screen().lists().len() > 1,
+        Action::Next | Action::Previous => lists::shown(model).filter(|list| list.is_part).count() > 1,
         Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_row(),
         Action::Logs => row.service.is_some() && model.focused() != ListId::Logs,
         Action::Why => selection::can_explain(model),
         Action::AuditOf => selection::history_filter(model).is_some(),
         Action::Copy => selection::fix(model).is_some() || selection::name(model).is_some(),
         Action::Remedy => selection::fix(model).is_some(),
+        Action::Leak if matches!(model.screen(), ScreenId::Leak { .. }) => false,
         Action::Leak => row.secret.is_some_and(|secret| !edit_config::is_config(secret)),
         Action::UsedBy | Action::WhoCanRead => row.secret.is_some(),
         Action::NextTab | Action::PreviousTab => model.screen().list_tabs(view).len() > 1,
@@ -70,19 +71,6 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::Change(id) => has_row() || id.needs_no_row(),
         _ => true,
     }
-}
-
-/// All that can be done with the selected row: first what changes something.
-pub fn menu(model: &Model) -> Vec<Offer> {
-    let mut listed = offers(model, Context::List(movement_list(model)));
-    listed.retain(|offer| {
-        !offer.binding.word.is_empty() && !matches!(offer.binding.action, Action::Next | Action::NextTab | Action::Menu)
-    });
-    listed.sort_by_key(|offer| !offer.binding.writes);
-    // An action without a key gets a digit while the menu is open.
-    let without_key = listed.iter_mut().filter(|offer| offer.keys.is_empty());
-    without_key.zip('1'..='9').for_each(|(offer, digit)| offer.keys.push(crate::input::char_key(digit)));
-    listed
 }
 
 /// Returns the keys for the last line: the first key of each binding, and its label. While a text field has the focus,

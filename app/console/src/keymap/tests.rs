@@ -118,3 +118,12 @@ fn the_manual_has_the_letters_of_the_table() {
     }
     assert_eq!(written, table, "run this test with WARDROOM_GENERATE=write");
 }
+
+#[test]
+fn a_letter_of_the_menu_belongs_to_one_known_action() {
+    let known = default_keys();
+    for (name, letter) in menu::LETTERS {
+        assert!(known.contains_key(name), "{name}");
+        assert_eq!(menu::LETTERS.iter().filter(|(_, other)| *other == letter).count(), 1, "{letter}");
+    }
+}

@@ -21,9 +21,13 @@ pub struct Gathered {
     pub followers: BTreeMap<String, Vec<String>>,
     pub stacks: BTreeMap<String, Stack>,
     pub calendar: Calendar,
-    /// How many secrets each team owns.
-    pub secrets_of_team: BTreeMap<String, usize>,
+    /// The secrets that each team owns, by its name.
+    pub secrets_of_team: BTreeMap<String, OwnedSecrets>,
+    /// The same for people whom no team limits.
+    pub all_secrets: OwnedSecrets,
     pub audit: AuditIndex,
+    /// The audit records of the current view, by the start of their hour.
+    pub audit_hours: BTreeMap<i64, AuditHour>,
     pub exposure: Option<Exposure>,
     /// The id of the secret that has leaked, unless it was removed.
     pub leaked_id: Option<String>,
@@ -37,6 +41,22 @@ pub struct Stack {
     pub services: Vec<String>,
     /// Configs too.
     pub secrets: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub struct OwnedSecrets {
+    pub count: usize,
+    /// How many of them none of the owner's services reads.
+    pub unread_count: usize,
+    /// The names of a few of those.
+    pub unread_names: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AuditHour {
+    pub records: usize,
+    /// Whether a call was refused or has failed.
+    pub has_problem: bool,
 }
 
 /// The text of one version of a config. It is not secret.

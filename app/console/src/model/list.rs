@@ -1,7 +1,7 @@
 //! Keeps the rows, selection, marks and order of a list. The selection refers to the key of an object and never to an
 //! index, so that new or removed rows cannot move it before a destructive key is pressed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use wardroom_view::format;
@@ -11,6 +11,18 @@ use super::{Fields, Filter};
 
 /// The key of the row that stands for the older rows, which are folded until the user opens it.
 pub const FOLD: &str = "(older)";
+
+const GROUP: &str = "(group)";
+
+/// The key of the row that heads a group of rows, such as a team above its members.
+pub fn group_key(name: &str) -> String {
+    format!("{GROUP}{name}")
+}
+
+/// The name of the group that this row heads. `None` for any other row.
+pub fn group_name(key: &str) -> Option<&str> {
+    key.strip_prefix(GROUP)
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sort {
@@ -67,6 +79,9 @@ pub struct List {
     /// The older rows, if there are any, and whether they are shown.
     pub folded: Option<Folded>,
     pub unfolded: bool,
+    /// The audit records that are folded into one row, by the key of that row, and which of these rows are open.
+    pub bursts: BTreeMap<String, Vec<u64>>,
+    pub open_bursts: BTreeSet<String>,
     /// The number of columns behind the first one that are scrolled out of view.
     pub skipped_columns: usize,
     /// In a list whose cells are objects: the selected one of the columns behind the first.
@@ -127,6 +142,7 @@ impl List {
     /// Marks the selected row, or removes its mark.
     pub fn mark(&mut self) {
         if let Some(key) = &self.selected
+            && group_name(key).is_none()
             && !self.marked.remove(key)
         {
             self.marked.insert(key.clone());
@@ -135,8 +151,9 @@ impl List {
 
     /// Marks every row that passes the filter. If all are marked, removes the marks.
     pub fn mark_all(&mut self) {
-        let all = self.keys.iter().all(|key| self.marked.contains(key));
-        self.marked = if all { BTreeSet::new() } else { self.keys.iter().cloned().collect() };
+        let rows = || self.keys.iter().filter(|key| group_name(key).is_none());
+        let all = rows().all(|key| self.marked.contains(key));
+        self.marked = if all { BTreeSet::new() } else { rows().cloned().collect() };
     }
 
     /// The marked rows that are shown, in order.

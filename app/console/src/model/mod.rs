@@ -38,7 +38,7 @@ use coach::{Coach, DemoReset};
 pub use filter::{Fields, Filter};
 use gathered::{ConfigText, Gathered};
 use leadership::Leadership;
-pub use list::{FOLD, Folded, List, Sort, SortOrder};
+pub use list::{FOLD, Folded, List, Sort, SortOrder, group_key, group_name};
 pub use lock::{Locked, PendingRequest};
 use logs::Logs;
 pub use navigation::{AuditView, History, ListId, ScreenId, TABS, Tab};

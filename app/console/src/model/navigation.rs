@@ -26,6 +26,7 @@ pub enum ListId {
     Tokens,
     KeyChanges,
     People,
+    /// The rows that head the groups of `People`.
     Teams,
     Backups,
     Secrets,
@@ -36,6 +37,7 @@ pub enum ListId {
     Due,
     LeakSteps,
     LeakHolders,
+    /// The rows that head the groups of `Services`.
     Stacks,
     /// The nodes that have joined since the screen was opened.
     Joined,
@@ -68,13 +70,11 @@ pub enum ScreenId {
     Raft,
     Keys,
     People,
-    Teams,
     Backups,
     Secrets,
     Configs,
     Environments,
     Sources,
-    Due,
     Secret(String),
     /// Who had the value of this version, and the steps that close its leak.
     Leak {
@@ -86,7 +86,6 @@ pub enum ScreenId {
     Rotation(String),
     Services,
     Service(String),
-    Stacks,
     /// The matrix of services and secrets.
     Grants,
     /// Why services can read secrets, or cannot: for these pairs, and optionally for one task.
@@ -99,7 +98,7 @@ pub enum ScreenId {
     /// Shows how a machine joins, and waits for it.
     Join,
     Audit(AuditView),
-    /// Every finding, and the checks that have none.
+    /// Health: the findings, the checks that have passed, and what is due.
     Checks,
     Alerts,
     Tasks,
@@ -119,6 +118,11 @@ pub enum AuditView {
     Refused,
 }
 
+impl AuditView {
+    /// In the order in which they are shown.
+    pub const ALL: [Self; 3] = [Self::People, Self::Everything, Self::Refused];
+}
+
 /// How a digit and `:` reach a screen.
 pub struct Tab {
     pub digit: usize,
@@ -132,11 +136,13 @@ pub struct Tab {
     pub is_on_docker_swarm: bool,
     /// Whether its name is shown among the tabs of its digit. Otherwise only `:` and other screens lead to it.
     pub is_listed: bool,
+    /// The part of the screen that the name stands for, if it is not the whole screen.
+    pub part: Option<ListId>,
 }
 
 impl Tab {
     pub const fn new(digit: usize, name: &'static str, screen: ScreenId) -> Self {
-        Self { digit, name, screen, aliases: &[], noun: None, is_on_docker_swarm: true, is_listed: true }
+        Self { digit, name, screen, aliases: &[], noun: None, is_on_docker_swarm: true, is_listed: true, part: None }
     }
 
     pub const fn aliases(mut self, aliases: &'static [&'static str]) -> Self {
@@ -152,6 +158,11 @@ impl Tab {
     pub const fn unlisted(mut self) -> Self {
         self.is_listed = false;
         self
+    }
+
+    pub const fn part(mut self, list: ListId) -> Self {
+        self.part = Some(list);
+        self.unlisted()
     }
 
     pub const fn not_on_docker_swarm(mut self) -> Self {
@@ -188,15 +199,12 @@ impl ScreenId {
                 ListId::KeyValues,
             ],
             Self::People => &[ListId::People],
-            Self::Teams => &[ListId::Teams],
             Self::Backups => &[ListId::Backups],
             Self::Secrets => &[ListId::Secrets],
             Self::Configs => &[ListId::Configs],
             Self::Environments => &[ListId::Variables],
             Self::Sources => &[ListId::Sources],
-            Self::Due => &[ListId::Due],
             Self::Leak { .. } => &[ListId::LeakSteps, ListId::LeakHolders],
-            Self::Stacks => &[ListId::Stacks],
             Self::Join => &[ListId::Tokens, ListId::Joined],
             Self::Secret(_) => &[ListId::Versions, ListId::Readers],
             Self::Rotation(_) => &[ListId::RotationTasks],
@@ -207,7 +215,7 @@ impl ScreenId {
             Self::Nodes => &[ListId::Nodes],
             Self::Node(_) => &[ListId::NodeFiles, ListId::NodeTasks],
             Self::Audit(_) => &[ListId::Audit],
-            Self::Checks => &[ListId::Checks],
+            Self::Checks => &[ListId::Checks, ListId::Due],
             Self::Alerts => &[ListId::Alerts],
             Self::Tasks => &[ListId::Rotations, ListId::Tasks],
             Self::Logs { .. } => &[ListId::Logs],
@@ -231,7 +239,7 @@ impl ScreenId {
             About::Sources => Self::Sources,
             About::Alerts => Self::Alerts,
             About::Backups => Self::Backups,
-            About::Due => Self::Due,
+            About::Due => Self::Checks,
             About::Audit { refused } => Self::Audit(if *refused { AuditView::Refused } else { AuditView::People }),
             About::Nodes(_) => Self::Nodes,
             About::Secrets(_) => Self::Secrets,

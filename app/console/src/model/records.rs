@@ -2,7 +2,7 @@
 
 use wardroom_api::v1::AuditRecord;
 
-use super::Model;
+use super::{Model, group_name};
 use crate::effect::Ticket;
 
 #[derive(Debug, Default)]
@@ -62,9 +62,9 @@ impl Model {
         self.cluster.audit.get(&sequence).or_else(older)
     }
 
-    /// The record of a row.
+    /// The record of a row. For a burst, its oldest record.
     pub fn record_of(&self, key: &str) -> Option<&AuditRecord> {
-        self.record(key.parse().ok()?)
+        self.record(group_name(key).unwrap_or(key).parse().ok()?)
     }
 
     /// Whether the console has every record that the cluster keeps.

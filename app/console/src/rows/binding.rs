@@ -5,7 +5,7 @@ use crate::input::{Code, Key, key};
 use crate::model::Model;
 use crate::operations::OperationId;
 
-/// For what is rare or grave. The menu offers it, and the settings can give it a key.
+/// For what is rare or grave. The menu offers it, with a letter of its own, and the settings can give it a key.
 pub const NO_KEY: &[Key] = &[];
 pub const ENTER: &[Key] = &[key(Code::Enter)];
 pub const ESC: &[Key] = &[key(Code::Esc)];
@@ -72,6 +72,8 @@ pub enum Action {
     Columns,
     ProblemsOnly,
     NextRefused,
+    /// Lists other audit records: the changes, everything, or what was refused.
+    NextAuditView,
     Refresh,
     Redraw,
     Suspend,

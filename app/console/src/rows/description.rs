@@ -1,5 +1,7 @@
 //! Defines [`Description`]: all that the console knows about one list.
 
+use wardroom_view::attention::About;
+
 use super::binding::Binding;
 use super::details::Details;
 use super::{Selection, Table, filtering, selection};
@@ -22,6 +24,8 @@ pub struct Description {
     pub across: Option<ListId>,
     /// The list that `/` filters while this one has the focus, if that is another one.
     pub filters: Option<ListId>,
+    /// The list whose rows head the groups of this one. Its description applies while such a row is selected.
+    pub groups: Option<ListId>,
     /// Collects from many objects what its cells need. It runs when the rows are built, not for each frame.
     pub gather: fn(&Model, &mut Gathered),
     /// Whether it changes with each new audit record.
@@ -57,6 +61,7 @@ impl Description {
             is_part: true,
             across: None,
             filters: None,
+            groups: None,
             gather: |_, _| {},
             follows_records: false,
             needs_older_records: false,
@@ -80,6 +85,8 @@ pub enum Destination {
     Filtered(ScreenId, String),
     /// A screen, and the key of the row to select there.
     Row(ScreenId, String),
+    /// A screen, with the focus on one of its lists.
+    Part(ScreenId, ListId),
     UnlockKey,
 }
 
@@ -100,6 +107,7 @@ impl Destination {
     pub fn finding(_: &Model, row: &Selection<'_>) -> Option<Self> {
         let about = &row.finding?.about;
         Some(match about.filter() {
+            _ if *about == About::Due => Self::Part(ScreenId::Checks, ListId::Due),
             "" => Self::Screen(ScreenId::about(about)),
             filter => Self::Filtered(ScreenId::about(about), filter.to_owned()),
         })

@@ -11,37 +11,60 @@ pub type Facts<'a> = Vec<(&'a str, Text)>;
 pub struct Details {
     pub title: String,
     facts: Vec<(String, Text)>,
+    /// Ids, hashes and the like, which only the page shows.
+    technical: Vec<(String, Text)>,
 }
 
 impl Details {
     /// Leaves out the facts without a text.
     pub fn new(title: impl Into<String>, facts: Facts<'_>) -> Self {
-        let facts = facts.into_iter().filter(|(_, text)| text.width() > 0);
-        Self { title: title.into(), facts: facts.map(|(name, text)| (name.to_owned(), text)).collect() }
+        Self { title: title.into(), facts: with_text(facts), technical: Vec::new() }
+    }
+
+    /// Adds facts that only the page shows.
+    pub fn with_technical(self, facts: Facts<'_>) -> Self {
+        Self { technical: with_text(facts), ..self }
+    }
+
+    pub fn has_technical(&self) -> bool {
+        !self.technical.is_empty()
+    }
+
+    /// The same with every fact, for the page.
+    pub fn in_full(mut self) -> Self {
+        self.facts.append(&mut self.technical);
+        self
     }
 
     /// The facts below each other, broken where they are too wide.
     pub fn lines(&self, width: usize) -> Vec<Text> {
-        let names = self
-            .facts
-            .iter()
-            .map(|(name, _)| name.len())
-            .max()
-            .map_or(0, |widest| if widest == 0 { 0 } else { widest + 3 });
+        let names = match self.facts.iter().map(|(name, _)| name.len()).max() {
+            None | Some(0) => 0,
+            Some(widest) => widest + 3,
+        };
         let room = width.saturating_sub(names).max(12);
         let mut lines = Vec::new();
         for (name, text) in &self.facts {
-            let parts = match text.0.first() {
-                Some((_, tone)) if text.width() > room => {
-                    wrap(&text.string(), room).into_iter().map(|part| toned(part, *tone)).collect()
-                }
-                _ => vec![text.clone()],
-            };
             let names =
                 std::iter::once(name.as_str()).chain(std::iter::repeat("")).map(|name| dim(format!("{name:<names$}")));
-            lines.extend(names.zip(parts).map(|(name, part)| name + part));
+            lines.extend(names.zip(wrapped(text, room)).map(|(name, part)| name + part));
         }
         lines
+    }
+}
+
+fn with_text(facts: Facts<'_>) -> Vec<(String, Text)> {
+    let facts = facts.into_iter().filter(|(_, text)| text.width() > 0);
+    facts.map(|(name, text)| (name.to_owned(), text)).collect()
+}
+
+/// Breaks a text that is too wide between its words. All its lines then have its first tone.
+pub fn wrapped(text: &Text, width: usize) -> Vec<Text> {
+    match text.0.first() {
+        Some((_, tone)) if text.width() > width => {
+            wrap(&text.string(), width).into_iter().map(|part| toned(part, *tone)).collect()
+        }
+        _ => vec![text.clone()],
     }
 }
 

@@ -11,7 +11,7 @@ use wardroom_view::{format, rotations};
 
 use super::details::Details;
 use super::lists::access::people;
-use super::{Destination, lists};
+use super::{Description, Destination, lists};
 use crate::model::{List, ListId, Model, ScreenId};
 use crate::operations::Selected;
 
@@ -55,6 +55,10 @@ impl<'a> Selection<'a> {
     }
 }
 
+fn description(model: &Model) -> &'static Description {
+    lists::of(lists::of_selected_row(model, model.focused()))
+}
+
 /// The selected row of the list that receives the keys.
 pub fn of(model: &Model) -> Selection<'_> {
     let view = &model.cluster;
@@ -67,7 +71,7 @@ pub fn of(model: &Model) -> Selection<'_> {
         ScreenId::Node(id) => row.node = view.nodes.get(id),
         _ => {}
     }
-    (lists::of(list).select)(model, &mut row);
+    (description(model).select)(model, &mut row);
     row
 }
 
@@ -81,16 +85,16 @@ pub fn service(model: &Model) -> Option<&Service> {
 
 pub fn details(model: &Model) -> Option<Details> {
     model.selected(model.focused())?;
-    (lists::of(model.focused()).details)(model, &of(model))
+    (description(model).details)(model, &of(model))
 }
 
 pub fn destination(model: &Model) -> Option<Destination> {
-    (lists::of(model.focused()).open)(model, &of(model))
+    (description(model).open)(model, &of(model))
 }
 
 /// The command that solves the selected problem, or shows more about it.
 pub fn fix(model: &Model) -> Option<String> {
-    let command = (lists::of(model.focused()).fix)(model, &of(model))?;
+    let command = (description(model).fix)(model, &of(model))?;
     if command.is_empty() { None } else { Some(command) }
 }
 
@@ -133,7 +137,7 @@ pub fn history_filter(model: &Model) -> Option<String> {
     if let Some(operator) = row.operator {
         return Some(format!("who={}", people::actor(operator)));
     }
-    let name = (lists::of(model.focused()).audit_name)(model, &row)?;
+    let name = (description(model).audit_name)(model, &row)?;
     // A version follows the name of its secret.
     Some(format!("object={}", name.split(' ').next()?))
 }

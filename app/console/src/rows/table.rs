@@ -9,7 +9,7 @@ use wardroom_view::order::natural_order;
 
 use super::{Cell, SortKey};
 use crate::model::filter::has_word;
-use crate::model::{Fields, Sort, SortOrder};
+use crate::model::{Fields, Sort, SortOrder, group_name};
 use crate::widgets::{Column, Text};
 
 /// The data that sorting and filtering need. The cells of a row are built only when they are needed.
@@ -65,6 +65,14 @@ pub struct Fold {
     pub is_past: bool,
 }
 
+/// How the rows of a list hang below the rows of their groups, as long as it is neither filtered nor sorted.
+pub struct Tree<'a> {
+    /// The title of the column that names the group of a row. The tree takes its place.
+    pub column: &'static str,
+    /// The name of the group that a row belongs to.
+    pub parent: Group<'a>,
+}
+
 pub struct Table<'a> {
     pub columns: Vec<Column>,
     rows: Rows<'a>,
@@ -77,6 +85,9 @@ pub struct Table<'a> {
     pub is_linked: bool,
     /// The heading of the group that a row belongs to, for a list in its own order.
     group: Option<Group<'a>>,
+    pub tree: Option<Tree<'a>>,
+    /// If the last column continues on further lines instead of being cut: the width of the columns before it.
+    pub wraps_after: Option<u16>,
 }
 
 impl<'a> Table<'a> {
@@ -95,6 +106,8 @@ impl<'a> Table<'a> {
             fold: Fold::default(),
             is_linked: false,
             group: None,
+            tree: None,
+            wraps_after: None,
         }
     }
 
@@ -183,6 +196,14 @@ impl<'a> Table<'a> {
         Self { group: Some(Box::new(heading)), ..self }
     }
 
+    pub fn with_tree(self, column: &'static str, parent: impl Fn(&str) -> Option<String> + 'a) -> Self {
+        Self { tree: Some(Tree { column, parent: Box::new(parent) }), ..self }
+    }
+
+    pub fn wrapping_after(self, width: u16) -> Self {
+        Self { wraps_after: Some(width), ..self }
+    }
+
     pub fn group_of(&self, key: &str) -> Option<String> {
         self.group.as_ref()?(key)
     }
@@ -215,6 +236,8 @@ impl<'a> Table<'a> {
             rows.retain(|row| row.problem);
         }
         let Some(SortOrder { by, is_reversed }) = order else { return rows };
+        // Another order separates the rows from their groups.
+        rows.retain(|row| self.tree.is_none() || group_name(&row.key).is_none());
         match by {
             Sort::Name => rows.sort_by_cached_key(|row| SortKey::name(&row.name)),
             Sort::Age => rows.sort_by_key(|row| Reverse(row.at_ms)),

@@ -16,19 +16,19 @@ pub fn all() -> impl Iterator<Item = &'static Tab> {
     TABS.iter().chain(of_lists())
 }
 
-/// The screen with this name. The singular and the noun only count if the word is alone, because they begin commands.
-pub fn named(word: &str, is_alone: bool) -> Option<ScreenId> {
+/// The tab with this name. The singular and the noun only count if the word is alone, because they begin commands.
+pub fn named(word: &str, is_alone: bool) -> Option<&'static Tab> {
     let is_named = |tab: &&Tab| {
         let is_singular = tab.name.strip_suffix('s').is_some_and(|singular| singular.eq_ignore_ascii_case(word));
         let is_noun = tab.noun == Some(word.strip_suffix('s').unwrap_or(word));
         tab.name.eq_ignore_ascii_case(word) || tab.aliases.contains(&word) || (is_alone && (is_singular || is_noun))
     };
-    Some(all().find(is_named)?.screen.clone())
+    all().find(is_named)
 }
 
-/// The screen that shows what `NOUN ls` prints.
-pub fn of_noun(noun: &str) -> Option<ScreenId> {
-    Some(of_lists().find(|tab| tab.noun == Some(noun))?.screen.clone())
+/// The tab that shows what `NOUN ls` prints.
+pub fn of_noun(noun: &str) -> Option<&'static Tab> {
+    of_lists().find(|tab| tab.noun == Some(noun))
 }
 
 impl ScreenId {

@@ -1,20 +1,24 @@
-//! Draws the audit records by day, newest first, and the selected one in full.
+//! Draws the audit records by day, newest first, below a chart of their number in each hour.
 
 use ratatui::layout::Rect;
 use wardroom_view::format;
-use wardroom_view::time::{self, DAY};
+use wardroom_view::time;
 
 use super::Canvas;
-use super::parts::{list, tabs};
+use super::parts::list;
+use crate::model::gathered::AuditHour;
 use crate::model::records::OlderRecords;
-use crate::model::size::{WIDE, WIDEST};
-use crate::model::{ListId, Model};
-use crate::rows::lists::monitoring::audit::{self, Search};
+use crate::model::size::WIDEST;
+use crate::model::{AuditView, ListId, Model, ScreenId};
+use crate::rows::lists::monitoring::audit::{self, HOUR_MS, Search, start_of_hour};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, below, dim, good, spark, warning};
+use crate::widgets::{Text, accent, bad, below, dim, extent, good, line, strong, toned, warning};
 
 /// The lines that are left for the selected record on a high screen.
-const SELECTED: u16 = 12;
+const SELECTED: u16 = 9;
+/// The columns of one hour in the chart: its bar and a gap.
+const HOUR_WIDTH: u16 = 3;
+const HOURS_PER_LABEL: i64 = 3;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(records) = model.list(ListId::Audit) else { return };
@@ -24,11 +28,20 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         _ if records.filter.is_empty() => chain(model),
         _ => list::condition(records, &table.columns),
     };
-    let mut inner = tabs::section(canvas, area, model, note, true);
-    if let Some(days) = days(model, inner.width.saturating_sub(44)) {
-        canvas.lines(inner, [days]);
-        inner = below(inner, 1);
+    let mut inner = canvas.section(area, "Audit", note, true);
+    let views_end = views(canvas, inner, model);
+    let height = (area.height / 9).min(5);
+    if height > 0 {
+        let chart = Chart::of(model, inner.width.saturating_sub(2) / HOUR_WIDTH);
+        let room = inner.right().saturating_sub(views_end + 1);
+        if chart.legend().width() <= usize::from(room) {
+            canvas.right((views_end, inner.y), room, chart.legend());
+        }
+        chart.draw(canvas, Rect { height, ..below(inner, 1) });
+        // The axis, and on a high screen an empty line.
+        inner = below(inner, height + 1 + u16::from(height > 2));
     }
+    inner = below(inner, 1);
     if model.size.width < WIDEST && inner.height > 2 * SELECTED {
         inner.height -= SELECTED;
     }
@@ -45,10 +58,6 @@ fn chain(model: &Model) -> Text {
     match (&model.older_records, older.map_or(0, |read| read.earlier)) {
         (OlderRecords::Failed(cause), _) => warning(format!("only the newest {}: {cause}", format::number(known))),
         _ if !model.has_all_records() => dim(format!("{} read, the older ones follow", format::count(known, "record"))),
-        // A longer note would hide the names of the other lists.
-        (_, earlier) if model.size.width < WIDE => {
-            good(sign::GOOD) + dim(format!(" {} chained", format::number(known - earlier)))
-        }
         (_, 0) => good(sign::GOOD) + dim(format!(" {}, chained without a gap", format::count(known, "record"))),
         (_, earlier) => {
             let chained = format::count(known - earlier, "chained record");
@@ -57,13 +66,109 @@ fn chain(model: &Model) -> Text {
     }
 }
 
-/// A bar for each day, if the records are of several days.
-fn days(model: &Model, room: u16) -> Option<Text> {
-    let per_day = &model.gathered.audit.per_day;
-    let today_ms = time::midnight(model.now_ms);
-    let first_ms = (*per_day.keys().next()?).max(today_ms - i64::from(room) * DAY);
-    let days = (0..).map(|number| first_ms + number * DAY).take_while(|day_ms| *day_ms <= today_ms);
-    let counts: Vec<Option<u32>> = days.map(|day_ms| per_day.get(&day_ms).copied()).collect();
-    let first = dim(format!("{}  ", time::day(first_ms)));
-    (counts.len() > 1).then(|| first + spark(&counts, Tone::Accent) + dim("  today     left, right: a day"))
+/// Draws which records are listed, as a choice. Returns the column after it.
+fn views(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
+    let right = area.right().saturating_sub(1);
+    let mut x = area.x + 1;
+    for view in AuditView::ALL {
+        let screen = ScreenId::Audit(view);
+        if area.height == 0 || !screen.exists_on(&model.cluster) {
+            continue;
+        }
+        let name = match view {
+            AuditView::People => "changes",
+            AuditView::Everything => "everything",
+            AuditView::Refused => "refused",
+        };
+        let text = if *model.screen() == screen {
+            accent(sign::GOOD) + strong(format!(" {name}"))
+        } else {
+            dim(format!("{} {name}", sign::WAITING))
+        };
+        let end = canvas.text((x, area.y), right.saturating_sub(x), text);
+        canvas.geometry.tabs.push((Rect::new(x, area.y, end - x, 1), screen));
+        x = end + 3;
+    }
+    x
+}
+
+/// The hours that the chart shows, oldest first.
+struct Chart {
+    bars: Vec<Bar>,
+    selected_ms: Option<i64>,
+    /// The number of records of the highest bar.
+    most: usize,
+}
+
+struct Bar {
+    start_ms: i64,
+    /// `None` for an hour whose records the console does not have.
+    hour: Option<AuditHour>,
+}
+
+impl Chart {
+    /// It ends now, or so many pages earlier that it has the selected record.
+    fn of(model: &Model, hours: u16) -> Self {
+        let hours = i64::from(hours.max(1));
+        let selected = model.selected(ListId::Audit).and_then(|key| model.record_of(key));
+        let selected_ms = selected.map(|record| start_of_hour(record.at_ms));
+        let now_ms = start_of_hour(model.now_ms).max(selected_ms.unwrap_or(0));
+        let page_ms = hours * HOUR_MS;
+        let last_ms = now_ms - (now_ms - selected_ms.unwrap_or(now_ms)) / page_ms * page_ms;
+        let known_from_ms = match model.records().next() {
+            Some(oldest) if oldest.sequence > 1 => start_of_hour(oldest.at_ms),
+            _ => i64::MIN,
+        };
+        let bar = |hours_before: i64| {
+            let start_ms = last_ms - hours_before * HOUR_MS;
+            let hour = model.gathered.audit_hours.get(&start_ms).copied();
+            Bar { start_ms, hour: if start_ms < known_from_ms { hour } else { Some(hour.unwrap_or_default()) } }
+        };
+        let bars: Vec<Bar> = (0..hours).rev().map(bar).collect();
+        let most = bars.iter().filter_map(|bar| bar.hour).map(|hour| hour.records).max().unwrap_or(0);
+        Self { bars, selected_ms, most }
+    }
+
+    fn legend(&self) -> Text {
+        match self.most {
+            0 => dim("no record in these hours"),
+            most => dim(format!("records per hour, up to {}", format::number(most))),
+        }
+    }
+
+    /// Draws the bars into the area, and the axis below it.
+    fn draw(&self, canvas: &mut Canvas<'_>, area: Rect) {
+        let right = area.right().saturating_sub(1);
+        for (at, bar) in self.bars.iter().enumerate() {
+            let x = area.x + 1 + extent(at) * HOUR_WIDTH;
+            self.draw_bar(canvas, Rect { x, width: HOUR_WIDTH - 1, ..area }, bar);
+            if bar.start_ms / HOUR_MS % HOURS_PER_LABEL != 0 {
+                continue;
+            }
+            let is_midnight = time::midnight(bar.start_ms) == bar.start_ms;
+            let label = if is_midnight { strong(time::day(bar.start_ms)) } else { dim(time::minute(bar.start_ms)) };
+            if x + extent(label.width()) <= right {
+                canvas.text((x, area.bottom()), right - x, label);
+            }
+        }
+    }
+
+    fn draw_bar(&self, canvas: &mut Canvas<'_>, area: Rect, bar: &Bar) {
+        let Some(hour) = bar.hour else { return };
+        let level = |eighths: usize| sign::LEVELS[eighths.min(8) - 1].to_string().repeat(area.width.into());
+        if hour.records == 0 {
+            canvas.text((area.x, area.bottom() - 1), area.width, line(level(1)));
+            return;
+        }
+        let tone = match hour {
+            _ if self.selected_ms == Some(bar.start_ms) => Tone::Accent,
+            AuditHour { has_problem: true, .. } => Tone::Warning,
+            _ => Tone::Dim,
+        };
+        // One eighth is the line of an hour without a record.
+        let eighths = (hour.records * 8 * usize::from(area.height)).div_ceil(self.most).max(2);
+        for (y, below) in (area.y..area.bottom()).rev().zip((0..eighths).step_by(8)) {
+            canvas.text((area.x, y), area.width, toned(level(eighths - below), tone));
+        }
+    }
 }

@@ -1,11 +1,11 @@
-//! Draws text pages, and a revealed join token or unlock key with its countdown.
+//! Draws text pages, the menu, the choice of columns, and a revealed join token or unlock key with its countdown.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Role;
 use wardroom_view::keys;
 
 use super::Canvas;
-use super::parts::layout::{Height, stack};
+use super::parts::layout::{Height, flow, stack};
 use crate::keymap::{self, Offer};
 use crate::model::overlay::{Columns, Reveal, RevealKind, RevealStage, TextPage, word_lines};
 use crate::model::{Model, Sort, SortOrder};
@@ -37,6 +37,17 @@ pub fn menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize)
     let title = selection::name(model)
         .map_or_else(|| "What you can do here".to_owned(), |name| format!("What you can do with {name}"));
     let inner = canvas.section(area, title, dim("a change shows its plan first"), true);
+    let height = extent(offers.len()).min(inner.height.saturating_sub(2).max(1));
+    let common = keymap::common_offers(model);
+    let hint = |offer: &Offer| Some(key(offer.keys.first()?.name()) + plain(format!(" {}", offer.binding.word)));
+    if offers.is_empty() && common.is_empty() {
+        return canvas.lines(inner, [dim("nothing; ? lists the keys of this screen")]);
+    }
+    flow(canvas, below(inner, height + u16::from(height > 0)), common.iter().filter_map(hint));
+    let inner = Rect { height: height.min(inner.height), ..inner };
+    if inner.height == 0 {
+        return;
+    }
     let first = (selected + 1).saturating_sub(inner.height.into());
     let cells = |offer: &Offer| {
         let word = if offer.binding.writes { strong(offer.binding.word) } else { plain(offer.binding.word) };

@@ -2,22 +2,24 @@
 
 use ratatui::layout::Rect;
 use wardroom_spec::config_name::shown;
-use wardroom_view::format;
 
 use super::parts::{details, list};
-use super::{Canvas, nodes, secret, service};
+use super::{Canvas, health, nodes, secret, service};
 use crate::model::gathered::Stack;
 use crate::model::{ListId, Model, ScreenId, TABS};
 use crate::rows::lists;
-use crate::rows::lists::services::stacks;
 use crate::rows::selection;
 use crate::widgets::{Text, below, dim};
 
 /// With fewer lines, a title would stand over almost nothing.
 const HEIGHT_MIN: u16 = 4;
 
-/// Whether the screen has no use for a part beside it.
+/// Whether the screen has no use for a part beside it. The time line of Health gains from every column.
 pub fn needs_whole_width(screen: &ScreenId) -> bool {
+    fills_the_screen(screen) || *screen == ScreenId::Checks
+}
+
+fn fills_the_screen(screen: &ScreenId) -> bool {
     matches!(
         screen,
         ScreenId::Cluster
@@ -33,12 +35,20 @@ pub fn needs_whole_width(screen: &ScreenId) -> bool {
 pub fn room_below(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Option<Rect> {
     let screen = model.screen();
     // These say all about their rows by themselves.
-    let is_complete = needs_whole_width(screen) || matches!(screen, ScreenId::Why { .. });
+    let is_complete = fills_the_screen(screen) || matches!(screen, ScreenId::Why { .. });
     Some(below(canvas.unused(area), 1)).filter(|room| !is_complete && room.height >= HEIGHT_MIN)
 }
 
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    selected_row(canvas, area, model);
+    if *model.screen() == ScreenId::Checks {
+        let rest = canvas.unused(area);
+        health::draw_passed(canvas, below(rest, u16::from(rest != area)), model);
+    }
+}
+
 /// Draws the facts about the row, then the secret, service or node that it belongs to.
-pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
+fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     if let Some(details) = selection::details(model) {
         area = details::draw(canvas, area, &details);
     }
@@ -52,8 +62,8 @@ pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     if model.focused() == ListId::Configs {
         return config(canvas, area, model);
     }
-    if let Some((name, stack)) = selection::of(model).stack.and_then(|name| model.gathered.stacks.get_key_value(name)) {
-        return self::stack_parts(canvas, area, model, name, stack);
+    if let Some(stack) = selection::of(model).stack.and_then(|name| model.gathered.stacks.get(name)) {
+        return stack_parts(canvas, area, model, stack);
     }
     let is_elsewhere = |screen: ScreenId| *model.screen() != screen;
     let secret = selection::secret(model).filter(|it| is_elsewhere(ScreenId::Secret(it.id.clone())));
@@ -75,10 +85,9 @@ fn config(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     canvas.lines(inner, lists::secrets::secret::config_lines(model, usize::from(inner.height)));
 }
 
-fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
-    let services: Vec<String> = stacks::services(model, stack).iter().map(|service| service.id.clone()).collect();
-    let note = dim(format::count(services.len(), "service"));
-    let area = list::draw_rows(canvas, area, name, note, &lists::table(model, ListId::Services), &services);
+fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, stack: &Stack) {
+    let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id));
+    let area = list::draw_static(canvas, area, "Its tasks", Text::default(), &tasks);
     if !stack.secrets.is_empty() {
         list::draw_rows(
             canvas,

@@ -1,22 +1,23 @@
-//! Defines the list of services, and draws one service: tasks, secrets and settings.
+//! Draws one service: tasks, secrets and settings.
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::Service;
+use wardroom_api::Word;
+use wardroom_api::v1::{Port, Service, ServiceSpec};
 use wardroom_view::{format, service_status, time};
 
 use super::parts::layout::{Height, gone, stack, subject};
 use super::parts::list::{self, height};
-use super::{Canvas, logs, tasks};
-use crate::model::size::WIDE;
+use super::{Canvas, logs};
+use crate::model::activity::Event;
 use crate::model::{ListId, Model};
-use crate::operations::catalog::edit_service;
+use crate::rows::details::Details;
 use crate::rows::lists;
-use crate::rows::lists::services::service::{grants_table, status_text};
+use crate::rows::lists::services::service::{grants_table, program, status_text};
 use crate::theme::Tone;
-use crate::widgets::{Text, below, dim, plain};
+use crate::widgets::{SafeText, Text, below, dim, plain};
 
-/// The narrowest column of settings.
-const SETTING: u16 = 50;
+/// A longer command is a script, which the editor shows better.
+const PROGRAM_WIDTH: usize = 50;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(service) = model.cluster.services.get(id) else { return gone(canvas, area, "service") };
@@ -29,10 +30,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     list::draw(canvas, parts[0], model, ListId::ServiceTasks, "Tasks", Text::default());
     logs::last_lines(canvas, parts[1], model);
     list::draw(canvas, parts[2], model, ListId::ServiceGrants, "Its secrets", Text::default());
-    let rest = tasks::activity(canvas, below(area, parts[2].bottom() + 1 - area.y), model, id);
-    if area.width >= WIDE {
-        self::settings(canvas, rest, service);
-    }
+    settings(canvas, below(area, parts[2].bottom() + 1 - area.y), model, service);
 }
 
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
@@ -45,14 +43,13 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
     let area = if height > 0 { below(area, height + 1) } else { area };
     let secrets = grants_table(model, &service.id);
     let area = list::draw_static(canvas, area, "Its secrets", Text::default(), &secrets);
-    let area = tasks::activity(canvas, area, model, &service.id);
-    settings(canvas, area, service);
+    settings(canvas, area, model, service);
 }
 
 fn facts(model: &Model, service: &Service) -> Text {
     let verdict = service_status::of_service(&model.cluster, service, model.now_ms);
     let age = time::age(model.now_ms, service.created_at_ms);
-    status_text(&verdict) + dim(format!("   made {age} ago"))
+    status_text(&verdict) + dim(format!("   created {age} ago"))
 }
 
 /// Draws in full why the service does not run as it should, and what to do.
@@ -67,22 +64,55 @@ fn draw_failure(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Se
     below(area, rest.y + 1 - area.y)
 }
 
-/// Draws the settings as a stack file has them, in as many columns as fit.
-fn settings(canvas: &mut Canvas<'_>, area: Rect, service: &Service) {
-    let inner = canvas.section(area, "Settings", dim("e edits them"), false);
-    let mut spec = service.spec.clone().unwrap_or_default();
+/// Draws the main settings in words. The editor and the details have all of them.
+fn settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
+    let Some(spec) = service.spec.as_ref().filter(|_| area.height > 1) else { return };
+    let run = spec.run.clone().unwrap_or_default();
     // The values of variables may be confidential.
-    for variable in spec.run.iter_mut().flat_map(|run| &mut run.env) {
-        variable.truncate(variable.find('=').map_or(variable.len(), |at| at + 1));
+    let variables: Vec<&str> = run.env.iter().filter_map(|variable| variable.split('=').next()).collect();
+    let facts = vec![
+        (
+            "runs",
+            plain(SafeText::from(program(service)).cut(PROGRAM_WIDTH)) + dim(format!("  ({})", spec.executor().word())),
+        ),
+        ("tasks", plain(placement(spec))),
+        ("ports", plain(run.ports.iter().map(port).collect::<Vec<_>>().join(", "))),
+        ("user", plain(&run.user)),
+        ("variables", plain(variables.join(", "))),
+        ("last hour", last_hour(model, service)),
+    ];
+    let details = Details::new("Settings", facts);
+    let note = if model.read_only() { Text::default() } else { dim("e edits all of them") };
+    let inner = canvas.section(area, &details.title, note, false);
+    canvas.lines(inner, details.lines(inner.width.saturating_sub(2).into()));
+}
+
+fn placement(spec: &ServiceSpec) -> String {
+    let mut text = if spec.global { "one on every node".to_owned() } else { format::count(spec.replicas, "replica") };
+    if spec.max_per_node > 0 {
+        text = format!("{text}, at most {} on a node", spec.max_per_node);
     }
-    let text = edit_service::stack_file(&spec);
-    let lines: Vec<&str> = text.lines().skip(2).map_while(|line| line.strip_prefix("    ")).collect();
-    let count = (inner.width / SETTING).max(1);
-    let width = inner.width / count;
-    for (at, lines) in (0..count).zip(lines.chunks(usize::from(inner.height).max(1))) {
-        for (y, line) in (inner.y..inner.bottom()).zip(lines) {
-            let (name, value) = line.split_at(line.find(": ").map_or(0, |at| at + 1));
-            canvas.text((inner.x + 1 + at * width, y), width - 2, dim(name) + plain(value));
+    if !spec.constraints.is_empty() {
+        text = format!("{text}, where {}", spec.constraints.join(" and "));
+    }
+    text
+}
+
+fn port(port: &Port) -> String {
+    match port.published {
+        0 => port.target.to_string(),
+        published => format!("{} published as {published}", port.target),
+    }
+}
+
+/// The restarts and the reads side by side, because small charts above each other look like one.
+fn last_hour(model: &Model, service: &Service) -> Text {
+    let mut text = Text::default();
+    for event in [Event::Restart, Event::Read] {
+        if model.activity.of(&service.id, event).iter().flatten().any(|count| *count > 0) {
+            let chart = lists::services::tasks::last_hour(model, &service.id, event).text;
+            text = text + plain(event.label()) + chart + "     ".into();
         }
     }
+    text
 }

@@ -192,7 +192,7 @@ fn the_command_of_a_plan_is_copied() {
 }
 
 #[test]
-fn a_broken_chain_leads_to_its_remedy() {
+fn a_broken_chain_leads_to_its_fix() {
     let mut play = on(ScreenId::Services);
     play.down().enter().act("why");
     play.shows("From the grant to the program");
@@ -210,7 +210,7 @@ fn a_broken_chain_leads_to_its_remedy() {
 }
 
 #[test]
-fn every_command_of_a_remedy_opens_its_screen_or_page() {
+fn every_command_of_a_fix_opens_its_screen_or_page() {
     for (line, screen) in [
         ("rotation ls db_password", ScreenId::Secret("s-db_password".into())),
         ("node inspect wrk-1 --pretty", ScreenId::Node("id-wrk-1".into())),

@@ -29,7 +29,7 @@ pub fn looks(name: &str, view: &ClusterView, act: impl Fn(&mut Play)) {
 #[test]
 fn people_and_teams_show_what_they_reach() {
     looks("member", &super::teams::with_teams(), |play| _ = play.open(ScreenId::People));
-    looks("teams", &super::teams::with_teams(), |play| _ = play.open(ScreenId::Teams));
+    looks("teams", &super::teams::with_teams(), |play| _ = play.command("teams"));
 }
 
 #[test]

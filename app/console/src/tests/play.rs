@@ -102,9 +102,9 @@ impl Play {
 
     pub(super) fn choose(&mut self, word: &str) -> &mut Self {
         self.keys(".");
-        let offer = keymap::menu(&self.model).into_iter().find(|offer| offer.binding.word == word);
-        let Some(offer) = offer else { panic!("the menu has no '{word}':\n{}", self.screen()) };
-        self.press(offer.keys[0]);
+        let at = keymap::menu(&self.model).iter().position(|offer| offer.binding.word == word);
+        let Some(at) = at else { panic!("the menu has no '{word}':\n{}", self.screen()) };
+        self.keys(&"j".repeat(at)).keys("<enter>");
         self
     }
 

@@ -10,7 +10,7 @@ use crate::input::{Code, Key, char_key, ctrl, key};
 use crate::model::Dirty;
 use crate::msg::{Mouse, Msg};
 
-const COMMON_KEYS: &str = "12345678rnapstyRDb:/?jdmwLie $fPU";
+const COMMON_KEYS: &str = "123456789rnapstyRDb:/?jdmwLie $fPU].+X";
 
 fn any_key() -> impl Strategy<Value = Key> {
     let named = [

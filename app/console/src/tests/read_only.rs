@@ -21,10 +21,10 @@ fn session(read_only: bool, role: Option<&'static str>) -> Play {
 
 const CHANGES: [&str; 20] = [
     "4b",
-    "44n",
-    "4444n",
-    "55n",
-    "33n",
+    "4]n",
+    "4]]]n",
+    "5+",
+    "9n",
     ":stack rm shop<enter>",
     "3r",
     "4n",
@@ -101,6 +101,6 @@ fn the_menu_offers_no_change() {
         let mut play = session(true, None);
         play.keys(&format!(":{}<enter>.", tab.name.to_lowercase()));
         let offers = crate::keymap::menu(&play.model);
-        assert!(!offers.is_empty() && offers.iter().all(|offer| !offer.binding.writes), "{}", tab.name);
+        assert!(offers.iter().all(|offer| !offer.binding.writes), "{}", tab.name);
     }
 }

@@ -145,7 +145,7 @@ fn a_filter_is_applied_to_all_rows_before_another_key_uses_them() {
 
 #[test]
 fn the_first_letters_of_a_filter_are_searched_only_in_as_many_records_as_are_shown() {
-    let mut play = shown(large(0, 1_000), "77/");
+    let mut play = shown(large(0, 1_000), "7<tab>/");
     for letter in ["d", "e"] {
         play.keys(letter);
         play.shows("200+ of 1,005 have");
@@ -278,7 +278,7 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
 
 #[test]
 fn audit_records_are_bounded_on_this_side() {
-    let mut play = shown(large(0, 100_000), "77");
+    let mut play = shown(large(0, 100_000), "7<tab>");
     change(&mut play, record(100_000));
     assert_eq!(play.model.cluster.audit.len(), 1_001);
     play.buffer();

@@ -35,18 +35,8 @@ fn operators_sort_by_the_time_at_which_their_access_expires() {
     view.operators = operators.into_iter().map(|it| (it.id.clone(), it)).collect();
     let mut play = showing(view);
     play.open(ScreenId::People).shows("in 5 hours");
-    assert_eq!(play.sort_by("ACCESS ENDS").rows(), ["b", "a", "c"]);
-    assert_eq!(play.sort_by("ACCESS ENDS").rows(), ["c", "a", "b"]);
-}
-
-#[test]
-fn a_count_with_a_separator_sorts_as_a_number() {
-    let names = |team: &'static str, count| (0..count).map(move |number| format!("{team}_{number}"));
-    let mut view = with_secrets(names("large", 1_200).chain(names("small", 3)));
-    view.teams = Some(Teams { teams: vec![team("large"), team("small")], history: None });
-    let mut play = showing(view);
-    play.open(ScreenId::Teams).shows("1,200");
-    assert_eq!(play.sort_by("SECRETS").rows(), ["small", "large"]);
+    assert_eq!(play.sort_by("EXPIRES").rows(), ["b", "a", "c"]);
+    assert_eq!(play.sort_by("EXPIRES").rows(), ["c", "a", "b"]);
 }
 
 #[test]
@@ -72,15 +62,18 @@ fn names_are_in_natural_order_unless_another_is_chosen() {
         ScreenId::Secrets,
         ScreenId::Environments,
         ScreenId::Services,
-        ScreenId::Stacks,
         ScreenId::Grants,
         ScreenId::Nodes,
         ScreenId::People,
-        ScreenId::Teams,
     ] {
         let mut rows = play.open(screen.clone()).rows();
         rows.retain(|name| name.starts_with('x'));
         assert_eq!(rows, ["x1", "x2", "x10"], "{screen:?}");
+    }
+    for (screen, kind) in [(ScreenId::People, "Team"), (ScreenId::Services, "Stack")] {
+        let mut rows = play.open(screen).rows();
+        rows.retain(|name| name.starts_with(kind));
+        assert_eq!(rows, ["x1", "x2", "x10"].map(|name| format!("{kind} {name}")));
     }
 }
 

@@ -30,7 +30,7 @@ impl Play {
             if *self.model.screen() == screen {
                 return self;
             }
-            self.keys("]");
+            self.keys(if matches!(screen, ScreenId::Audit(_)) { "<tab>" } else { "]" });
         }
         panic!("{digit} does not lead to {screen:?}:\n{}", self.screen());
     }

@@ -5,7 +5,6 @@ use wardroom_api::v1::{Caller, Operator, OperatorRole, Team, Teams};
 
 use super::fixture::{DAY, cluster, operator};
 use super::play::{Play, sized};
-use crate::model::ScreenId;
 
 /// ben is in the team pay, which owns the service api. That reads secrets of others, too.
 pub(super) fn with_teams() -> ClusterView {
@@ -32,7 +31,7 @@ fn a_member_is_named_and_is_offered_only_what_the_team_may_do() {
     as_ben("4").shows("ben, team pay");
     assert!(last_line("4/pay_tls_key<enter>").contains("r rotate"));
     assert!(!last_line("4/db_password<enter>").contains("r rotate"));
-    assert!(!last_line("33").contains("n new"));
+    assert!(!last_line("9").contains("n new"));
 }
 
 #[test]
@@ -49,6 +48,6 @@ fn logs_are_offered_only_to_the_roles_that_may_read_them() {
 fn the_page_of_a_team_sends_only_the_patterns_that_have_changed() {
     let mut play = sized((120, 40), "");
     play.show(with_teams());
-    play.open(ScreenId::Teams).act("edit").keys(" pay.*");
+    play.command("teams").act("edit").keys(" pay.*");
     assert_eq!(play.model.operation.unwrap().page.lines(), [["team", "update", "pay", "--add", "pay.*"]]);
 }

@@ -9,7 +9,7 @@ use super::operation::{self, edit, grants};
 use super::{columns, command, help, logs, navigation, reveal, text_pages};
 use crate::effect::Effect;
 use crate::input::{Key, LineInput, char_key};
-use crate::keymap::{self, Action, Context, Offer};
+use crate::keymap::{self, Action, Offer};
 use crate::model::{Access, AuditView, FOLD, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort};
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, OperationId};
@@ -78,6 +78,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Start(command) if model.is_first_visit() => model.effects.push(Effect::Start(command)),
         Action::Start(command) => model.show_message(Level::Info, format!("`wardroom {command}` in a shell starts it")),
         Action::ToggleColumn => grants::toggle_column(model),
+        Action::NextAuditView => navigation::next_audit_view(model),
         Action::NextRefused => next_refused(model),
         Action::ShowToken => reveal::open(model, RevealKind::Token(selection::token_role(model))),
         Action::ShowUnlockKey => reveal::open(model, RevealKind::UnlockKey),
@@ -122,7 +123,7 @@ pub fn unknown(model: &mut Model, key: Key) {
         return;
     }
     let former = keymap::former::action(list, key);
-    let offers = keymap::offers(model, Context::List(list));
+    let offers = keymap::offers(model, keymap::list_context(model));
     let next = match offers.iter().find(|offer| Some(offer.binding.action) == former) {
         Some(Offer { keys, binding }) => {
             let now = keys.first().map_or_else(|| "the menu under .".to_owned(), |key| key.name());
@@ -179,7 +180,9 @@ fn who_can_read(model: &mut Model) {
 }
 
 fn leak(model: &mut Model) {
-    let Some(secret) = selection::secret(model) else { return };
+    let Some(secret) = selection::secret(model).filter(|secret| !is_config(secret)) else {
+        return model.show_message(Level::Info, "select the secret that has leaked; :leak finds it by its value");
+    };
     match exposed_version(secret, selection::of(model).version.unwrap_or(0)) {
         Ok(version) => navigation::show(model, ScreenId::Leak { secret: secret.name.clone(), version: version.number }),
         Err(report) => model.show_message(Level::Warn, report.message),
@@ -226,13 +229,19 @@ fn open(model: &mut Model) {
         model.needs(Rebuild::Rows);
         return;
     }
-    if model.selected(focused).is_none() {
-        return;
+    let list = model.list_mut(focused);
+    let Some(key) = list.selected.clone() else { return };
+    if list.bursts.contains_key(&key) {
+        if !list.open_bursts.remove(&key) {
+            list.open_bursts.insert(key);
+        }
+        return model.needs(Rebuild::Rows);
     }
     match selection::destination(model) {
         Some(Destination::Screen(screen)) => navigation::show(model, screen),
         Some(Destination::Filtered(screen, filter)) => navigation::filtered(model, screen, &filter),
         Some(Destination::Row(screen, key)) => navigation::selecting(model, screen, &key),
+        Some(Destination::Part(screen, list)) => navigation::show_part(model, screen, list, ""),
         Some(Destination::UnlockKey) => reveal::open(model, RevealKind::UnlockKey),
         None => text_pages::details(model),
     }

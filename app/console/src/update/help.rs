@@ -1,6 +1,5 @@
 //! Opens the help, which the table of keys provides.
 
-use crate::input::Key;
 use crate::keymap::{self, Action, Binding, Offer};
 use crate::model::overlay::TextPage;
 use crate::model::{Model, Overlay};
@@ -13,7 +12,6 @@ enum Group {
     Look,
     Find,
     Move,
-    Screens,
 }
 
 impl Group {
@@ -23,15 +21,15 @@ impl Group {
             Self::Look => "Look closer",
             Self::Find => "Find, sort and mark",
             Self::Move => "Move",
-            Self::Screens => "Screens; the digit again shows its next list",
         }
     }
 }
 
-fn group(binding: &Binding) -> Group {
-    match binding.action {
+/// `None` for a key that needs no line of its own.
+fn group(binding: &Binding) -> Option<Group> {
+    Some(match binding.action {
         _ if binding.writes => Group::Change,
-        Action::Tab(_) => Group::Screens,
+        Action::Tab(_) | Action::Help | Action::QuitHint | Action::Redraw => return None,
         Action::Command
         | Action::Filter
         | Action::SortByName
@@ -54,66 +52,93 @@ fn group(binding: &Binding) -> Group {
         | Action::Previous
         | Action::Back
         | Action::Refresh
-        | Action::Redraw
+        | Action::NextTab
+        | Action::PreviousTab
         | Action::Suspend
-        | Action::Quit
-        | Action::QuitHint => Group::Move,
+        | Action::Quit => Group::Move,
         _ => Group::Look,
+    })
+}
+
+const COMMANDS: [(&str, &str); 6] = [
+    (":db_pass", "go to a name"),
+    (":scale web 5", "any wardroom command"),
+    (":due :teams", "a list by its name"),
+    (":leak", "find a leaked value"),
+    (":messages", "earlier messages"),
+    (":ro :rw :ctx", "read-only; other cluster"),
+];
+
+const WORDS: [(&str, &str); 4] = [
+    ("verified", "the worker has shown that its file is right"),
+    ("read", "the task's program has opened the file"),
+    ("kept", "an old version to which b can roll back"),
+    ("behind", "changes that a manager has not stored yet"),
+];
+
+/// The space between two columns.
+const GAP: usize = 3;
+
+/// Keys or a word, and what they mean.
+struct Entry {
+    term: String,
+    meaning: Text,
+}
+
+impl Entry {
+    fn of_offer(Offer { keys, binding }: &Offer) -> Self {
+        let term = match keymap::menu_key(binding) {
+            _ if !keys.is_empty() => keys.iter().map(|key| key.name()).collect::<Vec<_>>().join(" "),
+            Some(letter) => format!(". {}", letter.name()),
+            None => ".".to_owned(),
+        };
+        let word = if binding.word.is_empty() { Text::default() } else { strong(format!("{}: ", binding.word)) };
+        Self { term, meaning: word + plain(binding.help) }
+    }
+
+    fn new((term, meaning): (&str, &str)) -> Self {
+        Self { term: term.to_owned(), meaning: plain(meaning) }
     }
 }
 
-/// Shows every key that works here, in groups, and what the marks mean. If there is room, in two columns.
+/// Shows every key that works here, in groups, and what the words on the screens mean.
 pub fn open(model: &mut Model) {
-    let found = keymap::offers(model, keymap::context(model));
-    // An action without a key is in the menu.
-    let names = |keys: &[Key]| {
-        if keys.is_empty() { ".".to_owned() } else { keys.iter().map(|key| key.name()).collect::<Vec<_>>().join(" ") }
-    };
-    let widest = found.iter().map(|offer| names(&offer.keys).len()).max().unwrap_or(0);
-    let section = |wanted: Group| {
-        let of_group = found.iter().filter(|offer| group(offer.binding) == wanted);
-        let line = |Offer { keys, binding }: &Offer| {
-            let word = if binding.word.is_empty() { Text::default() } else { strong(format!("{}: ", binding.word)) };
-            key_text(format!("{:<widest$}  ", names(keys))) + word + plain(binding.help)
-        };
-        let lines: Vec<Text> = of_group.map(line).collect();
-        let title = (!lines.is_empty()).then(|| strong(wanted.title()));
-        let end = (!lines.is_empty()).then(Text::default);
-        title.into_iter().chain(lines).chain(end).collect::<Vec<_>>()
-    };
-    let commands = [
-        ("db_password", "go to the object with this part in its name"),
-        ("secret rotate db_password", "a wardroom command opens its page; y runs it"),
-        ("scale web 5", "the noun may be omitted"),
-        ("doctor", "any other command runs, and shows its output"),
-        ("sources  due  people", "a list by its name; services web: filtered"),
-        ("leak", "a value has leaked: find its secret"),
-        ("manual secrets", "a page of the manual"),
-        ("messages", "earlier messages"),
-        ("ro  rw  q", "read-only, read and write, quit"),
-        ("ctx NAME", "another cluster"),
-    ];
-    let commands = commands.map(|(line, help)| key_text(format!("{line:<27}")) + plain(help));
-    let left: Vec<Text> = section(Group::Change).into_iter().chain(section(Group::Look)).collect();
-    let right: Vec<Text> = [Group::Find, Group::Move, Group::Screens].into_iter().flat_map(section).collect();
-    let width = left.iter().map(Text::width).max().unwrap_or(0) + 4;
-    let both = width + right.iter().map(Text::width).max().unwrap_or(0);
-    let mut lines: Vec<Text> = if both + 2 <= usize::from(model.size.width) {
-        let rows = 0..left.len().max(right.len());
-        let at = |column: &[Text], row: usize| column.get(row).cloned().unwrap_or_default();
-        rows.map(|row| at(&left, row).padded(width) + at(&right, row)).collect()
-    } else {
-        left.into_iter().chain(right).collect()
-    };
-    let marks = [
-        ("verified", "the worker has shown that its file has the right value"),
-        ("read", "the task's own program has opened the file"),
-        ("kept", "an old version to which b can roll back"),
-        ("behind", "changes that a manager has not stored yet"),
-    ];
-    lines.push(strong("In a line after :"));
-    lines.extend(commands);
-    lines.extend([Text::default(), strong("Words")]);
-    lines.extend(marks.map(|(word, means)| key_text(format!("{word:<9}")) + plain(means)));
+    let offers = keymap::offers(model, keymap::context(model));
+    let width = usize::from(model.size.width.saturating_sub(2));
+    let mut lines = Vec::new();
+    for wanted in [Group::Change, Group::Look, Group::Find, Group::Move] {
+        let of_group = offers.iter().filter(|offer| group(offer.binding) == Some(wanted));
+        let mut entries: Vec<Entry> = of_group.map(Entry::of_offer).collect();
+        if wanted == Group::Move {
+            entries.insert(0, Entry::new(("1 to 9", "the screens on line 2")));
+        }
+        lines.extend(section(wanted.title(), &entries, width));
+    }
+    lines.extend(section("Commands", &COMMANDS.map(Entry::new), width));
+    lines.extend(section("Words", &WORDS.map(Entry::new), width));
+    lines.pop();
     model.overlay = Some(Overlay::Page(TextPage::new("Keys that work here", lines)));
+}
+
+/// The title, the entries in as many columns as fit, and an empty line.
+fn section(title: &str, entries: &[Entry], width: usize) -> Vec<Text> {
+    if entries.is_empty() {
+        return Vec::new();
+    }
+    let fits = |lines: &Vec<Text>| lines.iter().all(|line| line.width() <= width);
+    let lines = (2..=4).rev().map(|count| in_columns(entries, count)).find(fits);
+    [vec![strong(title)], lines.unwrap_or_else(|| in_columns(entries, 1)), vec![Text::default()]].concat()
+}
+
+fn in_columns(entries: &[Entry], count: usize) -> Vec<Text> {
+    let mut lines = vec![Text::default(); entries.len().div_ceil(count)];
+    let mut start = 0;
+    for column in entries.chunks(lines.len()) {
+        let widest = column.iter().map(|entry| entry.term.len()).max().unwrap_or(0);
+        for (line, Entry { term, meaning }) in lines.iter_mut().zip(column) {
+            *line = std::mem::take(line).padded(start) + key_text(format!("{term:<widest$}  ")) + meaning.clone();
+        }
+        start = lines.iter().map(Text::width).max().unwrap_or(0) + GAP;
+    }
+    lines
 }

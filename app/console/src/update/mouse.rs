@@ -39,7 +39,7 @@ pub fn handle(model: &mut Model, event: Mouse) {
             if let Some(tab) = screens::tab_at(model.terminal.width, at) {
                 navigation::tab(model, tab);
             } else if let Some((_, screen)) = model.tab_places.iter().find(|(place, _)| place.contains(at)) {
-                navigation::show(model, screen.clone());
+                navigation::switch(model, screen.clone());
             } else {
                 click(model, at);
             }

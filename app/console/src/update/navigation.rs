@@ -2,7 +2,8 @@
 
 use wardroom_commands::output::CreatedKind;
 
-use crate::model::{Filter, Level, ListId, Model, Rebuild, ScreenId, TABS};
+use super::rebuild_rows;
+use crate::model::{AuditView, Filter, Level, ListId, Model, Rebuild, ScreenId, TABS, Tab, group_key, group_name};
 use crate::operations::{PageError, row_key};
 use crate::rows::lists;
 
@@ -32,6 +33,24 @@ pub fn step_tab(model: &mut Model, step: isize) {
     }
 }
 
+/// Shows another tab, or other audit records. The latter is a filter, so the search stays and `esc` leaves the screen.
+pub fn switch(model: &mut Model, screen: ScreenId) {
+    if matches!((model.screen(), &screen), (ScreenId::Audit(_), ScreenId::Audit(_))) {
+        model.history.here_mut().screen = screen;
+        model.needs(Rebuild::Rows);
+    } else {
+        show(model, screen);
+    }
+}
+
+pub fn next_audit_view(model: &mut Model) {
+    let mut views = AuditView::ALL.map(ScreenId::Audit).to_vec();
+    views.retain(|screen| screen.exists_on(&model.cluster));
+    if let Some(at) = views.iter().position(|screen| screen == model.screen()) {
+        switch(model, views[wrapped(at, 1, views.len())].clone());
+    }
+}
+
 /// The index that is one step before or after `at`. The first one follows the last one.
 fn wrapped(at: usize, step: isize, count: usize) -> usize {
     (at + count).saturating_add_signed(step) % count
@@ -51,22 +70,48 @@ pub fn selecting(model: &mut Model, screen: ScreenId, key: &str) {
     model.needs(Rebuild::Rows);
 }
 
+/// Shows what a name after `:` stands for, with a filter.
+pub fn named(model: &mut Model, tab: &Tab, filter: &str) {
+    match tab.part {
+        Some(part) => show_part(model, tab.screen.clone(), part, filter),
+        None => filtered(model, tab.screen.clone(), filter),
+    }
+}
+
 /// Shows a screen with a filter on its main list.
 pub fn filtered(model: &mut Model, screen: ScreenId, filter: &str) {
-    let focus = usize::from(screen == ScreenId::Tasks);
-    let list = screen.lists()[focus];
+    let main = screen.lists()[usize::from(screen == ScreenId::Tasks)];
+    show_part(model, screen, main, filter);
+}
+
+/// Shows a screen with the focus and a filter on one of its lists. If that list heads the groups of another one, its
+/// first row is selected there.
+pub fn show_part(model: &mut Model, screen: ScreenId, part: ListId, filter: &str) {
     show(model, screen);
-    if !model.screen().lists().contains(&list) {
-        return;
-    }
+    let ids = model.screen().lists();
+    let Some(focus) = ids.iter().position(|id| *id == part || lists::of(*id).groups == Some(part)) else { return };
     let visit = model.history.here_mut();
     visit.focus = focus;
     visit.is_new = false;
     filter.clone_into(&mut visit.given);
-    let list = model.list_mut(list);
+    let list = model.list_mut(ids[focus]);
     list.filter = Filter::new(filter);
     list.select_at(0);
     model.needs(Rebuild::Rows);
+    if ids[focus] != part {
+        select_first_group(model, ids[focus]);
+    }
+}
+
+fn select_first_group(model: &mut Model, id: ListId) {
+    model.list_mut(id).sort = None;
+    rebuild_rows(model);
+    let list = model.list_mut(id);
+    match list.keys.iter().position(|key| group_name(key).is_some()) {
+        Some(at) => list.select_at(at),
+        None if list.filter.is_empty() => model.show_message(Level::Info, "none is listed here; + creates one"),
+        None => {}
+    }
 }
 
 /// Handles `esc`: removes the marks, else the filter, else goes back to the previous screen.
@@ -113,13 +158,13 @@ pub fn part(model: &mut Model, step: isize) {
 pub fn select_created(model: &mut Model) {
     let Some(created) = &model.created else { return };
     let Some(key) = row_key(created, &model.cluster) else { return };
+    let key = if matches!(created.kind, CreatedKind::Team | CreatedKind::Stack) { group_key(&key) } else { key };
     let lists: &[ListId] = match created.kind {
         CreatedKind::Secret => &[ListId::Secrets, ListId::Memory],
         CreatedKind::Config => &[ListId::Configs],
         CreatedKind::Source => &[ListId::Sources],
-        CreatedKind::Operator => &[ListId::People],
-        CreatedKind::Team => &[ListId::Teams],
-        CreatedKind::Stack => &[ListId::Stacks],
+        CreatedKind::Operator | CreatedKind::Team => &[ListId::People],
+        CreatedKind::Stack => &[ListId::Services],
         CreatedKind::Receiver => &[ListId::Alerts],
     };
     model.created = None;

@@ -10,6 +10,7 @@ use crate::keymap::Action;
 use crate::model::overlay::{Link, Overlay, TextPage};
 use crate::model::{Level, ListId, Model, ScreenId};
 use crate::operations::Pair;
+use crate::rows::details::Details;
 use crate::rows::{lists, selection};
 use crate::widgets::{SafeText, Text, accent, dim, key as key_text, plain, strong, toned, wrap};
 
@@ -178,7 +179,7 @@ pub fn details(model: &mut Model) {
             lists::secrets::secret::config_lines(model, usize::MAX),
         );
     }
-    if let Some(details) = selection::details(model) {
+    if let Some(details) = selection::details(model).map(Details::in_full) {
         let lines = details.lines(usize::from(model.size.width.saturating_sub(2)));
         return show(model, details.title, lines);
     }

@@ -2,18 +2,20 @@
 
 use crate::input::{Code, char_key, ctrl, key};
 use crate::rows::binding::{Action, Binding, ENTER, ESC};
+use crate::rows::lists::actions;
 
 pub static BINDINGS: &[Binding] = &[
     Binding::new("open", ENTER, Action::Open).bar("open").help("more about the selected row"),
-    Binding::new("next", &[key(Code::Tab)], Action::Next).bar("next part").help("the next list of the screen"),
-    Binding::new("previous", &[key(Code::BackTab)], Action::Previous).help("the previous list"),
-    Binding::new("next-tab", &[char_key(']')], Action::NextTab).bar("next tab").help("the next tab of this screen"),
-    Binding::new("previous-tab", &[char_key('[')], Action::PreviousTab).help("the previous tab"),
-    Binding::new("right", &[key(Code::Right)], Action::Right).help("the hidden columns, or the next list"),
-    Binding::new("left", &[key(Code::Left)], Action::Left).help("back, or the previous list"),
-    Binding::new("back", ESC, Action::Back).help("clear the filter, then go back"),
-    Binding::new("command", &[char_key(':')], Action::Command).help("a command as in a shell, or part of a name"),
-    Binding::new("filter", &[char_key('/')], Action::Filter).help("text, a|b, !without, state=running, label=value"),
+    Binding::new("next", &[key(Code::Tab)], Action::Next).bar("next part").help("on this screen"),
+    Binding::new("previous", &[key(Code::BackTab)], Action::Previous).help("previous part"),
+    Binding::new("next-tab", &[char_key(']')], Action::NextTab).bar("next tab").help("of this screen"),
+    Binding::new("previous-tab", &[char_key('[')], Action::PreviousTab).help("previous tab"),
+    Binding::new("right", &[key(Code::Right)], Action::Right).help("more columns"),
+    Binding::new("left", &[key(Code::Left)], Action::Left).help("earlier columns"),
+    Binding::new("back", ESC, Action::Back).help("clear the filter, go back"),
+    Binding::new("command", &[char_key(':')], Action::Command).help("a command, or a name"),
+    Binding::new("filter", &[char_key('/')], Action::Filter).help("filter: a|b !c state=ok"),
+    actions::SHOW_LEAK,
     Binding::new("logs", &[char_key('l')], Action::Logs).bar("logs").help("the output of its task or service"),
     Binding::new("why", &[char_key('w')], Action::Why).bar("why").help("each step from the grant to the program"),
     Binding::new("audit", &[char_key('h')], Action::AuditOf).bar("history").help("its audit records"),
@@ -27,17 +29,16 @@ pub static BINDINGS: &[Binding] = &[
     Binding::new("bottom", &[char_key('G'), key(Code::End)], Action::Bottom).help("last row"),
     Binding::new("page-down", &[key(Code::PageDown), ctrl('f')], Action::PageDown).help("a page down"),
     Binding::new("page-up", &[key(Code::PageUp), ctrl('u')], Action::PageUp).help("a page up"),
-    Binding::new("by-name", &[char_key('N')], Action::SortByName).help("sort by name; again: in reverse order"),
+    Binding::new("by-name", &[char_key('N')], Action::SortByName).help("sort by name"),
     Binding::new("by-age", &[char_key('A')], Action::SortByAge).help("sort by age"),
     Binding::new("by-column", &[char_key('o'), char_key('O')], Action::SortByColumn)
         .menu("sort")
-        .help("by the next column; or click on a heading"),
+        .help("by the next column"),
     Binding::new("reverse", &[char_key('I')], Action::ReverseOrder).help("reverse the order"),
     Binding::new("columns", &[char_key('C')], Action::Columns).help("choose the columns"),
-    Binding::new("problems", &[char_key('!')], Action::ProblemsOnly)
-        .help("only what needs attention; again: everything"),
-    Binding::new("refresh", &[ctrl('r')], Action::Refresh).help("read the managers' status again"),
-    Binding::new("screen-1", &[char_key('1')], Action::Tab(0)).help("the map, health, alerts, backups"),
+    Binding::new("problems", &[char_key('!')], Action::ProblemsOnly).help("only problems, or all"),
+    Binding::new("refresh", &[ctrl('r')], Action::Refresh).help("refresh the status"),
+    Binding::new("screen-1", &[char_key('1')], Action::Tab(0)).help("the map, health, alerts and backups"),
     Binding::new("screen-2", &[char_key('2')], Action::Tab(1)).help("Raft: the leader and the logs"),
     Binding::new("screen-3", &[char_key('3')], Action::Tab(2)).help("keys and certificates"),
     Binding::new("screen-4", &[char_key('4')], Action::Tab(3)).help("secrets, configs, environments, sources"),
@@ -47,7 +48,7 @@ pub static BINDINGS: &[Binding] = &[
     Binding::new("screen-8", &[char_key('8')], Action::Tab(7)).help("rotations and tasks"),
     Binding::new("screen-9", &[char_key('9')], Action::Tab(8)).help("people, runners and teams"),
     Binding::new("redraw", &[ctrl('l')], Action::Redraw).help("redraw the screen"),
-    Binding::new("suspend", &[ctrl('z')], Action::Suspend).help("return to the shell; fg comes back"),
-    Binding::new("quit", &[ctrl('c')], Action::Quit).help("quit, pressed twice; or :q"),
+    Binding::new("suspend", &[ctrl('z')], Action::Suspend).help("suspend; fg resumes"),
+    Binding::new("quit", &[ctrl('c')], Action::Quit).help("twice: quit; or :q"),
     Binding::new("how-to-quit", &[char_key('q')], Action::QuitHint).help("says how to quit"),
 ];

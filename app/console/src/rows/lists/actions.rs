@@ -24,11 +24,12 @@ pub const EDIT_SECRET: Binding = Binding::new("edit", &[char_key('e')], Action::
     .writing()
     .menu("edit")
     .help("its settings and labels; a config's text");
-pub const SHOW_LEAK: Binding =
-    Binding::new("leak", NO_KEY, Action::Leak).menu("it leaked").help("who had this value, and how to close the leak");
+pub const SHOW_LEAK: Binding = Binding::new("leak", &[char_key('X')], Action::Leak)
+    .bar("it leaked")
+    .help("who had this value, and how to close the leak");
 pub const FIND_LEAK: Binding = Binding::new("find-leak", NO_KEY, Action::Change(OperationId::FindLeak))
     .menu("find a leaked value")
-    .help("paste a text; the managers name its secret");
+    .help("paste a value to find its secret");
 pub const PRUNE_SECRET: Binding = Binding::change("prune", NO_KEY, OperationId::PruneSecret)
     .menu("prune")
     .help("destroy old versions that no task uses");
@@ -71,19 +72,18 @@ pub const ROLL_BACK_SERVICE: Binding = Binding::change("roll-back", &[char_key('
     .help("the settings before its last update");
 
 // other rows
-pub const MARK: Binding =
-    Binding::new("mark", &[char_key(' ')], Action::Mark).menu("mark").help("the next change is for all marked rows");
+pub const MARK: Binding = Binding::new("mark", &[char_key(' ')], Action::Mark).menu("mark").help("change several rows");
 pub const MARK_ALL: Binding =
-    Binding::new("mark-all", &[char_key('*')], Action::MarkAll).help("mark every row that is shown; again: none");
+    Binding::new("mark-all", &[char_key('*')], Action::MarkAll).help("mark all rows, or none");
 pub const FIX: Binding = Binding::new("remedy", &[char_key('f')], Action::Remedy)
     .writing()
-    .bar("remedy")
-    .help("the page or screen of the command that helps");
+    .bar("fix")
+    .help("open the command that solves the problem");
 pub const NEXT_ACROSS: Binding = Binding::new("right", &[key(Code::Right)], Action::Down).help("next one");
 pub const PREVIOUS_ACROSS: Binding = Binding::new("left", &[key(Code::Left)], Action::Up).help("previous one");
 pub const RENEW_OPERATOR: Binding = Binding::change("renew", &[char_key('r')], OperationId::RenewOperator)
     .bar("renew")
-    .help("a new certificate or token; the old one ends");
+    .help("a new certificate or token; it replaces the old one");
 pub const WHO_CAN_READ: Binding = Binding::new("who-can-read", NO_KEY, Action::WhoCanRead)
     .menu("who can read it")
     .help("people and runners, through services too");

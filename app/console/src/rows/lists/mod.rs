@@ -1,10 +1,10 @@
 //! Registers the [`Description`] of every list. To add a list with a screen of its own:
 //!
-//! 1. describe it in a file of one of these folders; `access/teams.rs` is a short example
+//! 1. describe it in a file of one of these directories; `monitoring/checks.rs` is a short example
 //! 2. declare that file here, and add a line to the registry
 //! 3. in `model/navigation.rs`, add its `ListId`, its `ScreenId`, and their line in `ScreenId::lists`
 
-mod actions;
+pub mod actions;
 pub mod access {
     pub mod keys;
     pub mod people;
@@ -42,7 +42,7 @@ pub mod services {
 }
 
 use super::{Description, Table};
-use crate::model::{ListId, Model};
+use crate::model::{ListId, Model, group_name};
 
 /// With a `match`, so that a list without a description does not compile.
 macro_rules! registry {
@@ -108,6 +108,14 @@ pub fn all() -> impl Iterator<Item = &'static Description> {
 /// The lists of the current screen.
 pub fn shown(model: &Model) -> impl Iterator<Item = &'static Description> {
     model.screen().lists().iter().copied().map(of)
+}
+
+/// The list that describes the selected row of this one: that of its groups, if the row heads a group.
+pub fn of_selected_row(model: &Model, id: ListId) -> ListId {
+    match of(id).groups {
+        Some(groups) if model.selected(id).and_then(group_name).is_some() => groups,
+        _ => id,
+    }
 }
 
 pub fn table(model: &Model, id: ListId) -> Table<'_> {

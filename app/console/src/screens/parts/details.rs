@@ -4,11 +4,12 @@ use ratatui::layout::Rect;
 
 use crate::rows::details::Details;
 use crate::screens::Canvas;
-use crate::widgets::{Text, below, extent};
+use crate::widgets::{Text, below, dim, extent};
 
 /// Returns the area below.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, details: &Details) -> Rect {
-    let inner = canvas.section(area, &details.title, Text::default(), false);
+    let note = if details.has_technical() { dim("d shows more") } else { Text::default() };
+    let inner = canvas.section(area, &details.title, note, false);
     let lines = details.lines(inner.width.saturating_sub(2).into());
     let used = extent(lines.len()).saturating_add(2);
     canvas.lines(inner, lines);

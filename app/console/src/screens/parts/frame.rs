@@ -93,7 +93,7 @@ fn facts(model: &Model, wide: bool) -> Vec<Text> {
     if warnings > 0 {
         facts.push(warning(format!("{} {warnings}", sign::WARNING)));
     }
-    // Without a connection, nobody knows whether the managers and workers still answer.
+    // Without a connection, nobody knows whether the managers and workers are reachable.
     if matches!(model.link, Link::Stale { .. }) {
         facts = facts.into_iter().map(Text::dimmed).collect();
     }
@@ -229,23 +229,45 @@ struct KeyLabel {
     width: u16,
 }
 
+/// Which keys stay on the last line if it has no room for all. The first ones stay longest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    /// These lead to everything else, so they are shown however little room there is.
+    Always,
+    /// Nobody would guess these.
+    High,
+    Normal,
+    /// Everybody tries `enter` on a row.
+    Low,
+}
+
+fn priority(action: Action, word: &str, width: u16) -> Priority {
+    match action {
+        Action::Menu | Action::Help => Priority::Always,
+        Action::Leak | Action::NextTab => Priority::High,
+        Action::Open if word == "open" && width < WIDE => Priority::Low,
+        _ => Priority::Normal,
+    }
+}
+
 fn key_labels(model: &Model, width: u16) -> Vec<KeyLabel> {
     let taken = extent(dim(position(model)).width());
-    let right = width.saturating_sub(taken.saturating_add(3));
     let gap = if width >= WIDE { 3 } else { 2 };
     let text = |(pressed, _, word): &(Key, Action, &str)| key(pressed.name()) + plain(format!(" {word}"));
-    // These two lead to everything else, so they are shown however little room there is.
-    let is_always_shown = |(_, action, _): &(Key, Action, &str)| matches!(action, Action::Menu | Action::Help);
-    let (last, first): (Vec<_>, Vec<_>) = keymap::bar(model).into_iter().partition(is_always_shown);
-    let mut room = right.saturating_sub(last.iter().map(|offer| extent(text(offer).width()) + gap).sum());
-    let fitting = first.iter().take_while(|offer| {
-        let left = room.checked_sub(extent(text(offer).width()) + gap);
-        room = left.unwrap_or(0);
-        left.is_some()
-    });
+    let priority = |(_, action, word): &(Key, Action, &str)| priority(*action, word, width);
+    let mut offers = keymap::bar(model);
+    offers.sort_by_key(|offer| (priority(offer) == Priority::Always, offer.1 == Action::NextTab));
+    let needed = |offers: &[_]| offers.iter().map(|offer| extent(text(offer).width()) + gap).sum::<u16>();
+    while needed(&offers) > width.saturating_sub(taken.saturating_add(3)) {
+        // Of equally important keys, this finds the last one.
+        match offers.iter().map(priority).enumerate().max_by_key(|(_, priority)| *priority) {
+            Some((at, priority)) if priority > Priority::Always => _ = offers.remove(at),
+            _ => break,
+        }
+    }
     let mut x = 1_u16;
     let mut places = Vec::new();
-    for offer in fitting.chain(&last) {
+    for offer in &offers {
         let text = text(offer);
         let width = extent(text.width());
         places.push(KeyLabel { key: offer.0, text, x, width });

@@ -1,23 +1,31 @@
 //! Draws lists, and filters and sorts their rows. All lists of the console use this code.
 
-use ratatui::layout::Rect;
+use ratatui::layout::{Rect, Size};
 use wardroom_view::{format, time};
 
 use super::tabs;
 use crate::model::geometry::NO_ROW;
 use crate::model::{FOLD, Filter, Folded, List, ListId, Model, Sort, SortOrder};
+use crate::rows::details::wrapped;
 use crate::rows::lists;
 use crate::rows::lists::secrets::search;
-use crate::rows::{Fold, Row, Table};
+use crate::rows::{Fold, Row, Table, Tree};
 use crate::screens::Canvas;
 use crate::theme::sign;
-use crate::widgets::strong;
-use crate::widgets::{Column, Text, below, dim, extent, key, table, warning};
+use crate::widgets::{Column, Text, below, dim, extent, key, line, strong, table, warning};
 
 /// The height that the whole list needs, with its title and headings.
 pub fn height(model: &Model, id: ListId) -> u16 {
     let rows = model.list(id).map_or(0, |list| list.keys.len().max(1));
     extent(rows).saturating_add(2)
+}
+
+/// The same with the headings of its groups and its wrapped lines, as far as they fit into the area.
+pub fn height_within(model: &Model, id: ListId, area: Rect) -> u16 {
+    let Some(list) = model.list(id) else { return 0 };
+    let table = lists::table(model, id);
+    let lines = lines_from(list, &table, 0, area.as_size()).len().max(1);
+    extent(lines).saturating_add(1 + u16::from(table.is_headed()))
 }
 
 pub fn is_focused(model: &Model, id: ListId) -> bool {
@@ -103,23 +111,30 @@ pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId
     let height = inner.height - head;
     let at = list.position();
     let offset = canvas.geometry.viewport(id, list).scroll_to(at, list.keys.len(), usize::from(height));
-    let lines = lines(list, table, offset, height.into());
-    let cells = |line: &Line| if let Line::Row(at) = line { table.cells(&list.keys[*at]) } else { Vec::new() };
-    let rows: Vec<Vec<Text>> = lines.iter().map(cells).collect();
+    let lines = lines(list, table, offset, Size { height, ..inner.as_size() });
+    let tree = table.tree.as_ref().filter(|_| is_in_own_order(model, list));
+    let rows: Vec<Vec<Text>> = lines.iter().map(|line| cells(list, table, tree, line, inner.width)).collect();
+    let mut hidden = model.hidden_columns.get(&id).cloned().unwrap_or_default();
+    hidden.extend(tree.map(|tree| tree.column.to_owned()));
     let options = table::Options {
         previous_widths: &list.viewport.columns.widths,
         skip: list.skipped_columns,
-        hidden: model.hidden_columns.get(&id).map_or(&[], Vec::as_slice),
+        hidden: &hidden,
         is_linked: table.is_linked,
     };
     let layout = table::draw_with(canvas, inner, &table.columns, &rows, options);
     canvas.geometry.viewport(id, list).columns = layout;
     let below = Rect { y: inner.y + head, height, ..inner };
-    let row_of = |line: &Line| if let Line::Row(at) = line { *at } else { NO_ROW };
-    canvas.geometry.viewport(id, list).set_lines(below, lines.iter().map(row_of));
+    canvas.geometry.viewport(id, list).set_lines(below, lines.iter().map(Line::row));
     for (y, line) in (below.y..below.bottom()).zip(&lines) {
         let key = match line {
             Line::Row(at) => &list.keys[*at],
+            Line::Continued(row, _) => {
+                if at == Some(*row) && is_focused(model, id) {
+                    canvas.highlight(Rect { y, height: 1, ..below });
+                }
+                continue;
+            }
             Line::Heading(heading) => {
                 canvas.text((inner.x + 1, y), inner.width.saturating_sub(2), strong(heading));
                 continue;
@@ -152,29 +167,94 @@ fn mark_cell(canvas: &mut Canvas<'_>, area: Rect, id: ListId, list: &List) {
 
 enum Line {
     Row(usize),
+    /// A further line of the row's last cell.
+    Continued(usize, Text),
     Heading(String),
 }
 
-/// The lines from the row `first` on, with a heading before each group. They begin later if the headings would push the
-/// selected row out.
-fn lines(list: &List, table: &Table<'_>, first: usize, height: usize) -> Vec<Line> {
-    let from = |first: usize| {
-        let mut lines = Vec::new();
-        let mut group = None;
-        for (at, key) in list.keys.iter().enumerate().skip(first).take(height) {
-            let own = table.group_of(key).filter(|_| list.sort.is_none() && height > 1);
-            if own != group {
-                lines.extend(own.clone().map(Line::Heading));
-                group = own;
-            }
-            lines.push(Line::Row(at));
+impl Line {
+    fn row(&self) -> usize {
+        match self {
+            Self::Row(at) | Self::Continued(at, _) => *at,
+            Self::Heading(_) => NO_ROW,
         }
-        lines.truncate(height);
-        lines
-    };
+    }
+}
+
+fn is_in_own_order(model: &Model, list: &List) -> bool {
+    list.sort.is_none() && list.filter.is_empty() && !model.problems_only
+}
+
+/// The lines from the row `first` on. They begin later if headings or long rows would push the selected row out.
+fn lines(list: &List, table: &Table<'_>, first: usize, size: Size) -> Vec<Line> {
+    let height = usize::from(size.height);
     let selected = list.position().unwrap_or(first).max(first);
-    let shows_selected = |lines: &Vec<Line>| lines.iter().any(|line| matches!(line, Line::Row(at) if *at == selected));
-    (first..=selected).map(from).find(shows_selected).unwrap_or_default()
+    let mut lines = Vec::new();
+    for first in first..=selected {
+        lines = lines_from(list, table, first, size);
+        let end = lines.iter().rposition(|line| line.row() == selected);
+        if end.is_some_and(|end| end < height) {
+            break;
+        }
+    }
+    lines.truncate(height);
+    lines
+}
+
+/// The lines of the rows from `first` on, with a heading before each group. The last row may end below the area.
+fn lines_from(list: &List, table: &Table<'_>, first: usize, size: Size) -> Vec<Line> {
+    let mut lines = Vec::new();
+    let mut group = None;
+    for (at, key) in list.keys.iter().enumerate().skip(first) {
+        if lines.len() >= usize::from(size.height) {
+            break;
+        }
+        let own = table.group_of(key).filter(|_| list.sort.is_none() && size.height > 1);
+        if own != group {
+            lines.extend(own.clone().map(Line::Heading));
+            group = own;
+        }
+        lines.push(Line::Row(at));
+        if let Some(room) = room_of_last_cell(table, size.width)
+            && let Some(last) = table.cells(key).last()
+        {
+            lines.extend(wrapped(last, room).into_iter().skip(1).map(|text| Line::Continued(at, text)));
+        }
+    }
+    lines
+}
+
+/// The width at which the last cell is wrapped, in a table that does so.
+fn room_of_last_cell(table: &Table<'_>, width: u16) -> Option<usize> {
+    Some(width.saturating_sub(table.wraps_after? + 2).into())
+}
+
+fn cells(list: &List, table: &Table<'_>, tree: Option<&Tree<'_>>, line: &Line, width: u16) -> Vec<Text> {
+    match line {
+        Line::Heading(_) => Vec::new(),
+        Line::Continued(_, text) => {
+            let mut cells = vec![Text::default(); table.columns.len().saturating_sub(1)];
+            cells.push(text.clone());
+            cells
+        }
+        Line::Row(at) => {
+            let mut cells = table.cells(&list.keys[*at]);
+            if let (Some(room), Some(last)) = (room_of_last_cell(table, width), cells.last_mut()) {
+                *last = wrapped(last, room).into_iter().next().unwrap_or_default();
+            }
+            if let (Some(branch), Some(first)) = (tree.and_then(|tree| branch(list, tree, *at)), cells.first_mut()) {
+                *first = branch + std::mem::take(first);
+            }
+            cells
+        }
+    }
+}
+
+/// The branch before a row that belongs to a group.
+fn branch(list: &List, tree: &Tree<'_>, at: usize) -> Option<Text> {
+    let parent_of = |at: usize| (tree.parent)(list.keys.get(at)?);
+    let parent = parent_of(at)?;
+    Some(line(if parent_of(at + 1) == Some(parent) { sign::BRANCH } else { sign::LAST_BRANCH }))
 }
 
 /// Describes the folded rows: `12 ended tasks, the last 12:04:11: enter shows them`.

@@ -14,7 +14,7 @@ use crate::effect::Effect;
 use crate::input::{Key, LineInput};
 use crate::keymap::Action;
 use crate::model::overlay::{Command, Overlay};
-use crate::model::{Filter, Level, ListId, Model, Rebuild, RevealKind, ScreenId};
+use crate::model::{Filter, Level, ListId, Model, Rebuild, RevealKind, ScreenId, Tab, group_key};
 use crate::operations::Operation;
 use crate::operations::catalog::typed;
 use crate::operations::{LookupError, OperationError, OperationId, Pair, lookup};
@@ -121,8 +121,8 @@ pub fn run(model: &mut Model, line: &str) {
         }
         ["ctx", name] | ["context", "use", name] => switch(model, name),
         [_, rest @ ..] if tab(&parts).is_some() => {
-            if let Some(screen) = tab(&parts) {
-                navigation::filtered(model, screen, &rest.join(" "));
+            if let Some(tab) = tab(&parts) {
+                navigation::named(model, tab, &rest.join(" "));
             }
         }
         [name] if open_by_name(model, name, |a, b| a == b) => {}
@@ -130,8 +130,8 @@ pub fn run(model: &mut Model, line: &str) {
     }
 }
 
-/// The screen that the first word names, if the line is no command such as `raft status`.
-pub fn tab(words: &[&str]) -> Option<ScreenId> {
+/// The tab that the first word names, if the line is no command such as `raft status`.
+pub fn tab(words: &[&str]) -> Option<&'static Tab> {
     if COMMANDS.iter().any(|command| words.starts_with(&[command.noun, command.verb])) {
         return None;
     }
@@ -159,7 +159,7 @@ fn open_by_name(model: &mut Model, wanted: &str, fits: impl Fn(&str, &str) -> bo
         "source" => {
             view.sources.values().find(|it| sources::name(it) == name).map(|it| (ScreenId::Sources, it.id.clone()))
         }
-        "stack" => Some((ScreenId::Stacks, name.to_owned())),
+        "stack" => Some((ScreenId::Services, group_key(name))),
         _ => None,
     };
     match (row, screen_of(view, kind, name)) {
@@ -260,9 +260,9 @@ fn open_reading_command(model: &mut Model, parts: &[&str]) -> bool {
     // How a shell prints it does not matter here.
     let parts: Vec<&str> = parts.iter().copied().filter(|part| !matches!(*part, "--pretty" | "--no-trunc")).collect();
     if let [noun, "ls" | "list"] = parts.as_slice()
-        && let Some(screen) = tabs::of_noun(noun)
+        && let Some(tab) = tabs::of_noun(noun)
     {
-        navigation::show(model, screen);
+        navigation::named(model, tab, "");
         return true;
     }
     match parts.as_slice() {

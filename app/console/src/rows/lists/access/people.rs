@@ -1,15 +1,15 @@
-//! Describes the list of the people and runners that may use the cluster.
+//! Describes the list of the people and runners that may use the cluster, grouped by team.
 
 use wardroom_api::FormerAccess;
 use wardroom_api::v1::{AuditRecord, Operator, OperatorRole};
 use wardroom_view::attention::certificates::is_expiring;
 use wardroom_view::attention::{Attention, Check, Checked};
 use wardroom_view::due::Renewal;
-use wardroom_view::order::natural_order;
+use wardroom_view::order::Natural;
 use wardroom_view::{access, format, history, members, time};
 
 use crate::input::char_key;
-use crate::model::{Model, ScreenId, Tab};
+use crate::model::{ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::Binding;
 use crate::rows::details::{Details, labelled};
@@ -17,7 +17,7 @@ use crate::rows::lists::access::teams;
 use crate::rows::lists::actions;
 use crate::rows::lists::monitoring::{audit, checks};
 use crate::rows::lists::secrets::due::is_soon;
-use crate::rows::{Description, Row, Selection, Table, cells};
+use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::sign;
 use crate::widgets::{Column, Text, dim, plain, warning};
 
@@ -26,10 +26,13 @@ pub static PEOPLE: Description = Description {
     gather: |model, gathered| {
         checks::gather(model, gathered);
         audit::gather(model, gathered);
+        teams::gather(model, gathered);
     },
+    groups: Some(ListId::Teams),
+    first_row: |model| Some(rows(model).into_iter().find(|row| group_name(&row.key).is_none())?.key.into_owned()),
     follows_records: true,
     needs_older_records: true,
-    remarks: Some(|model, _| vec![dim(format!("also admins: {}", access::unnamed_admins(&model.cluster)))]),
+    remarks: Some(|model, _| vec![dim(format!("Also admins: {}.", access::unnamed_admins(&model.cluster)))]),
     select: |model, row| {
         row.operator = model.cluster.operators.get(row.key);
         row.finding = checks::of_key(model, row.key).and_then(Checked::finding);
@@ -40,6 +43,9 @@ pub static PEOPLE: Description = Description {
         Binding::change("edit", &[char_key('e')], OperationId::EditOperator).bar("edit").help("the role and the team"),
         actions::RENEW_OPERATOR,
         actions::REMOVE_OPERATOR,
+        Binding::change("new-group", &[char_key('+')], OperationId::CreateTeam)
+            .bar("new team")
+            .help("limit people to the names that a team owns"),
         actions::FIX,
         actions::MUTE,
     ],
@@ -66,7 +72,7 @@ pub fn since_ms(model: &Model, operator: &Operator) -> i64 {
     model.gathered.audit.operator_since_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
 }
 
-fn ends_soon(model: &Model, operator: &Operator) -> bool {
+fn expires_soon(model: &Model, operator: &Operator) -> bool {
     let (from_ms, until_ms) = members::operator_life(operator);
     until_ms > 0 && (is_soon(model, until_ms, Renewal::ByPerson) || is_expiring(model.now_ms, from_ms, until_ms))
 }
@@ -74,7 +80,7 @@ fn ends_soon(model: &Model, operator: &Operator) -> bool {
 pub fn access_ends(model: &Model, operator: &Operator) -> Text {
     match members::operator_life(operator).1 {
         0 => dim("never"),
-        at_ms if ends_soon(model, operator) => {
+        at_ms if expires_soon(model, operator) => {
             warning(format!("{} {}", sign::WARNING, time::relative(model.now_ms, at_ms)))
         }
         at_ms => plain(time::relative(model.now_ms, at_ms)),
@@ -88,49 +94,80 @@ fn removed(model: &Model) -> impl Iterator<Item = (&str, &Attention)> {
     findings.filter_map(|finding| Some((finding.object()?, finding)))
 }
 
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
-    let rows = || {
-        let row = |it: &'a Operator| Row::new(&it.id, &it.name).at(it.created_at_ms).problem(ends_soon(model, it));
-        let mut rows: Vec<Row<'a>> = model.cluster.operators.values().map(row).collect();
-        rows.sort_by(|a, b| natural_order(&a.name, &b.name));
-        rows.extend(removed(model).map(|(name, finding)| Row::new(&finding.name, name).problem(true)));
-        rows
+/// Those without a team, then each team above its members, then those who were removed.
+fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
+    let view = &model.cluster;
+    let mut operators: Vec<&Operator> = view.operators.values().collect();
+    operators.sort_by_key(|operator| Natural(&operator.name));
+    let members = |team: Option<&str>| {
+        let row = |it: &&'a Operator| Row::new(&it.id, &it.name).at(it.created_at_ms).problem(expires_soon(model, it));
+        operators.iter().filter(|it| team_name(model, it) == team).map(row).collect::<Vec<_>>()
     };
-    let cells = |id: &str| {
-        if let Some((name, finding)) = removed(model).find(|(_, finding)| finding.name == id) {
-            let known = match FormerAccess::parse(&finding.what) {
-                Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
-                None => finding.what.clone(),
-            };
-            let known = warning(format!("{} {known}", sign::WARNING));
-            return Some(cells![dim(name), dim("removed"), dim("-"), dim("-"), dim("-"), known]);
-        }
-        let operator = model.cluster.operators.get(id)?;
-        Some(cells![
-            plain(&operator.name),
-            plain(members::operator_role(operator)),
-            if operator.team.is_empty() { dim("all") } else { plain(&operator.team) },
-            plain(members::comes_in_with(operator)),
-            match last_record(model, operator) {
-                Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
-                None => dim("-").into(),
-            },
-            access_ends(model, operator).by_time(members::operator_life(operator).1),
-        ])
-    };
+    let mut teams: Vec<&str> = access::teams(view).iter().map(|team| team.name.as_str()).collect();
+    teams.sort_by_key(|name| Natural(*name));
+    let mut rows = members(None);
+    for team in teams {
+        rows.push(Row::new(group_key(team), team));
+        rows.extend(members(Some(team)));
+    }
+    rows.extend(removed(model).map(|(name, finding)| Row::new(&finding.name, name).problem(true)));
+    rows
+}
+
+fn team_name<'a>(model: &'a Model, operator: &Operator) -> Option<&'a str> {
+    Some(&access::team_of(&model.cluster, operator)?.name)
+}
+
+fn cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
+    if let Some(team) = teams::of_key(model, key) {
+        return Some(teams::cells(model, team));
+    }
+    if let Some((name, finding)) = removed(model).find(|(_, finding)| finding.name == key) {
+        let known = match FormerAccess::parse(&finding.what) {
+            Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
+            None => finding.what.clone(),
+        };
+        return Some(cells![dim(name), dim("removed, ") + warning(format!("{} {known}", sign::WARNING))]);
+    }
+    let operator = model.cluster.operators.get(key)?;
+    Some(cells![
+        plain(&operator.name),
+        plain(members::operator_role(operator)),
+        if operator.team.is_empty() { dim("all") } else { plain(&operator.team) },
+        plain(members::comes_in_with(operator)),
+        match last_record(model, operator) {
+            Some(record) => plain(time::relative(model.now_ms, record.at_ms)).by_age(record.at_ms),
+            None => dim("-").into(),
+        },
+        access_ends(model, operator).by_time(members::operator_life(operator).1),
+    ])
+}
+
+pub fn table(model: &Model) -> Table<'_> {
+    let view = &model.cluster;
     let columns = [
         Column::new("NAME"),
         Column::new("ROLE"),
         Column::new("TEAM"),
-        Column::new("COMES IN WITH").optional(2),
-        Column::new("LAST RECORD").optional(1),
-        Column::new("ACCESS ENDS"),
+        Column::new("SIGNS IN WITH").optional(2),
+        Column::new("LAST ACTION").optional(1),
+        Column::new("EXPIRES"),
     ];
-    Table::new(columns, rows, cells).or_empty("nobody has a role yet: n adds a person or a runner")
+    let table = Table::new(columns, || rows(model), |key| cells(model, key))
+        .or_empty("nobody has a role yet: n adds a person or a runner");
+    if access::teams(view).is_empty() {
+        return table;
+    }
+    let heading = |key: &str| match view.operators.get(key) {
+        Some(operator) if team_name(model, operator).is_none() => Some("No team".to_owned()),
+        None if group_name(key).is_none() => Some("Removed".to_owned()),
+        _ => None,
+    };
+    table.grouped(heading).with_tree("TEAM", |key| Some(view.operators.get(key)?.team.clone()))
 }
 
 /// What the role allows, and what it does not.
-fn reach(model: &Model, operator: &Operator) -> (String, &'static str) {
+fn rights(model: &Model, operator: &Operator) -> (String, &'static str) {
     let secrets = format::count(model.cluster.secret_count(), "secret");
     let services = format::count(model.cluster.services.len(), "service");
     let team = &operator.team;
@@ -165,19 +202,20 @@ fn reach(model: &Model, operator: &Operator) -> (String, &'static str) {
 
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let Some(operator) = row.operator else { return checks::finding_details(model, row) };
-    let (can, cannot) = reach(model, operator);
+    let (can, cannot) = rights(model, operator);
     let added =
         format!("{} by {}", time::date(operator.created_at_ms), history::who(&model.cluster, &operator.created_by));
     let claims = operator.identity.iter().flat_map(|identity| &identity.claims);
-    let team = access::team_of(&model.cluster, operator).filter(|_| operator.role() == OperatorRole::Operator);
     let mut facts = vec![("can", plain(can))];
-    facts.extend(labelled("reaches", team.map(|team| teams::tree(&model.cluster, team)).unwrap_or_default()));
+    if matches!(operator.role(), OperatorRole::Operator | OperatorRole::Admin) {
+        facts.extend(labelled("access", teams::tree(model, access::team_of(&model.cluster, operator))));
+    }
     facts.extend([
         ("cannot", plain(cannot)),
-        ("comes with", plain(members::comes_in_with(operator))),
+        ("signs in", plain(format!("with {}", members::comes_in_with(operator)))),
         ("claims", plain(claims.map(|(name, pattern)| format!("{name}={pattern}")).collect::<Vec<_>>().join(" "))),
         (if since_ms(model, operator) < operator.created_at_ms { "renewed" } else { "added" }, plain(added)),
-        ("access ends", access_ends(model, operator)),
+        ("expires", access_ends(model, operator)),
     ]);
     let actor = actor(operator);
     let since_ms = since_ms(model, operator);
@@ -186,6 +224,6 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
         dim(format!("{}  ", time::day_and_minute(record.at_ms))) + audit::sentence(model, record)
     };
     facts.extend(labelled("latest", own.filter(|record| record.actor == actor).take(LATEST).map(line)));
-    facts.push(("sha256", dim(&operator.certificate_fingerprint)));
-    Some(Details::new(format!("{}, {}", operator.name, members::operator_role(operator)), facts))
+    let details = Details::new(format!("{}, {}", operator.name, members::operator_role(operator)), facts);
+    Some(details.with_technical(vec![("sha256", dim(&operator.certificate_fingerprint))]))
 }

@@ -1,36 +1,36 @@
-//! Describes the list of the teams, and what each can access.
+//! Describes the teams, whose rows head the groups of the list of people, and what each can access.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::teams::owns;
-use wardroom_api::v1::{Secret, Team};
-use wardroom_commands::output::columns::team::{MEMBERS, NAME, NODES, PATTERNS, SERVICES};
+use wardroom_api::v1::{Service, Team};
 use wardroom_view::order::Natural;
 use wardroom_view::{access, format};
 
+use super::people;
 use crate::input::{char_key, ctrl};
-use crate::model::gathered::Gathered;
-use crate::model::{Model, ScreenId, Tab};
+use crate::model::gathered::{Gathered, OwnedSecrets};
+use crate::model::{ListId, Model, ScreenId, Tab, group_name};
 use crate::operations::OperationId;
-use crate::rows::binding::{Action, Binding, ENTER, NO_KEY};
+use crate::operations::catalog::edit_config::is_config;
+use crate::rows::binding::{Binding, NO_KEY};
 use crate::rows::details::{Details, labelled};
-use crate::rows::{Cell, Description, Destination, Row, Table};
+use crate::rows::{Cell, Description, cells};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, good, plain, strong, warning};
+use crate::widgets::{Text, dim, good, line, plain, strong, warning};
 
 pub static TEAMS: Description = Description {
-    tabs: &[Tab::new(9, "Teams", ScreenId::Teams).noun("team").not_on_docker_swarm()],
-    gather,
+    tabs: &[Tab::new(9, "Teams", ScreenId::People).noun("team").part(ListId::Teams)],
     select: |model, row| {
-        row.team = team(model, row.key);
+        row.team = of_key(model, row.key);
         row.name = row.team.map(|team| team.name.as_str());
     },
-    details: |model, row| Some(details(&model.cluster, row.team?)),
-    open: |_, row| Some(Destination::Filtered(ScreenId::People, format!("team=={}", row.key))),
+    details: |model, row| Some(details(model, row.team?)),
     actions: &[
-        Binding::new("open", ENTER, Action::Open).bar("its members").help("move or remove them there"),
-        Binding::change("new", &[char_key('n')], OperationId::CreateTeam).bar("new").help("a team, from patterns"),
+        Binding::change("new", &[char_key('n'), char_key('+')], OperationId::CreateTeam)
+            .bar("new team")
+            .help("limit people to the names that a team owns"),
         Binding::change("add-member", &[char_key('a')], OperationId::AddMember)
             .bar("add a member")
             .help("limit a person or runner to this team"),
@@ -42,104 +42,172 @@ pub static TEAMS: Description = Description {
             .bar("remove")
             .help("a team without members"),
     ],
-    ..Description::new(table)
+    ..Description::new(people::table)
 };
 
-/// The most lines of the tree of a team.
-const TREE_LINES: usize = 12;
+/// Up to this number, the tree lists the secrets that no service reads. More are only counted.
+const UNREAD_LISTED: usize = 5;
 
-fn gather(model: &Model, gathered: &mut Gathered) {
+pub fn gather(model: &Model, gathered: &mut Gathered) {
     let view = &model.cluster;
-    for team in view.secrets.values().filter_map(|secret| access::owner(view, &secret.name)) {
-        *gathered.secrets_of_team.entry(team.name.clone()).or_default() += 1;
+    let read_by = |team| services(view, team).into_iter().flat_map(access::granted).collect::<BTreeSet<&str>>();
+    let read_by_any = read_by(None);
+    let read_by_team: BTreeMap<&str, BTreeSet<&str>> =
+        access::teams(view).iter().map(|team| (team.name.as_str(), read_by(Some(team)))).collect();
+    for secret in view.secrets.values().filter(|secret| !is_config(secret)) {
+        count(&mut gathered.all_secrets, &secret.name, read_by_any.contains(secret.id.as_str()));
+        if let Some(team) = access::owner(view, &secret.name) {
+            let is_read = read_by_team[team.name.as_str()].contains(secret.id.as_str());
+            count(gathered.secrets_of_team.entry(team.name.clone()).or_default(), &secret.name, is_read);
+        }
     }
 }
 
-fn team<'a>(model: &'a Model, name: &str) -> Option<&'a Team> {
+fn count(owned: &mut OwnedSecrets, name: &str, is_read: bool) {
+    owned.count += 1;
+    if !is_read {
+        owned.unread_count += 1;
+        if owned.unread_count <= UNREAD_LISTED {
+            owned.unread_names.push(name.to_owned());
+        }
+    }
+}
+
+/// The services of a team, or all. Sorted by name.
+fn services<'a>(view: &'a ClusterView, team: Option<&Team>) -> Vec<&'a Service> {
+    if let Some(team) = team {
+        return access::services(view, team);
+    }
+    let mut all: Vec<&Service> = view.services.values().collect();
+    all.sort_by_key(|service| Natural(format::service_name(service)));
+    all
+}
+
+pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Team> {
+    let name = group_name(key)?;
     access::teams(&model.cluster).iter().find(|team| team.name == name)
 }
 
-fn table(model: &Model) -> Table<'_> {
-    let view = &model.cluster;
-    let rows = || access::teams(view).iter().map(|team| Row::new(&team.name, &team.name)).collect();
-    let cells = |name: &str| {
-        let team = team(model, name)?;
-        let secrets = model.gathered.secrets_of_team.get(name).copied().unwrap_or(0);
-        let shared = |column| Cell::of(column, team, view);
-        Some(vec![
-            shared(&NAME),
-            shared(&PATTERNS),
-            shared(&MEMBERS).or_dash(),
-            plain(format::number(secrets)).by_number(secrets),
-            shared(&SERVICES),
-            shared(&NODES).or_dash(),
-        ])
-    };
-    let columns = [
-        Column::new("TEAM"),
-        Column::new("OWNS THE NAMES"),
-        Column::new(MEMBERS.heading),
-        Column::new("SECRETS"),
-        Column::new(SERVICES.heading).optional(1),
-        Column::new("OWN NODES").optional(2),
-    ];
-    Table::new(columns, rows, cells).by_name().or_empty("every operator can read every value: n creates a team")
+pub fn cells(model: &Model, team: &Team) -> Vec<Cell> {
+    let secrets = model.gathered.secrets_of_team.get(&team.name).map_or(0, |owned| owned.count);
+    let services = access::services(&model.cluster, team).len();
+    let counts = format!("{} and {}", format::count(secrets, "secret"), format::count(services, "service"));
+    cells![strong(format!("Team {}", team.name)), dim(format!("owns {counts}: {}", team.patterns.join(", ")))]
 }
 
-fn details(view: &ClusterView, team: &Team) -> Details {
+fn details(model: &Model, team: &Team) -> Details {
+    let view = &model.cluster;
     let or_none = |names: Vec<&str>, none: &str| if names.is_empty() { dim(none) } else { plain(names.join(", ")) };
     let mut facts = vec![
         ("patterns", plain(team.patterns.join(" "))),
         ("members", or_none(access::members(view, team), "none yet")),
     ];
-    facts.extend(labelled("reaches", tree(view, team)));
+    facts.extend(labelled("access", tree(model, Some(team))));
     facts.push(("own nodes", or_none(access::nodes(view, team), "none: members run only plain containers")));
     Details::new(format!("Team {}", team.name), facts)
 }
 
-/// Each service of the team with its secrets, then the team's secrets that none of them reads.
-pub fn tree(view: &ClusterView, team: &Team) -> Vec<Text> {
-    let secrets_of = |ids: Vec<&str>| ids.into_iter().filter_map(|id| view.secrets.get(id)).collect::<Vec<_>>();
-    let services = access::services(view, team).into_iter();
-    let mut groups: Vec<(&str, Vec<&Secret>)> =
-        services.map(|service| (format::service_name(service), secrets_of(access::granted(service)))).collect();
-    let read: BTreeSet<&str> = groups.iter().flat_map(|(_, secrets)| secrets).map(|it| it.id.as_str()).collect();
-    let unread = view.secrets.values().filter(|it| owns(&team.patterns, &it.name) && !read.contains(it.id.as_str()));
-    let unread: Vec<&Secret> = unread.collect();
-    if !unread.is_empty() {
-        groups.push(("no service", unread));
-    }
-    let all: usize = groups.iter().map(|(_, secrets)| secrets.len().max(1)).sum();
-    let service_width = groups.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let secret_width = groups.iter().flat_map(|(_, secrets)| secrets).map(|it| it.name.len()).max().unwrap_or(0);
-    let mut lines = Vec::new();
-    for (service, mut secrets) in groups {
-        secrets.sort_by_key(|secret| Natural(&secret.name));
-        let root = strong(service) + dim(format!(" {}", "─".repeat(service_width - service.len())));
-        if secrets.is_empty() {
-            lines.push(root.clone() + dim("─── no secret"));
+/// A service, or `no service`, with what hangs below it in the tree.
+struct Branch<'a> {
+    root: &'a str,
+    leaves: Vec<Leaf<'a>>,
+}
+
+enum Leaf<'a> {
+    Secret(&'a str),
+    /// So many secrets, which are not listed.
+    Count(usize),
+}
+
+/// Each service of the team with its secrets, then the team's secrets that none of them reads. Without a team, the same
+/// for the whole cluster.
+pub fn tree(model: &Model, team: Option<&Team>) -> Vec<Text> {
+    // The other facts need the rest of the screen.
+    let lines_max = usize::from(model.size.height / 3).max(4);
+    let services = services(&model.cluster, team);
+    let mut branches = Vec::new();
+    let mut room = lines_max;
+    for service in &services {
+        if room == 0 {
+            break;
         }
-        for (at, secret) in secrets.iter().enumerate().take(TREE_LINES) {
-            let indent = || dim(" ".repeat(service_width + 2));
-            let stem = match (at == 0, at + 1 == secrets.len()) {
-                (true, true) => root.clone() + dim("─── "),
-                (true, false) => root.clone() + dim("─┬─ "),
-                (false, false) => indent() + dim(sign::BRANCH),
-                (false, true) => indent() + dim(sign::LAST_BRANCH),
-            };
-            let rights = if owns(&team.patterns, &secret.name) {
-                good(sign::GOOD) + plain(" read and change")
-            } else {
-                warning(sign::GOOD) + plain(" read") + dim(", shared by an admin")
-            };
-            lines.push(stem + plain(format!("{:<secret_width$}  ", secret.name)) + rights);
-        }
+        let branch = service_branch(&model.cluster, service, room);
+        room = room.saturating_sub(branch.leaves.len().max(1));
+        branches.push(branch);
     }
-    lines.truncate(TREE_LINES);
-    match all - lines.len() {
-        0 if lines.is_empty() => lines.push(dim("nothing yet: no name matches")),
-        0 => {}
-        more => lines.push(dim(format!("and {} more", format::number(more)))),
+    let left_out = services.len() - branches.len();
+    branches.extend(unread_branch(model, team));
+    let mut lines = branch_lines(&branches, team);
+    if left_out > 0 {
+        lines.push(dim(format!("and {}", format::count(left_out, "more service"))));
+    }
+    if lines.is_empty() {
+        lines.push(dim("nothing yet"));
     }
     lines
+}
+
+fn service_branch<'a>(view: &'a ClusterView, service: &'a Service, room: usize) -> Branch<'a> {
+    let secrets = access::granted(service).into_iter().filter_map(|id| view.secrets.get(id));
+    let mut names: Vec<&str> = secrets.map(|secret| secret.name.as_str()).collect();
+    names.sort_by_key(|name| Natural(*name));
+    let listed = if names.len() > room { room - 1 } else { names.len() };
+    let mut leaves: Vec<Leaf<'_>> = names[..listed].iter().map(|name| Leaf::Secret(name)).collect();
+    if listed < names.len() {
+        leaves.push(Leaf::Count(names.len() - listed));
+    }
+    Branch { root: format::service_name(service), leaves }
+}
+
+fn unread_branch<'a>(model: &'a Model, team: Option<&Team>) -> Option<Branch<'a>> {
+    let owned = match team {
+        Some(team) => model.gathered.secrets_of_team.get(&team.name)?,
+        None => &model.gathered.all_secrets,
+    };
+    let leaves = match owned.unread_count {
+        0 => return None,
+        1..=UNREAD_LISTED => {
+            let mut names: Vec<&str> = owned.unread_names.iter().map(String::as_str).collect();
+            names.sort_by_key(|name| Natural(*name));
+            names.into_iter().map(Leaf::Secret).collect()
+        }
+        count => vec![Leaf::Count(count)],
+    };
+    Some(Branch { root: "no service", leaves })
+}
+
+fn branch_lines(branches: &[Branch<'_>], team: Option<&Team>) -> Vec<Text> {
+    let root_width = branches.iter().map(|branch| branch.root.len()).max().unwrap_or(0);
+    let width_of = |leaf: &Leaf<'_>| if let Leaf::Secret(name) = leaf { name.len() } else { 0 };
+    let name_width = branches.iter().flat_map(|branch| &branch.leaves).map(width_of).max().unwrap_or(0);
+    let mut lines = Vec::new();
+    for Branch { root, leaves } in branches {
+        let root = strong(*root) + line(format!(" {}", "─".repeat(root_width - root.len())));
+        if leaves.is_empty() {
+            lines.push(root.clone() + line("─── ") + dim("no secret"));
+        }
+        for (at, leaf) in leaves.iter().enumerate() {
+            let indent = || plain(" ".repeat(root_width + 2));
+            let stem = match (at == 0, at + 1 == leaves.len()) {
+                (true, true) => root.clone() + line("─── "),
+                (true, false) => root.clone() + line("─┬─ "),
+                (false, false) => indent() + line(sign::BRANCH),
+                (false, true) => indent() + line(sign::LAST_BRANCH),
+            };
+            let text = match leaf {
+                Leaf::Secret(name) => plain(format!("{name:<name_width$}  ")) + rights(team, name),
+                Leaf::Count(count) => dim(format::count(*count, if at == 0 { "secret" } else { "more secret" })),
+            };
+            lines.push(stem + text);
+        }
+    }
+    lines
+}
+
+fn rights(team: Option<&Team>, secret: &str) -> Text {
+    if team.is_none_or(|team| owns(&team.patterns, secret)) {
+        good(sign::GOOD) + dim(" read and change")
+    } else {
+        warning(sign::GOOD) + plain(" read") + dim(", shared by an admin")
+    }
 }

@@ -1,4 +1,4 @@
-//! Describes the list of the audit records, newest first.
+//! Describes the list of the audit records, newest first, with each burst of similar records folded into one row.
 
 use std::net::SocketAddr;
 
@@ -10,29 +10,35 @@ use wardroom_view::{format, time};
 use crate::input::{Code, char_key, key};
 use crate::model::gathered::Gathered;
 use crate::model::size::WIDE;
-use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab};
+use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab, group_key};
 use crate::rows::binding::{Action, Binding};
-use crate::rows::details::{Details, Facts, labelled};
+use crate::rows::details::{Details, Facts, labelled, when};
 use crate::rows::{Description, Row, Selection, Table};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, bad, dim, good, plain, strong, warning};
+use crate::widgets::{Column, Text, accent, bad, dim, good, plain, strong, warning};
 
 pub static AUDIT: Description = Description {
     tabs: &[
-        Tab::new(7, "People", ScreenId::Audit(AuditView::People)).noun("audit"),
-        Tab::new(7, "Everything", ScreenId::Audit(AuditView::Everything)),
-        Tab::new(7, "Refused", ScreenId::Audit(AuditView::Refused)).not_on_docker_swarm(),
+        Tab::new(7, "Audit", ScreenId::Audit(AuditView::People)).noun("audit"),
+        Tab::new(7, "Everything", ScreenId::Audit(AuditView::Everything)).unlisted(),
+        Tab::new(7, "Refused", ScreenId::Audit(AuditView::Refused)).unlisted().not_on_docker_swarm(),
     ],
-    gather,
+    gather: |model, gathered| {
+        gather(model, gathered);
+        gather_hours(model, gathered);
+    },
     follows_records: true,
     needs_older_records: true,
     set_rows,
     select,
     details,
     actions: &[
+        Binding::new("audit-view", &[key(Code::Tab)], Action::NextAuditView)
+            .bar("next filter")
+            .help("changes, everything, or refused calls"),
         Binding::new("filter", &[char_key('/')], Action::Filter)
             .bar("who=ben since=2d")
-            .help("also object=NAME, yesterday, refused, or words"),
+            .help("or object=NAME, yesterday"),
         Binding::new("refused", &[char_key('n')], Action::NextRefused)
             .bar("next refusal")
             .help("the next older record of a refused call"),
@@ -42,8 +48,36 @@ pub static AUDIT: Description = Description {
     ..Description::new(table)
 };
 
+pub const HOUR_MS: i64 = 3_600_000;
+/// So many records of one actor and action are a burst, if none is later than `BURST_GAP_MS` after the one before.
+const BURST_MIN: usize = 4;
+const BURST_GAP_MS: i64 = 60_000;
+/// The most records that the details of a burst or of a change list.
+const RECORDS_LISTED: usize = 20;
+
 pub fn gather(model: &Model, gathered: &mut Gathered) {
     gathered.audit = index::AuditIndex::of(model.records());
+}
+
+fn gather_hours(model: &Model, gathered: &mut Gathered) {
+    for record in model.records().filter(|record| is_in_view(model, record)) {
+        let hour = gathered.audit_hours.entry(start_of_hour(record.at_ms)).or_default();
+        hour.records += 1;
+        hour.has_problem |= record.outcome != "ok";
+    }
+}
+
+pub fn start_of_hour(at_ms: i64) -> i64 {
+    at_ms - at_ms.rem_euclid(HOUR_MS)
+}
+
+fn is_in_view(model: &Model, record: &AuditRecord) -> bool {
+    match model.screen() {
+        _ if model.problems_only => record.outcome != "ok",
+        ScreenId::Audit(AuditView::People) => !index::is_routine(record),
+        ScreenId::Audit(AuditView::Refused) => record.is_refusal(),
+        _ => true,
+    }
 }
 
 pub fn row(record: &AuditRecord) -> Row<'_> {
@@ -98,19 +132,58 @@ impl Search {
 
 /// Sets the rows of the screen's records that pass the filter, but no more than `most`.
 fn set_rows(model: &Model, _: ListId, list: &mut List, most: usize) {
-    let is_listed = |record: &&AuditRecord| match model.screen() {
-        _ if model.problems_only => record.outcome != "ok",
-        ScreenId::Audit(AuditView::People) => !index::is_routine(record),
-        ScreenId::Audit(AuditView::Refused) => record.is_refusal(),
-        _ => true,
-    };
     let search = Search::new(list.filter.text(), model.now_ms);
-    let listed = || model.records().rev().filter(is_listed);
+    let listed = || model.records().rev().filter(|record| is_in_view(model, record));
     let most = if list.filter.is_empty() { usize::MAX } else { most };
-    let found = listed().filter(|record| search.finds(model, record)).take(most);
-    let keys: Vec<String> = found.map(|record| record.sequence.to_string()).collect();
-    list.has_more = keys.len() == most;
+    let found: Vec<&AuditRecord> = listed().filter(|record| search.finds(model, record)).take(most).collect();
+    list.has_more = found.len() == most;
+    list.bursts.clear();
+    // Whoever searches, or asks for everything, wants to see each record.
+    let keys = if list.filter.is_empty() && *model.screen() != ScreenId::Audit(AuditView::Everything) {
+        fold_bursts(list, &found)
+    } else {
+        found.iter().map(|record| record.sequence.to_string()).collect()
+    };
     list.set_keys(keys, listed().count());
+}
+
+/// Returns the keys of the rows. A burst has the key of its oldest record, which stays while the burst grows.
+fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
+    let mut keys = Vec::new();
+    for similar in newest_first.chunk_by(|newer, older| continues_burst(older, newer)) {
+        if let [.., oldest] = similar
+            && similar.len() >= BURST_MIN
+        {
+            let key = group_key(&oldest.sequence.to_string());
+            let is_open = list.open_bursts.contains(&key);
+            list.bursts.insert(key.clone(), similar.iter().map(|record| record.sequence).collect());
+            keys.push(key);
+            if !is_open {
+                continue;
+            }
+        }
+        keys.extend(similar.iter().map(|record| record.sequence.to_string()));
+    }
+    keys
+}
+
+fn continues_burst(older: &AuditRecord, newer: &AuditRecord) -> bool {
+    (&older.actor, &older.action, &older.outcome) == (&newer.actor, &newer.action, &newer.outcome)
+        && newer.at_ms.saturating_sub(older.at_ms) <= BURST_GAP_MS
+        && time::midnight(older.at_ms) == time::midnight(newer.at_ms)
+}
+
+/// The records that a row stands for, if it is a burst. Newest first.
+fn burst<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
+    Some(model.list(ListId::Audit)?.bursts.get(key)?)
+}
+
+fn mark(record: &AuditRecord) -> Text {
+    match record.outcome.as_str() {
+        "ok" => good(sign::GOOD),
+        _ if record.is_refusal() => warning(sign::WARNING),
+        _ => bad(sign::BAD),
+    }
 }
 
 /// Its rows are set by [`set_rows`].
@@ -119,11 +192,19 @@ pub fn table(model: &Model) -> Table<'_> {
     let is_narrow = model.size.width < WIDE;
     let cells = move |key: &str| {
         let record = model.record_of(key)?;
-        let mark = match record.outcome.as_str() {
-            "ok" => good(sign::GOOD),
-            _ if record.is_refusal() => warning(sign::WARNING),
-            _ => bad(sign::BAD),
-        };
+        let time = dim(time::clock(record.at_ms));
+        let who = plain(history::who(&model.cluster, &record.actor));
+        let what = mark(record) + " ".into() + sentence(model, record);
+        if let Some(records) = burst(model, key) {
+            let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_bursts.contains(key));
+            let more = accent(format!(" and {} more", format::number(records.len() - 1)));
+            return Some(vec![
+                time,
+                who,
+                what + more,
+                dim(if is_open { "enter hides them" } else { "enter shows them" }),
+            ]);
+        }
         let effects = model.gathered.audit.effects.get(&record.sequence).filter(|_| folds);
         // The details have the port too.
         let from = record.from.parse::<SocketAddr>().map_or_else(|_| record.from.clone(), |it| it.ip().to_string());
@@ -134,12 +215,7 @@ pub fn table(model: &Model) -> Table<'_> {
             None if is_narrow => String::new(),
             None => from,
         };
-        Some(vec![
-            dim(time::clock(record.at_ms)),
-            plain(history::who(&model.cluster, &record.actor)),
-            mark + " ".into() + sentence(model, record),
-            dim(beside),
-        ])
+        Some(vec![time, who, what, dim(beside)])
     };
     let columns = [Column::untitled(), Column::untitled(), Column::untitled(), Column::untitled().optional(1)];
     let empty = if *model.screen() == ScreenId::Audit(AuditView::Refused) {
@@ -158,42 +234,69 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let record = row.record?;
-    Some(Details::new(format!("Record {}", format::number(record.sequence)), record_facts(model, record)))
+    let who = history::who(&model.cluster, &record.actor);
+    if let Some(records) = burst(model, row.key) {
+        let title = format!("{} of {who}", format::count(records.len(), "similar record"));
+        return Some(Details::new(title, labelled("", record_lines(model, records))));
+    }
+    let sentence = history::sentence(&model.cluster, record);
+    let title = format!("{who} {} {}", sentence.verb, sentence.object);
+    Some(Details::new(title, facts(model, record)).with_technical(technical_facts(model, record)))
 }
 
-/// What a change has changed stands before its other facts, as it was before and after.
-fn record_facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
+/// Whether the record has the hash of the one before it. `None` if that is not stored here.
+fn is_chained(model: &Model, record: &AuditRecord) -> Option<bool> {
+    Some(model.record(record.sequence.checked_sub(1)?)?.hash == record.previous)
+}
+
+fn facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
     let named = |text: &str| plain(format::with_hostnames(&model.cluster, text));
-    let before = record.sequence.checked_sub(1).and_then(|before| model.record(before));
-    let chained = match before {
-        Some(before) if before.hash == record.previous => good("matches the previous record"),
-        Some(_) => bad("does NOT match the previous record"),
-        None => dim("the previous record is not stored here"),
-    };
-    let from = if record.from.is_empty() { String::new() } else { format!(" from {}", record.from) };
-    let mut facts = vec![
-        ("who", named(&format!("{}{from}", record.actor))),
-        ("time", plain(time::date(record.at_ms))),
-        ("what", named(&format!("{} {}: {}", record.action, record.object, record.outcome))),
-    ];
+    let from =
+        if matches!(record.from.as_str(), "" | "local") { String::new() } else { format!(" from {}", record.from) };
+    let mut facts = vec![("when", when(model, record.at_ms)), ("who", named(&format!("{}{from}", record.actor)))];
+    if record.outcome != "ok" {
+        facts.push(("outcome", warning(&record.outcome)));
+    }
     for (before, after) in wardroom_api::audit::transitions(&record.detail) {
         facts.extend([("before", named(before)), ("after", named(after))]);
     }
     facts.push(("detail", named(&record.detail)));
-    facts.extend(effects(model, record));
-    facts.extend([("chain", chained), ("hash", dim(&record.hash)), ("change", dim(record.index.to_string()))]);
+    if is_chained(model, record) == Some(false) {
+        facts.push(("chain", bad("does NOT match the previous record")));
+    }
+    if let Some(effects) = model.gathered.audit.effects.get(&record.sequence) {
+        facts.extend(labelled("then", record_lines(model, &effects.records)));
+    }
     facts
 }
 
-/// The first receipts that a change has caused.
-fn effects(model: &Model, cause: &AuditRecord) -> Facts<'static> {
-    const SHOWN: usize = 20;
-    let all = model.gathered.audit.effects.get(&cause.sequence).map_or(&[][..], |effects| &effects.records);
+fn technical_facts(model: &Model, record: &AuditRecord) -> Facts<'static> {
+    let object = format::with_hostnames(&model.cluster, &record.object);
+    let chain = match is_chained(model, record) {
+        Some(true) => good("matches the previous record"),
+        Some(false) => Text::default(),
+        None => dim("the previous record is not stored here"),
+    };
+    vec![
+        ("action", plain(format!("{} {object}: {}", record.action, record.outcome))),
+        ("from", plain(&record.from)),
+        ("record", plain(format::number(record.sequence))),
+        ("entry", plain(format::number(record.index))),
+        ("chain", chain),
+        ("hash", dim(&record.hash)),
+    ]
+}
+
+/// A line for each of the first records.
+fn record_lines(model: &Model, sequences: &[u64]) -> Vec<Text> {
     let line = |record: &AuditRecord| {
         let who = history::who(&model.cluster, &record.actor);
         dim(time::clock(record.at_ms)) + plain(format!("  {who} ")) + sentence(model, record)
     };
-    let lines = all.iter().take(SHOWN).filter_map(|sequence| model.record(*sequence)).map(line);
-    let more = (all.len() > SHOWN).then(|| dim(format!("and {} more", format::number(all.len() - SHOWN))));
-    labelled("then", lines.chain(more))
+    let records = sequences.iter().take(RECORDS_LISTED).filter_map(|sequence| model.record(*sequence));
+    let mut lines: Vec<Text> = records.map(line).collect();
+    if sequences.len() > RECORDS_LISTED {
+        lines.push(dim(format!("and {} more", format::number(sequences.len() - RECORDS_LISTED))));
+    }
+    lines
 }

@@ -1,4 +1,4 @@
-//! Describes the list of what is due, each with its dates on a time line.
+//! Describes the list of what is due, each as a bar on one time line.
 
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::About;
@@ -7,50 +7,44 @@ use wardroom_view::format;
 use wardroom_view::time::{self, DAY};
 
 use crate::input::char_key;
-use crate::model::{Model, ScreenId, Tab};
+use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
-use crate::rows::details::Details;
+use crate::rows::details::{Details, remedy};
 use crate::rows::lists::actions;
-use crate::rows::lists::monitoring::checks;
 use crate::rows::{Description, Destination, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
-use crate::widgets::{self, Column, Text, dim, line, plain, toned};
+use crate::widgets::{Column, Text, dim, line, plain, toned};
 
 pub static DUE: Description = Description {
-    tabs: &[Tab::new(4, "Due", ScreenId::Due).not_on_docker_swarm()],
-    gather: |model, gathered| {
-        checks::gather(model, gathered);
-        gathered.calendar = calendar(&model.cluster);
-    },
-    remarks: Some(remarks),
+    tabs: &[Tab::new(1, "Due", ScreenId::Checks).part(ListId::Due)],
+    gather: |model, gathered| gathered.calendar = calendar(&model.cluster),
     select,
     details: |model, row| Some(details(model, row.due?, row.secret)),
     open,
     fix: |_, row| Some(row.due?.command.clone()),
     actions: &[
         actions::OPEN,
-        Binding::new("remedy", &[char_key('r'), char_key('f')], Action::Remedy)
+        Binding::new("remedy", &[char_key('f'), char_key('r')], Action::Remedy)
             .writing()
-            .bar("renew")
-            .help("a new value, certificate, token or backup"),
+            .bar("fix")
+            .help("renew the value, certificate, token or backup"),
         Binding::new("edit", &[char_key('e')], Action::EditSecret)
             .writing()
             .bar("edit")
-            .help("its end, maximum age and labels")
+            .help("its expiry date, maximum age and labels")
             .only_if(|_, row| row.secret.is_some()),
         actions::MUTE,
     ],
     ..Description::new(table)
 };
 
-const WEEK: i64 = 7;
-/// What needs a person after this time is listed apart.
-const LATER_MS: i64 = 7 * WEEK * DAY;
-
-/// The days of the time line, one sign each. A narrow screen needs the room for the reasons.
-fn days(model: &Model) -> i64 {
-    WEEK * if model.size.width >= 110 { 7 } else { 3 }
-}
+const WEEK_MS: i64 = 7 * DAY;
+/// The time line shows a quarter of a year.
+const WEEKS: usize = 13;
+/// The room that a date on the axis needs, with the gap after it.
+const DATE_WIDTH: usize = 8;
+/// The room that is left for the other columns.
+const TEXT_WIDTH: usize = 78;
 
 pub fn is_soon(model: &Model, at_ms: i64, renewal: Renewal) -> bool {
     renewal == Renewal::ByPerson && at_ms.saturating_sub(model.now_ms) < SOON_MS
@@ -60,62 +54,109 @@ fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Due> {
     model.gathered.calendar.items.iter().find(|due| due.key == key)
 }
 
-/// `today  2 Jan  9 Jan`, a date for each week.
-fn axis(model: &Model) -> String {
-    let now_ms = model.now_ms;
-    let label = |week| if week == 0 { "today".to_owned() } else { time::day(now_ms + week * WEEK * DAY) };
-    (0..days(model) / WEEK).map(|week| format!("{:<7}", label(week))).collect::<Vec<_>>().concat()
+/// The scale that all bars share. It starts now.
+#[derive(Clone, Copy)]
+struct TimeLine {
+    now_ms: i64,
+    cells_per_week: usize,
 }
 
-fn time_line(model: &Model, due: &Due, tone: Tone) -> Text {
-    let today_ms = time::midnight(model.now_ms);
-    // What is overdue stands at today.
-    let first_ms = due.at_ms.max(today_ms);
-    let has_date = |from_ms: i64| match due.renewal {
-        Renewal::Automatic { every_ms } if every_ms > 0 && from_ms > first_ms => {
-            (first_ms - from_ms).rem_euclid(every_ms) < DAY
+impl TimeLine {
+    fn of(model: &Model) -> Self {
+        let room = usize::from(model.size.width).saturating_sub(TEXT_WIDTH);
+        Self { now_ms: model.now_ms, cells_per_week: (room / WEEKS).clamp(2, 10) }
+    }
+
+    fn width(self) -> usize {
+        WEEKS * self.cells_per_week
+    }
+
+    /// The weeks between two dates of the axis.
+    fn weeks_per_date(self) -> usize {
+        DATE_WIDTH.div_ceil(self.cells_per_week)
+    }
+
+    /// The cell of a time, which may be after the last one. What is overdue is in the first.
+    fn cell(self, at_ms: i64) -> usize {
+        let hours = usize::try_from(at_ms.saturating_sub(self.now_ms) / (DAY / 24)).unwrap_or(0);
+        hours.saturating_mul(self.cells_per_week) / (7 * 24)
+    }
+
+    /// `today   12 Jan  26 Jan`.
+    fn axis(self) -> String {
+        let mut axis = "today".to_owned();
+        for (week, weeks_ahead) in (0..WEEKS).zip(0..).step_by(self.weeks_per_date()).skip(1) {
+            let date = time::day(self.now_ms + weeks_ahead * WEEK_MS);
+            let start = week * self.cells_per_week;
+            if start + date.len() <= self.width() {
+                axis = format!("{axis:<start$}{date}");
+            }
         }
-        _ => time::midnight(first_ms) == from_ms,
-    };
-    let last = days(model) - 1;
-    let day = |number: i64| match due.renewal {
-        Renewal::ByPerson if has_date(today_ms + number * DAY) => toned(sign::WARNING, tone),
-        Renewal::Automatic { .. } if has_date(today_ms + number * DAY) => dim(sign::RENEWED),
-        Renewal::ByPerson if number == last && first_ms >= today_ms + (last + 1) * DAY => dim(sign::INTO),
-        _ => line(if number % WEEK == 0 { sign::NOTHING } else { " " }),
-    };
-    (0..=last).map(day).fold(Text::default(), |all, day| all + day)
+        axis
+    }
+
+    /// A bar from now to the date, then a dot below each later date of the axis.
+    fn bar(self, due: &Due, tone: Tone) -> Text {
+        let last = self.width() - 1;
+        let cell = self.cell(due.at_ms);
+        let length = cell.min(last);
+        let end = match (due.renewal, tone) {
+            _ if cell > last => sign::RIGHT,
+            (Renewal::Automatic { .. }, _) => sign::RENEWED,
+            (Renewal::ByPerson, Tone::Bad) => sign::BAD,
+            (Renewal::ByPerson, Tone::Warning) => sign::WARNING,
+            (Renewal::ByPerson, _) => sign::GOOD,
+        };
+        let bar = match due.renewal {
+            Renewal::ByPerson => toned(sign::FULL.to_string().repeat(length), tone),
+            Renewal::Automatic { .. } => line(sign::EMPTY.to_string().repeat(length)),
+        };
+        let step = self.weeks_per_date() * self.cells_per_week;
+        let grid: String = (length + 1..=last).map(|cell| if cell % step == 0 { sign::NOTHING } else { " " }).collect();
+        bar + toned(end, tone) + line(grid)
+    }
+}
+
+fn tone(model: &Model, due: &Due) -> Tone {
+    match due.renewal {
+        Renewal::Automatic { .. } => Tone::Dim,
+        Renewal::ByPerson if due.at_ms <= model.now_ms => Tone::Bad,
+        Renewal::ByPerson if is_soon(model, due.at_ms, due.renewal) => Tone::Warning,
+        Renewal::ByPerson => Tone::Good,
+    }
 }
 
 pub fn table<'a>(model: &'a Model) -> Table<'a> {
+    let time_line = TimeLine::of(model);
     let rows = || {
         let row = |due: &'a Due| Row::new(&due.key, &due.name).problem(is_soon(model, due.at_ms, due.renewal));
         model.gathered.calendar.items.iter().map(row).collect()
     };
     let cells = move |key: &str| {
         let due = of_key(model, key)?;
-        let tone = if is_soon(model, due.at_ms, due.renewal) { Tone::Warning } else { Tone::Plain };
-        let when = match due.renewal {
-            Renewal::ByPerson => toned(format!("{}: {}", time::relative(model.now_ms, due.at_ms), due.what), tone),
-            Renewal::Automatic { .. } => dim(&due.what),
-        };
-        Some(cells![plain(&due.name), time_line(model, due, tone).by_time(due.at_ms), when.by_time(due.at_ms)])
+        let tone = tone(model, due);
+        let text_tone = if tone == Tone::Good { Tone::Plain } else { tone };
+        Some(cells![
+            plain(&due.name),
+            time_line.bar(due, tone).by_time(due.at_ms),
+            toned(time::relative(model.now_ms, due.at_ms), text_tone).by_time(due.at_ms),
+            dim(&due.what),
+        ])
     };
     let heading = |key: &str| {
-        let due = of_key(model, key)?;
-        Some(match due.renewal {
-            Renewal::Automatic { .. } => format!("{} Renewed automatically", sign::RENEWED),
-            Renewal::ByPerson if due.at_ms.saturating_sub(model.now_ms) < LATER_MS => {
-                format!("{} Needs a person", sign::WARNING)
-            }
-            Renewal::ByPerson => "Needs a person later".to_owned(),
-        })
+        let heading = match of_key(model, key)?.renewal {
+            Renewal::ByPerson => "Needs a person",
+            Renewal::Automatic { .. } => "Renewed automatically",
+        };
+        Some(heading.to_owned())
     };
-    let columns = [Column::new("WHAT"), Column::new(axis(model)), Column::new("WHEN")];
-    Table::new(columns, rows, cells).grouped(heading).or_empty("nothing has a date")
+    let columns =
+        [Column::new("NAME"), Column::new(time_line.axis()), Column::new("WHEN"), Column::new("WHAT").optional(1)];
+    Table::new(columns, rows, cells).grouped(heading).or_empty("nothing has an expiry date")
 }
 
-fn remarks(model: &Model, _width: usize) -> Vec<Text> {
+/// Says which secrets the list leaves out.
+pub fn left_out(model: &Model) -> Text {
     let Calendar { later, undated, .. } = model.gathered.calendar;
     let mut parts = Vec::new();
     if later > 0 {
@@ -124,7 +165,7 @@ fn remarks(model: &Model, _width: usize) -> Vec<Text> {
     if undated > 0 {
         parts.push(format!("no date is known for {}", format::count(undated, "secret")));
     }
-    vec![dim(parts.join("; "))]
+    dim(parts.join("; "))
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
@@ -146,14 +187,10 @@ fn details(model: &Model, due: &Due, secret: Option<&Secret>) -> Details {
     let when = format!("{} UTC, {}", time::date(due.at_ms), time::relative(model.now_ms, due.at_ms));
     let readers = if let About::Secret(id) = &due.about { model.states.readers(id) } else { String::new() };
     let version = secret.and_then(Secret::current_version);
-    let renewal = if due.command.is_empty() {
-        plain("nothing to do")
-    } else {
-        widgets::key("r") + dim("  $ ") + plain(&due.command)
-    };
+    let renewal = if due.command.is_empty() { plain("nothing to do") } else { remedy(&due.command) };
     let facts = vec![
         ("when", plain(when)),
-        (if due.renewal == Renewal::ByPerson { "to do" } else { "renew now" }, renewal),
+        (if due.renewal == Renewal::ByPerson { "fix" } else { "renew now" }, renewal),
         ("used by", plain(readers)),
         ("valid for", plain(version.map(|version| version.certificate_names.join(", ")).unwrap_or_default())),
     ];

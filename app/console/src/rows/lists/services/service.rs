@@ -1,27 +1,29 @@
-//! Describes the lists of the services, and of one service's tasks and grants.
+//! Describes the lists of the services, grouped by stack, and of one service's tasks and grants.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 
 use wardroom_api::Word;
-use wardroom_api::v1::{Grant, OnChange, RotationProgress, Service};
-use wardroom_spec::compose::NAMESPACE;
+use wardroom_api::v1::{Grant, OnChange, RotationProgress, Service, Task};
 use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, grants, members, rotations, secrets, time};
 
 use crate::input::{char_key, ctrl};
-use crate::model::activity::Event;
-use crate::model::{Model, ScreenId, Tab};
+use crate::model::{ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
-use crate::rows::lists::services::tasks;
+use crate::rows::lists::services::{stacks, tasks};
 use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, bar, dim, good, plain, strong, warning};
+use crate::widgets::{Column, Text, accent, bar, dim, good, plain, strong, warning};
 
 pub static SERVICES: Description = Description {
     tabs: &[Tab::new(5, "Services", ScreenId::Services).noun("service").aliases(&["svc", "deploy", "dp"])],
+    groups: Some(ListId::Stacks),
+    gather: stacks::gather,
+    first_row: first_service,
     select: |model, row| row.service = model.cluster.services.get(row.key),
     open: Destination::service,
     actions: &[
@@ -31,14 +33,15 @@ pub static SERVICES: Description = Description {
         actions::SCALE_SERVICE,
         actions::EDIT_SERVICE,
         actions::RESTART_SERVICE,
+        Binding::change("new-group", &[char_key('+')], OperationId::DeployStack)
+            .bar("new stack")
+            .help("deploy a stack file"),
         actions::GRANT_A_SECRET,
         actions::ROLL_BACK_SERVICE,
         Binding::change("remove", &[char_key('x'), ctrl('d')], OperationId::RemoveService)
             .bar("remove")
             .help("stop its tasks, and erase their files"),
-        Binding::new("matrix", &[char_key('m')], Action::Matrix)
-            .menu("matrix of access")
-            .help("which service may read which secret"),
+        SHOW_GRANTS,
         actions::MARK,
         actions::MARK_ALL,
         actions::BREAK_NODE,
@@ -79,6 +82,12 @@ pub static GRANTS: Description = Description {
     ..Description::new(|model| grants_table(model, model.screen().object_id()))
 };
 
+pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action::Matrix)
+    .menu("matrix of access")
+    .help("which service may read which secret");
+
+/// Up to this number, each task is one dot. More tasks are shown as a bar.
+const DOTS: usize = 10;
 /// From this number on, the overview folds the services that run as they should.
 const LISTED: usize = 12;
 
@@ -105,73 +114,181 @@ fn rotation_of<'a>(model: &'a Model, id: &str) -> Option<&'a RotationProgress> {
     running.find_map(|rotation| rotation.services.iter().find(|part| part.service_id == id))
 }
 
-/// All services, by name. Their states are computed together.
-pub fn table<'a>(model: &'a Model) -> Table<'a> {
+type TasksByService<'a> = BTreeMap<&'a str, Vec<&'a Task>>;
+
+fn tasks_of<'a, 'b>(tasks: &'b TasksByService<'a>, service: &Service) -> &'b [&'a Task] {
+    tasks.get(service.id.as_str()).map_or(&[], Vec::as_slice)
+}
+
+fn verdict(model: &Model, tasks: &TasksByService<'_>, service: &Service) -> ServiceStatus {
+    service_status::verdict(&model.cluster, service, tasks_of(tasks, service), None, model.now_ms)
+}
+
+/// The stack below which a service is listed.
+fn group<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
+    stacks::of_service(service).filter(|stack| model.gathered.stacks.contains_key(*stack))
+}
+
+/// Most keys act on a service, so the selection does not start on a stack.
+fn first_service(model: &Model) -> Option<String> {
+    if model.gathered.stacks.is_empty() {
+        return None;
+    }
+    Some(rows(model).into_iter().find(|row| group_name(&row.key).is_none())?.key.into_owned())
+}
+
+/// Each stack above its services, then the other services.
+fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
     let view = &model.cluster;
     // The overview begins with the services that fail or change, and folds the others if they are many.
     let folds = *model.screen() == ScreenId::Cluster && view.services.len() > LISTED;
-    let rows = move || {
-        let tasks = service_status::tasks_by_service(view);
-        let row = |service: &'a Service| {
-            let tasks = tasks.get(service.id.as_str()).map_or(&[][..], Vec::as_slice);
-            let verdict = service_status::verdict(view, service, tasks, None, model.now_ms);
-            Row::new(&service.id, format::service_name(service))
-                .at(service.created_at_ms)
-                .problem(verdict.failure().is_some())
-                .old(folds && verdict == ServiceStatus::Settled && rotation_of(model, &service.id).is_none())
-                .labels(service.spec.as_ref().map(|spec| &spec.labels))
-        };
-        let mut found: Vec<Row<'a>> = view.services.values().map(row).collect();
-        found.sort_by(|a, b| (folds && !a.problem, Natural(&a.name)).cmp(&(folds && !b.problem, Natural(&b.name))));
-        found
+    let tasks = service_status::tasks_by_service(view);
+    let row = |service: &'a Service| {
+        let verdict = verdict(model, &tasks, service);
+        Row::new(&service.id, format::service_name(service))
+            .at(service.created_at_ms)
+            .problem(verdict.failure().is_some())
+            .old(folds && verdict == ServiceStatus::Settled && rotation_of(model, &service.id).is_none())
+            .labels(service.spec.as_ref().map(|spec| &spec.labels))
     };
+    let mut stacks: Vec<_> = model.gathered.stacks.iter().collect();
+    stacks.sort_by_key(|(name, _)| Natural(*name));
+    let mut rows = Vec::new();
+    for (name, stack) in stacks {
+        let services: Vec<Row<'a>> = stacks::services(model, stack).into_iter().map(row).collect();
+        rows.push(Row::new(group_key(name), name).problem(services.iter().any(|row| row.problem)));
+        rows.extend(services);
+    }
+    let mut others: Vec<Row<'a>> = view.services.values().filter(|it| group(model, it).is_none()).map(row).collect();
+    others.sort_by(|a, b| (folds && !a.problem, Natural(&a.name)).cmp(&(folds && !b.problem, Natural(&b.name))));
+    rows.extend(others);
+    rows
+}
+
+pub fn table(model: &Model) -> Table<'_> {
+    let view = &model.cluster;
     let by_service = OnceCell::new();
-    let cells = move |id: &str| {
-        let service = view.services.get(id)?;
-        let spec = service.spec.as_ref()?;
+    let cells = move |key: &str| {
         let tasks = by_service.get_or_init(|| service_status::tasks_by_service(view));
-        let tasks = tasks.get(id).map_or(&[][..], Vec::as_slice);
-        let active = || tasks.iter().filter(|task| format::is_active(task));
-        let running = active().filter(|task| members::is_running(view, task)).count();
-        let wanted = if spec.global { active().count() } else { spec.replicas as usize };
-        let verdict = service_status::verdict(view, service, tasks, None, model.now_ms);
-        let mut secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
-        secrets.dedup();
-        Some(cells![
-            plain(&spec.name),
-            plain(format!("{running} of {wanted}")).by_number(running),
-            rotating(model, id, &verdict).unwrap_or_else(|| status_text(&verdict)),
-            tasks::last_hour(model, id, Event::Restart),
-            tasks::last_hour(model, id, Event::Read),
-            if secrets.is_empty() { dim("-") } else { plain(secrets.join(", ")) },
-            spec.labels.get(NAMESPACE).map_or_else(|| dim("-"), plain),
-            plain(spec.executor().word()),
-            plain(time::age(model.now_ms, service.created_at_ms)).by_age(service.created_at_ms),
-            dim(if spec.run.as_ref().is_some_and(|run| !run.image.is_empty()) {
-                spec.run.as_ref().map_or_else(String::new, |run| format::image_name(&run.image).to_owned())
-            } else {
-                spec.command().join(" ")
-            }),
-        ])
+        match group_name(key) {
+            Some(stack) => stack_cells(model, tasks, stack),
+            None => service_cells(model, tasks, view.services.get(key)?),
+        }
     };
-    Table::new(
-        vec![
-            Column::new("SERVICE"),
-            Column::new("TASKS"),
-            Column::new("STATE"),
-            Column::new("RESTARTS, 1 H").optional(2),
-            Column::new("READS, 1 H").optional(5).unknown_to_docker(),
-            Column::new("SECRETS").optional(1),
-            Column::new("STACK").optional(3),
-            Column::new("KIND").optional(4),
-            Column::new("AGE").right_aligned().optional(3),
-            Column::new("RUNS").optional(6),
-        ],
-        rows,
-        cells,
-    )
-    .or_empty("there is no service yet: n creates one")
-    .folded(Fold { noun: "running service", is_past: false })
+    let columns = [
+        Column::new("SERVICE"),
+        Column::new("TASKS"),
+        Column::new("STATE"),
+        Column::new("SECRETS").optional(1),
+        Column::new("STACK").optional(3),
+        Column::new("KIND").optional(4),
+        Column::new("AGE").right_aligned().optional(2),
+        Column::new("RUNS").optional(5),
+    ];
+    let heading = |key: &str| {
+        let is_apart = !model.gathered.stacks.is_empty() && group(model, view.services.get(key)?).is_none();
+        is_apart.then(|| "No stack".to_owned())
+    };
+    let parent = |key: &str| {
+        let stack = group(model, view.services.get(key)?).unwrap_or_default();
+        (!model.gathered.stacks.is_empty()).then(|| stack.to_owned())
+    };
+    Table::new(columns, || rows(model), cells)
+        .grouped(heading)
+        .with_tree("STACK", parent)
+        .or_empty("there is no service yet: n creates one, and + deploys a stack file")
+        .folded(Fold { noun: "running service", is_past: false })
+}
+
+/// How many tasks of a service run, and how many should.
+struct Replicas {
+    running: usize,
+    wanted: usize,
+}
+
+impl Replicas {
+    fn of(model: &Model, service: &Service, tasks: &[&Task]) -> Self {
+        let active = || tasks.iter().filter(|task| format::is_active(task));
+        let wanted = match &service.spec {
+            Some(spec) if !spec.global => spec.replicas as usize,
+            _ => active().count(),
+        };
+        Self { running: active().filter(|task| members::is_running(&model.cluster, task)).count(), wanted }
+    }
+
+    fn text(&self) -> Text {
+        plain(format!("{} of {}", self.running, self.wanted))
+    }
+}
+
+/// A dot for each task, and an empty one for each that is missing.
+fn dots(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
+    let mut active: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
+    if active.len().max(replicas.wanted) > DOTS {
+        let tone = if replicas.running < replicas.wanted { Tone::Warning } else { Tone::Good };
+        return bar(replicas.running as u64, replicas.wanted as u64, DOTS, tone);
+    }
+    active.sort_by_key(|task| task.slot);
+    let mut dots = Text::default();
+    for task in &active {
+        let is_running = members::is_running(&model.cluster, task);
+        let dot = if members::is_unreachable(&model.cluster, task) || (is_running && !format::is_well(&task.health)) {
+            warning(sign::WARNING)
+        } else if is_running {
+            good(sign::GOOD)
+        } else {
+            accent(sign::UNDER_WAY)
+        };
+        dots = dots + dot;
+    }
+    dots + dim(sign::WAITING.repeat(replicas.wanted.saturating_sub(active.len())))
+}
+
+fn service_cells(model: &Model, tasks: &TasksByService<'_>, service: &Service) -> Option<Vec<Cell>> {
+    let spec = service.spec.as_ref()?;
+    let verdict = verdict(model, tasks, service);
+    let tasks = tasks_of(tasks, service);
+    let replicas = Replicas::of(model, service, tasks);
+    let mut secrets: Vec<&str> = spec.grants.iter().map(|grant| grant.secret_name.as_str()).collect();
+    secrets.dedup();
+    Some(cells![
+        plain(&spec.name),
+        (replicas.text() + " ".into() + dots(model, tasks, &replicas)).by_number(replicas.running),
+        rotating(model, &service.id, &verdict).unwrap_or_else(|| status_text(&verdict)),
+        if secrets.is_empty() { dim("-") } else { plain(secrets.join(", ")) },
+        stacks::of_service(service).map_or_else(|| dim("-"), plain),
+        dim(spec.executor().word()),
+        dim(time::age(model.now_ms, service.created_at_ms)).by_age(service.created_at_ms),
+        dim(program(service)),
+    ])
+}
+
+/// The image of a service, or else its command.
+pub fn program(service: &Service) -> String {
+    let Some(spec) = &service.spec else { return String::new() };
+    match &spec.run {
+        Some(run) if !run.image.is_empty() => format::image_name(&run.image).to_owned(),
+        _ => spec.command().join(" "),
+    }
+}
+
+/// A stack has the state of a service that has failed, else of one that changes, else of any.
+fn stack_cells(model: &Model, tasks: &TasksByService<'_>, name: &str) -> Option<Vec<Cell>> {
+    let services = stacks::services(model, model.gathered.stacks.get(name)?);
+    let mut sum = Replicas { running: 0, wanted: 0 };
+    for service in &services {
+        let replicas = Replicas::of(model, service, tasks_of(tasks, service));
+        sum.running += replicas.running;
+        sum.wanted += replicas.wanted;
+    }
+    let worst = services.iter().map(|service| verdict(model, tasks, service)).max_by_key(|state| {
+        (state.failure().is_some(), matches!(state, ServiceStatus::Waiting(_)), *state == ServiceStatus::Settled)
+    });
+    Some(cells![
+        strong(format!("Stack {name}")),
+        sum.text(),
+        worst.map_or_else(|| dim("no service"), |state| status_text(&state)),
+    ])
 }
 
 /// A healthy service is shown as rotating while one of its secrets is rotated.
