@@ -4,8 +4,7 @@ use wardroom_api::ClusterView;
 use wardroom_spec::did_you_mean;
 use wardroom_view::states::States;
 
-use super::facts::possible_values;
-use super::facts::{FactSource, Read, SUBJECTS, Value};
+use super::facts::{FactSource, Read, SUBJECTS, Value, aliases, possible_values};
 use super::mistake::Cause;
 
 /// The word that stands for the value that a fact had when the lesson began.
@@ -24,11 +23,18 @@ pub struct Fact {
     read: Read,
     /// Its values. Empty if they are names or numbers.
     possible: &'static [&'static str],
+    aliases: &'static [(&'static str, &'static str)],
 }
 
 impl Fact {
     fn can_be(&self, text: &str) -> bool {
         self.possible.is_empty() || self.possible.contains(&text)
+    }
+
+    /// The value that a condition means with this text.
+    fn meant_by(&self, text: &str) -> Value {
+        let alias = self.aliases.iter().find(|(alias, _)| *alias == text);
+        Value::Text(alias.map_or(text, |(_, value)| value).to_owned())
     }
 
     pub fn value(&self, source: &FactSource<'_>) -> Value {
@@ -137,7 +143,7 @@ pub fn parse(text: &str, values: Values) -> Result<Condition, ConditionError> {
                 let possible = fact.possible.iter().copied();
                 return Err(ConditionError::new(from, expected(&list(possible.clone()), text, possible)));
             }
-            (text, Value::Text(_)) => Some(Value::Text(text.to_owned())),
+            (text, Value::Text(_)) => Some(fact.meant_by(text)),
         };
         checks.push(Check { fact, holds, wanted, at_start: None });
         if is_last {
@@ -184,7 +190,8 @@ fn fact(words: &mut Words<'_>) -> Result<(Fact, Value), ConditionError> {
         service: "",
         secret: "",
     };
-    Ok((Fact { name: name.to_owned(), read, possible: possible_values(kind, wanted) }, read(&empty, name)))
+    let possible = possible_values(kind, wanted);
+    Ok((Fact { name: name.to_owned(), read, possible, aliases: aliases(kind, wanted) }, read(&empty, name)))
 }
 
 /// `secret, service or node`

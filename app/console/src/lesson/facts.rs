@@ -73,6 +73,22 @@ pub fn possible_values(kind: &str, fact: &str) -> &'static [&'static str] {
     }
 }
 
+/// Other names for the values of a fact, each with the value that it stands for.
+pub fn aliases(kind: &str, fact: &str) -> &'static [(&'static str, &'static str)] {
+    match (kind, fact) {
+        ("console", "screen") => &[
+            ("map", "cluster"),
+            ("grants", "matrix"),
+            // These had screens of their own up to version 0.4.
+            ("checks", "health"),
+            ("due", "health"),
+            ("teams", "people"),
+            ("stacks", "services"),
+        ],
+        _ => &[],
+    }
+}
+
 pub const SUBJECTS: &[Subject] = &[
     Subject {
         kind: "secret",

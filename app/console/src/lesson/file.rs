@@ -15,6 +15,7 @@ use crate::toml_file;
 
 #[derive(Clone, Debug)]
 pub struct Lesson {
+    pub format: Format,
     pub title: String,
     pub story: Prose,
     /// Asked at the end.
@@ -26,6 +27,14 @@ pub struct Lesson {
     pub goals: Vec<Goal>,
 }
 
+/// The screens for which the keys of a lesson are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Those up to version 0.4. A file without `format` has this one.
+    First,
+    Second,
+}
+
 #[derive(Clone, Debug)]
 pub struct Goal {
     pub task: String,
@@ -35,6 +44,8 @@ pub struct Goal {
     /// Keys and texts that reach the goal.
     pub show: Vec<String>,
     pub hint: Prose,
+    /// The text that is highlighted wherever the screen shows it.
+    pub look: Prose,
     /// What to notice once the goal is reached.
     pub notice: Prose,
     pub slips: Vec<Slip>,
@@ -87,8 +98,8 @@ pub fn keys(step: &str) -> Vec<Key> {
     Key::named(step).map_or_else(|| step.chars().map(char_key).collect(), |key| vec![key])
 }
 
-const IN_LESSON: [&str; 6] = ["title", "story", "question", "files", "start", "goal"];
-const IN_GOAL: [&str; 7] = ["task", "keys", "until", "show", "hint", "notice", "slip"];
+const IN_LESSON: [&str; 7] = ["format", "title", "story", "question", "files", "start", "goal"];
+const IN_GOAL: [&str; 8] = ["task", "keys", "until", "show", "hint", "look", "notice", "slip"];
 const IN_SLIP: [&str; 2] = ["when", "say"];
 
 /// Reads a lesson, or returns every mistake in it.
@@ -169,12 +180,25 @@ impl Reader<'_> {
             self.wrong(None, Cause::NoGoal);
         }
         Lesson {
+            format: self.format(table),
             title,
             story,
             question: self.prose(table, "question"),
             files: self.files(table),
             start: self.texts(table, "start").into_iter().filter_map(|(line, at)| self.line(&line, at)).collect(),
             goals: goals.into_iter().flatten().collect(),
+        }
+    }
+
+    fn format(&mut self, table: &dyn TableLike) -> Format {
+        let Some(item) = table.get("format") else { return Format::First };
+        match item.as_integer() {
+            Some(1) => Format::First,
+            Some(2) => Format::Second,
+            _ => {
+                self.wrong(item.span(), Cause::UnknownFormat);
+                Format::Second
+            }
         }
     }
 
@@ -189,6 +213,7 @@ impl Reader<'_> {
             until: until?,
             show: self.texts(table, "show").into_iter().map(|(step, _)| step).collect(),
             hint: self.prose(table, "hint"),
+            look: self.prose(table, "look"),
             notice: self.prose(table, "notice"),
             slips,
         };

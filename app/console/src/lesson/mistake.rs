@@ -25,6 +25,8 @@ pub enum Cause {
     OrderedText { operator: String },
     #[error("this brace is not closed: expected }}")]
     OpenBrace,
+    #[error("expected format = 1 or format = 2; a later format needs a later version of wardroom")]
+    UnknownFormat,
     #[error("a lesson needs a story: story = \"...\"")]
     NoStory,
     #[error("a lesson needs a goal, which begins with the line [[goal]]")]
@@ -41,7 +43,7 @@ pub enum Cause {
     ElementNotText,
     #[error("expected files with their content: files = {{ \"pin.txt\" = \"4711\" }}")]
     FilesNotTable,
-    #[error("expected a file name without a folder, found '{file}'")]
+    #[error("expected a file name without a directory, found '{file}'")]
     FileName { file: String },
     #[error("expected the content of {file} in quotes")]
     FileContent { file: String },

@@ -65,6 +65,11 @@ impl Coach {
     pub fn goal(&self) -> Option<&file::Goal> {
         self.lesson.goals.get(self.reached).filter(|_| self.stage == LessonStage::Running)
     }
+
+    /// The current goal, or the last one once all are reached.
+    pub fn latest_goal(&self) -> Option<&file::Goal> {
+        if self.stage == LessonStage::Ended { self.lesson.goals.last() } else { self.goal() }
+    }
 }
 
 impl Model {

@@ -35,6 +35,10 @@ fn screen(model: &Model) -> String {
         ScreenId::Service(id) => format!("service {}", service(id)),
         ScreenId::Logs { service: id, .. } => format!("logs {}", service(id)),
         ScreenId::Node(id) => format!("node {}", view.hostname(id)),
+        // Lessons rely on these names, whatever their tabs are called.
+        ScreenId::Cluster => "cluster".to_owned(),
+        ScreenId::Checks => "health".to_owned(),
+        ScreenId::Join => "join".to_owned(),
         ScreenId::Grants => "matrix".to_owned(),
         ScreenId::Why { .. } => "why".to_owned(),
         ScreenId::Leak { secret: name, .. } => format!("leak {name}"),

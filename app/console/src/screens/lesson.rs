@@ -3,13 +3,14 @@
 use ratatui::layout::Rect;
 
 use super::Canvas;
+use crate::input::Key;
 use crate::lesson::{LESSONS, file};
 use crate::model::Model;
 use crate::model::coach::{Coach, LessonStage};
 use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
 use crate::rows::lesson::facts;
 use crate::rows::lesson::prose_text;
-use crate::theme::sign;
+use crate::theme::{Tint, sign};
 use crate::widgets::warning;
 use crate::widgets::{SafeText, Text, accent, bad, below, dim, good, key, plain, strong, wrap};
 
@@ -79,6 +80,15 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     canvas.lines(inner, lines);
 }
 
+/// Highlights the text that the goal tells the learner to look at. The screen has to be drawn in `area` already.
+pub fn highlight(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let Some(goal) = model.shown_coach().and_then(Coach::latest_goal) else { return };
+    for place in canvas.find(area, prose_text(model, &goal.look).trim()) {
+        canvas.tint(place, Tint::Warning);
+        canvas.text((area.x, place.y), 1, warning(sign::RIGHT));
+    }
+}
+
 /// The keys that work now, on as many lines as they need.
 fn keys(coach: &Coach, width: usize) -> Vec<Text> {
     let begins = matches!(coach.stage, LessonStage::Confirming | LessonStage::Ended | LessonStage::Failed(_));
@@ -113,7 +123,30 @@ fn state(coach: &Coach) -> Option<String> {
 
 fn wrapped(text: &str, width: usize, tone: fn(String) -> Text) -> impl Iterator<Item = Text> {
     let lines = if text.trim().is_empty() { Vec::new() } else { wrap(text, width) };
-    lines.into_iter().map(tone)
+    lines.into_iter().map(move |line| with_keys(&line, tone))
+}
+
+/// Draws `<enter>` as a key. Angle brackets around anything else stay.
+fn with_keys(line: &str, tone: fn(String) -> Text) -> Text {
+    let mut parts = line.split('<');
+    let mut text = tone(parts.next().unwrap_or_default().to_owned());
+    for part in parts {
+        text = match part.split_once('>') {
+            Some((name, rest)) if is_key(name) => text + key(name) + tone(rest.to_owned()),
+            _ => text + tone(format!("<{part}")),
+        };
+    }
+    text
+}
+
+fn is_key(name: &str) -> bool {
+    Key::named(name).is_some() || KEYS.iter().any(|key| key.name == name)
+}
+
+/// The keys of a goal. Words that name no key are typed, or chosen from a menu.
+fn goal_keys(goal: &file::Goal) -> Text {
+    let words = goal.keys.split_whitespace().map(|word| if is_key(word) { key(word) } else { plain(word) });
+    words.reduce(|all, word| all + " ".into() + word).unwrap_or_default()
 }
 
 fn mark(coach: &Coach, at: usize) -> Text {
@@ -124,13 +157,19 @@ fn mark(coach: &Coach, at: usize) -> Text {
     }
 }
 
-/// A goal with its mark, and its first keys on the right.
+/// A goal with its mark, and its first keys on the right. Many keys get a line of their own.
 fn goal(coach: &Coach, at: usize, goal: &file::Goal, width: usize) -> Vec<Text> {
-    let room = width.saturating_sub(goal.keys.chars().count() + 4);
-    let mut lines = wrap(&goal.task, room).into_iter();
-    let first = mark(coach, at) + plain(format!(" {}", lines.next().unwrap_or_default()));
-    let first = first.padded(room + 4) + dim(&goal.keys);
-    std::iter::once(first).chain(lines.map(|line| plain(format!("  {line}")))).collect()
+    let keys = if at == coach.reached { goal_keys(goal) } else { goal_keys(goal).dimmed() };
+    let is_beside = keys.width() * 3 <= width;
+    let room = width.saturating_sub(if is_beside { keys.width() + 4 } else { 2 });
+    let mut task = wrap(&goal.task, room).into_iter();
+    let first = mark(coach, at) + plain(format!(" {}", task.next().unwrap_or_default()));
+    let rest = task.map(|line| plain(format!("  {line}")));
+    if is_beside {
+        return std::iter::once(first.padded(room + 4) + keys).chain(rest).collect();
+    }
+    let keys = Text::default().padded(width.saturating_sub(keys.width())) + keys;
+    std::iter::once(first).chain(rest).chain([keys]).collect()
 }
 
 /// What the last reached goal has shown.
@@ -144,8 +183,8 @@ fn hint(model: &Model, coach: &Coach) -> String {
     current.map_or_else(String::new, |goal| {
         let hint = prose_text(model, &goal.hint);
         match (hint.trim(), goal.show.is_empty()) {
-            ("", true) => "This goal needs no key: the cluster reaches it by itself. F4 starts again.".to_owned(),
-            ("", false) => "There is no hint for this goal. F2 shows it.".to_owned(),
+            ("", true) => "This goal needs no key: the cluster reaches it by itself. <F4> starts again.".to_owned(),
+            ("", false) => "There is no hint for this goal. <F2> shows it.".to_owned(),
             _ => hint,
         }
     })
@@ -192,9 +231,10 @@ fn page(model: &Model, coach: &Coach, width: usize, with_story: bool) -> Vec<Tex
 fn short(model: &Model, coach: &Coach, width: usize) -> Vec<Text> {
     let current = coach.lesson.goals.get(coach.reached).filter(|_| coach.stage == LessonStage::Running);
     let task = current.map(|it| goal(coach, coach.reached, it, width));
+    let slip = slip(model, coach);
     let texts = [
         state(coach).unwrap_or_default(),
-        slip(model, coach),
+        slip.clone(),
         hint(model, coach),
         notice(model, coach),
         question(model, coach),
@@ -203,7 +243,7 @@ fn short(model: &Model, coach: &Coach, width: usize) -> Vec<Text> {
     let mut texts = texts.iter().filter(|text| !text.trim().is_empty());
     let mut lines: Vec<Text> = task.into_iter().flatten().collect();
     let first = texts.next().cloned().unwrap_or_default();
-    lines.extend(wrapped(&first, width, plain));
+    lines.extend(wrapped(&first, width, if first == slip { warning } else { plain }));
     // At the end, the question follows what was to be noticed.
     if coach.stage == LessonStage::Ended {
         lines.extend(texts.next().into_iter().flat_map(|text| wrapped(text, width, dim)));

@@ -9,17 +9,17 @@ use wardroom_view::managers::Quorum;
 use wardroom_view::{members, sources};
 
 use super::operation;
-use super::{actions, navigation, rebuild_rows};
+use super::{actions, rebuild_rows};
 use crate::effect::{Effect, Ticket};
 use crate::input::{Code, Key, key};
 use crate::keymap::{self, Action, Context};
-use crate::lesson::file::{self, Line, Outcome};
+use crate::lesson::file::{self, Format, Line, Outcome};
 use crate::lesson::{LESSONS, Opened, Request, RequestError, WATCHER, next_after, numbered};
 use crate::model::coach::{Coach, DemoReset, LessonStage};
 use crate::model::operation::LastKey;
 use crate::model::overlay::{Overlay, TextPage};
 use crate::model::size::{LESSON_AT_SIDE_FROM, LESSON_WIDTH};
-use crate::model::{Dirty, History, Level, Link, Model, Rebuild, TABS};
+use crate::model::{Dirty, History, Level, Link, Model, Rebuild};
 use crate::rows::lesson::facts;
 use crate::widgets::Text;
 
@@ -39,7 +39,7 @@ const PREPARING: &str = "this lesson is still being prepared: try again in a mom
 pub fn open(model: &mut Model, finished: BTreeSet<String>) {
     model.finished_lessons = finished;
     if let Some(opened) = model.options.lesson.take() {
-        model.coach = Some(Box::new(Coach::new(opened, LessonStage::Starting)));
+        set_coach(model, opened, LessonStage::Starting);
         fit(model);
     }
     let lines = std::mem::take(&mut model.options.notice);
@@ -83,8 +83,13 @@ pub fn command(model: &mut Model, words: &[&str]) {
         let text = format!("type `learn` and a number from 1 to {}, or `learn off`", LESSONS.len());
         return model.show_message(Level::Warn, text);
     };
-    model.coach = Some(Box::new(Coach::new(opened, LessonStage::Confirming)));
+    set_coach(model, opened, LessonStage::Confirming);
     fit(model);
+}
+
+fn set_coach(model: &mut Model, mut opened: Opened, stage: LessonStage) {
+    keymap::former::translate(&mut opened.lesson);
+    model.coach = Some(Box::new(Coach::new(opened, stage)));
 }
 
 fn opened(number: usize) -> Option<Opened> {
@@ -173,7 +178,7 @@ fn next(model: &mut Model) {
     let is_agreed = coach.stage != LessonStage::Confirming;
     let number = coach.number.map_or(1, |number| number % LESSONS.len() + 1);
     if let Some(opened) = opened(number) {
-        model.coach = Some(Box::new(Coach::new(opened, LessonStage::Confirming)));
+        set_coach(model, opened, LessonStage::Confirming);
         if is_agreed {
             begin(model);
         }
@@ -329,12 +334,14 @@ pub fn tick(model: &mut Model) {
     }
     let Some((key, pause)) = coach.typing.pop_front() else { return };
     coach.typed_at_ms = model.now_ms + pause;
-    // A lesson cannot know which list of a digit is shown, and may have been written for earlier keys.
+    let format = coach.lesson.format;
     let context = keymap::context(model);
-    let former = if let Context::List(list) = context { keymap::former::action(list, key) } else { None };
+    let former = if format == Format::First { former_action(model, key) } else { None };
     match (former, keymap::binding(&model.options.keys, context, key).map(|binding| binding.action)) {
-        (Some(action), _) => actions::perform(model, action),
-        (None, Some(Action::Tab(digit))) => navigation::show(model, TABS[digit].screen.clone()),
+        (Some(action), _) => {
+            model.overlay = None;
+            actions::perform(model, action);
+        }
         // In a lesson, enter goes to the very next field.
         (None, Some(Action::Accept)) if model.operation.as_ref().is_some_and(|page| page.page.form.takes_text()) => {
             operation::key(model, Some(Action::Next), key);
@@ -349,6 +356,19 @@ pub fn tick(model: &mut Model) {
         (None, _) => super::key(model, key),
     }
     rebuild_rows(model);
+}
+
+/// What the key did here in earlier versions, if that was something else.
+fn former_action(model: &Model, key: Key) -> Option<Action> {
+    match keymap::context(model) {
+        Context::List(list) => keymap::former::action(list, key),
+        Context::Menu => {
+            let offers = keymap::menu(model);
+            let is_offered = |action| offers.iter().any(|offer| offer.binding.action == action);
+            keymap::former::menu_entry(keymap::movement_list(model), key, is_offered)
+        }
+        _ => None,
+    }
 }
 
 /// Gives the screens the columns that the lesson leaves.

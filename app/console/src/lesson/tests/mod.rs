@@ -1,14 +1,18 @@
 //! Tests the format of lessons, the program's own lessons, and a lesson beside the screens.
 #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
+mod format_1;
+
 use std::collections::BTreeSet;
 
-use super::file::{Line, Outcome, read};
+use super::file::{Format, Line, Outcome, read};
 use super::prepare::Request;
-use super::{LESSONS, facts, numbered};
+use super::{LESSONS, Opened, facts, numbered};
 use crate::effect::Effect;
+use crate::model::coach::LessonStage;
 use crate::msg::Msg;
 use crate::tests::play::{Play, sized};
+use crate::theme::Tone;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets");
 
@@ -35,6 +39,7 @@ fn every_file_in_the_folder_is_a_lesson_with_help_for_each_goal() {
     assert_eq!(files, known);
     for (name, text) in LESSONS {
         let lesson = read(text).unwrap_or_else(|mistakes| panic!("{name}: {mistakes:#?}"));
+        assert_eq!(lesson.format, Format::Second, "{name}");
         for goal in &lesson.goals {
             // A goal without keys is reached by waiting.
             assert!(goal.keys.is_empty() || !goal.hint.0.is_empty(), "{name}: {}", goal.task);
@@ -60,8 +65,8 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
         (
             "title = \"Small\"",
             "titel = \"Small\"",
-            "line 1, column 1: expected title, story, question, files, start or goal, found 'titel'; did you mean \
-             title?",
+            "line 1, column 1: expected format, title, story, question, files, start or goal, found 'titel'; did you \
+             mean title?",
         ),
         (
             "\"One secret.\"",
@@ -95,6 +100,7 @@ fn mistakes_are_reported_with_line_column_and_what_is_expected() {
              of the text",
         ),
         ("show = [\"6\"]", "show = \"6\"", "line 8, column 8: expected a list of texts: show = [\"...\", \"...\"]"),
+        ("title =", "format = 3\ntitle =", "line 1, column 10: expected format = 1 or format = 2"),
         ("task = \"go back\"\n", "", "line 11, column 1: task is missing: task = \"...\""),
         ("hint = \"Press 6.\"", "hint = Press 6.", "line 9, column 8: "),
     ] {
@@ -171,6 +177,39 @@ fn a_lesson_asks_before_it_empties_a_demo_and_follows_the_screens() {
         press(&mut play, 5);
         play.hides("There are 2 workers.");
         assert_eq!(play.model.size, size.into());
+    }
+}
+
+/// A console with this lesson, which is prepared.
+fn learning(size: (u16, u16), text: &str) -> Play {
+    let mut play = sized(size, "");
+    play.model.is_demo = true;
+    play.model.options.lesson = Some(Opened { lesson: read(text).unwrap(), number: None });
+    crate::update::lesson::open(&mut play.model, BTreeSet::new());
+    play.model.coach.as_mut().unwrap().stage = LessonStage::Running;
+    play
+}
+
+#[test]
+fn keys_in_a_text_are_drawn_as_keys() {
+    let mut play = learning((120, 40), &SMALL.replace("Press 6.", "Press <6>, not <this> or 1 < 2."));
+    press(&mut play, 1);
+    play.shows("Press 6, not <this> or 1 < 2.");
+    let buffer = play.buffer();
+    let six = buffer.content().windows(2).find(|cells| cells[0].symbol() == "6" && cells[1].symbol() == ",").unwrap();
+    assert_eq!(Some(six[0].fg), play.theme.style(Tone::Key).fg);
+}
+
+#[test]
+fn the_rows_to_look_at_are_marked_until_the_goal_is_reached() {
+    for size in [(120, 40), (80, 24)] {
+        let mut play = learning(size, &SMALL.replace("show =", "look = \"smtp_key\"\nshow ="));
+        let is_marked = |play: &mut Play| {
+            let screen = play.keys("4").screen();
+            screen.lines().any(|line| line.starts_with('>') && line.contains("smtp_key"))
+        };
+        assert!(is_marked(&mut play));
+        assert!(!is_marked(play.keys("6")));
     }
 }
 

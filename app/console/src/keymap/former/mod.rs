@@ -1,0 +1,112 @@
+//! Remembers what keys meant in earlier versions. A lesson in format 1 that presses them gets that meaning, so that
+//! lessons of users keep working. A person who presses a former letter is told where its action is now.
+
+mod lessons;
+
+pub use lessons::translate;
+
+use super::Action;
+use crate::input::{Code, Key};
+use crate::model::ListId::{
+    self, Alerts, Attention, Backups, Certificates, Joined, KeyChanges, Keys, Logs, Managers, Matrix, MatrixSecrets,
+    Memory, NodeFiles, NodeTasks, Nodes, People, Readers, RotationTasks, Secrets, ServiceGrants, ServiceTasks,
+    Services, Tasks, Versions, Why,
+};
+use crate::operations::OperationId;
+
+const WITH_LOGS: &[ListId] = &[Attention, Services, ServiceTasks, Tasks, NodeTasks, RotationTasks];
+const KEYS: &[ListId] = &[Keys, KeyChanges];
+const NODES: &[ListId] = &[Nodes, NodeFiles, NodeTasks];
+const MATRIX: &[ListId] = &[Matrix, MatrixSecrets];
+const EVERY_LIST: &[ListId] = &[];
+
+/// The letters of version 0.3. The first row that fits counts.
+const MEANINGS: &[(char, &[ListId], Action)] = &[
+    ('l', WITH_LOGS, Action::Logs),
+    ('l', EVERY_LIST, Action::AuditOf),
+    ('L', KEYS, Action::Change(OperationId::Lock)),
+    ('L', WITH_LOGS, Action::Logs),
+    ('L', &[ServiceGrants, Why, Versions, Readers], Action::Logs),
+    ('P', &[Secrets, Memory], Action::Change(OperationId::PruneSecret)),
+    ('W', &[Secrets, Memory, Versions, Readers], Action::Change(OperationId::WriteOffCopies)),
+    ('D', &[Secrets], Action::Change(OperationId::RemoveSecret)),
+    ('x', &[Readers], Action::Change(OperationId::RevokeSecret)),
+    ('p', MATRIX, Action::Plan),
+    ('u', MATRIX, Action::Undo),
+    ('f', &[Services, ServiceTasks, ServiceGrants], Action::Change(OperationId::ReplaceTasks)),
+    ('y', &[Why], Action::Remedy),
+    ('y', MATRIX, Action::Plan),
+    ('y', EVERY_LIST, Action::Details),
+    ('p', NODES, Action::Change(OperationId::PromoteOrDemoteNode)),
+    ('a', NODES, Action::Change(OperationId::SetAvailability)),
+    ('u', KEYS, Action::ShowUnlockKey),
+    ('a', KEYS, Action::Change(OperationId::ToggleAutolock)),
+    ('R', KEYS, Action::Change(OperationId::RotateDiskKeys)),
+    ('c', &[Keys, KeyChanges, Certificates], Action::Change(OperationId::RotateRoot)),
+    ('t', &[Nodes, Keys, KeyChanges], Action::ShowToken),
+    ('s', &[Managers], Action::Change(OperationId::StepDown)),
+    ('b', &[Attention], Action::Change(OperationId::BackUp)),
+    ('f', &[Logs], Action::Hold),
+    ('w', &[Logs], Action::Wrap),
+];
+
+pub fn action(list: ListId, key: Key) -> Option<Action> {
+    let fits = |(letter, lists, _): &&(char, &[ListId], Action)| {
+        key.typed() == Some(*letter) && (lists.is_empty() || lists.contains(&list))
+    };
+    MEANINGS.iter().find(fits).map(|(_, _, action)| *action).or_else(|| movement(list, key))
+}
+
+/// The managers were side by side, and the matrix had the services down and the secrets across.
+fn movement(list: ListId, key: Key) -> Option<Action> {
+    match (list, key.code) {
+        (Managers | Matrix | MatrixSecrets, Code::Right) => Some(Action::Down),
+        (Managers | Matrix | MatrixSecrets, Code::Left) => Some(Action::Up),
+        (Matrix | MatrixSecrets, Code::Down | Code::Char('j')) => Some(Action::Right),
+        (Matrix | MatrixSecrets, Code::Up | Code::Char('k')) => Some(Action::Left),
+        _ => None,
+    }
+}
+
+const PRUNE: Action = Action::Change(OperationId::PruneSecret);
+const WRITE_OFF: Action = Action::Change(OperationId::WriteOffCopies);
+const REMOVE: Action = Action::Change(OperationId::RemoveSecret);
+const FIND_LEAK: Action = Action::Change(OperationId::FindLeak);
+const DRAIN: Action = Action::Change(OperationId::SetAvailability);
+const PROMOTE: Action = Action::Change(OperationId::PromoteOrDemoteNode);
+const END_SCHEDULE: Action = Action::Change(OperationId::EndBackupSchedule);
+
+/// The entries of the menu that had digits, in their order.
+fn numbered_entries(list: ListId) -> &'static [Action] {
+    match list {
+        Attention => &[Action::Change(OperationId::BackUp), Action::Checks],
+        Memory => &[PRUNE, WRITE_OFF, REMOVE, Action::Leak, FIND_LEAK, Action::Checks],
+        Secrets => &[PRUNE, WRITE_OFF, REMOVE, Action::Leak, FIND_LEAK, Action::WhoCanRead],
+        Versions => &[WRITE_OFF, Action::Leak, Action::WhoCanRead],
+        Readers => &[WRITE_OFF, Action::Leak],
+        Managers => &[Action::Change(OperationId::StepDown)],
+        Keys | KeyChanges => &[
+            Action::Change(OperationId::ToggleAutolock),
+            Action::Change(OperationId::Lock),
+            Action::Change(OperationId::RotateDiskKeys),
+            Action::Change(OperationId::RotateRoot),
+            Action::ShowUnlockKey,
+            Action::ShowToken,
+        ],
+        Certificates => &[Action::Change(OperationId::RotateRoot)],
+        Nodes | NodeFiles | NodeTasks => &[DRAIN, PROMOTE, Action::ShowToken],
+        Joined => &[Action::ShowToken],
+        Backups => &[END_SCHEDULE, Action::Change(OperationId::ExportBackup)],
+        Alerts => &[Action::Change(OperationId::EditAlertSettings)],
+        People => &[Action::Change(OperationId::GiveNodeToTeam)],
+        Matrix | MatrixSecrets => &[Action::Undo],
+        _ => &[],
+    }
+}
+
+/// The entry of the menu that had this digit. Two entries were only counted while they were offered.
+pub fn menu_entry(list: ListId, key: Key, is_offered: impl Fn(Action) -> bool) -> Option<Action> {
+    let entries = numbered_entries(list).iter().copied();
+    let counted = entries.filter(|action| ![WRITE_OFF, END_SCHEDULE].contains(action) || is_offered(*action));
+    counted.zip('1'..='9').find(|(_, digit)| key.typed() == Some(*digit)).map(|(action, _)| action)
+}
