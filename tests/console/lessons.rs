@@ -103,7 +103,7 @@ fn learn(terminal: &mut Terminal, number: usize, lesson: &Lesson) {
             press(terminal, &[":", "swarm lock", "enter", "demo", "enter"].map(str::to_owned));
             terminal.shows("locked");
             press(terminal, &[unlock_key.take().expect("the console has shown the key"), "enter".to_owned()]);
-        } else {
+        } else if !goal.keys.is_empty() {
             unlock_key = press(terminal, &goal.show).or(unlock_key);
             last = goal.show.last().or(last);
         }
