@@ -43,8 +43,6 @@ pub enum PageError {
     NoOperatorSelected,
     #[error("select a team first")]
     NoTeamSelected,
-    #[error("nobody can join this team; n in the list of people adds a person")]
-    NoPossibleMember,
     #[error("{0} is a Unix user, and has no certificate to renew")]
     NothingToRenew(String),
     #[error("no worker is without a team")]

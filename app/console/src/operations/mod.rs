@@ -20,6 +20,7 @@ mod plan;
 pub mod progress;
 mod selected;
 mod subject;
+mod versions;
 
 pub use call::{Call, Response};
 pub use catalog::OperationId;
@@ -34,3 +35,4 @@ pub use plan::ShownPlan;
 pub use progress::State;
 pub use selected::Selected;
 pub use subject::Subject;
+pub use versions::VersionChange;

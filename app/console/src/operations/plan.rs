@@ -8,7 +8,7 @@ use wardroom_commands::output::{Basis, NoteLevel, Plan, Transcript};
 use wardroom_view::plan_text::PlanText;
 use wardroom_view::{format, secrets};
 
-use super::{Operation, one_line};
+use super::{Operation, VersionChange, one_line};
 
 /// From this number on, objects are counted instead of named.
 const FEW: usize = 4;
@@ -20,6 +20,7 @@ pub struct ShownPlan {
     pub basis: Option<Basis>,
     /// The positions of the requests that have no plan, and are left out.
     pub left_out: BTreeSet<usize>,
+    pub versions: Option<VersionChange>,
 }
 
 impl ShownPlan {
@@ -55,14 +56,16 @@ impl ShownPlan {
             plan.warn(note.text);
         }
         replace_node_ids(&mut plan.effects, view);
-        Self { plan, basis, left_out }
+        shorten_versions(&mut plan);
+        let versions = VersionChange::of(&plan, view);
+        Self { plan, basis, left_out, versions }
     }
 
     /// For a command that makes no plan, because it changes nothing that matters.
     pub fn without_effects(operation: &Operation, title: &str, verb: &'static str) -> Self {
         let mut plan = Plan::new(title, verb, "");
         plan.step(PlanAction::Unspecified, operation.command.path(), operation.command.help);
-        Self { plan, basis: None, left_out: BTreeSet::new() }
+        Self { plan, basis: None, left_out: BTreeSet::new(), versions: None }
     }
 
     /// The plan in sentences, with these further warnings.
@@ -77,12 +80,14 @@ impl ShownPlan {
         whole.checks.extend(warnings.into_iter().map(|text| PlanCheck { level: CheckLevel::Warn.into(), text }));
         let mut text = PlanText::new(&whole, rotated.as_ref(), view, now_ms);
         if text.level == CheckLevel::Ok {
-            let verdict = match () {
-                () if !operation.changes => "this changes nothing in the cluster",
-                () if !is_checked => "the managers check it when it runs",
-                () if operation.reads_input => "the value is checked when it runs",
+            // Only what has been checked is good.
+            let (level, verdict) = match () {
+                () if !operation.changes => (CheckLevel::Ok, "this changes nothing in the cluster"),
+                () if !is_checked => (CheckLevel::Unspecified, "the managers check it when it runs"),
+                () if operation.reads_input => (CheckLevel::Unspecified, "the value is checked when it runs"),
                 () => return text,
             };
+            text.level = level;
             verdict.clone_into(&mut text.verdict);
         }
         text
@@ -167,6 +172,16 @@ fn of_some(mut check: PlanCheck, titles: &[String], all: usize) -> PlanCheck {
         };
     }
     check
+}
+
+/// `db_v2 (version 2 of db)` becomes `version 2` in a plan about `db`.
+fn shorten_versions(plan: &mut Plan) {
+    let end = format!(" of {})", plan.name);
+    for step in &mut plan.effects.steps {
+        if let Some((_, version)) = step.subject.strip_suffix(&end).and_then(|rest| rest.split_once(" (")) {
+            step.subject = version.to_owned();
+        }
+    }
 }
 
 fn replace_node_ids(plan: &mut v1::Plan, view: &ClusterView) {

@@ -256,10 +256,19 @@ fn a_value_that_is_pasted_on_random_becomes_the_value() {
 }
 
 #[test]
+fn a_pasted_value_does_not_erase_a_generated_one_by_default() {
+    let mut play = play(":db_password<enter>r");
+    play.shows("[x] erase v4");
+    play.paste("hunter2").shows("[ ] erase v4");
+    assert_eq!(shell(&play), "wardroom secret rotate db_password -");
+    assert_eq!(shell(play.keys("<tab> ")), "wardroom secret rotate db_password - --erase-old");
+}
+
+#[test]
 fn a_refused_text_is_named_by_its_field() {
     let mut play = on(ScreenId::People);
     play.act("new").keys("zoe<tab><tab><tab><tab>soon");
-    play.shows("Ends after: ");
+    play.shows("Expires after: ");
     play.hides("invalid value");
 }
 

@@ -10,7 +10,7 @@ use crate::operations::page::{PassphraseFields, words};
 
 pub fn token_page(role: Role) -> Page {
     let mut form = Form::default();
-    let ttl = form.add(line("Ends after", "").hint("such as 1h or 7d; empty: never"));
+    let ttl = form.add(line("Expires after", "").hint("such as 1h or 7d; empty: never"));
     let max_uses = form.add(line("Machines", "").hint("how many may join with it; empty: any number"));
     Page::new(form, move |form| {
         let mut line = words(["swarm", "join-token", "--rotate"]);

@@ -259,7 +259,7 @@ impl OperationId {
             Self::GiveNodeToTeam => operators::own_node_page(view, team()?)?,
             Self::CreateTeam => operators::team_page(None),
             Self::EditTeam => operators::team_page(Some(team()?)),
-            Self::AddMember => operators::member_page(view, team()?)?,
+            Self::AddMember => operators::member_page(view, team()?),
             Self::RemoveTeam => Page::of_line(words(["team", "rm", &team()?.name])),
             Self::RollBackSecret => match selected.without_marks()?.secret()? {
                 secret if view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running) => {

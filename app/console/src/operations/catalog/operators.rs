@@ -13,11 +13,12 @@ use crate::operations::{Page, PageError};
 
 const RUNNER: &str = "runner";
 const ADMIN: &str = "admin";
+const NEW_BUNDLE_HINT: &str = "a new file; empty: NAME.bundle";
 
 /// The names of the teams with their labels, after the empty name for none.
 fn teams(view: &ClusterView) -> Vec<(String, String)> {
     let teams = access::teams(view).iter().map(|team| (team.name.clone(), team.name.clone()));
-    [(String::new(), "none: reaches everything".to_owned())].into_iter().chain(teams).collect()
+    [(String::new(), "none: can access everything".to_owned())].into_iter().chain(teams).collect()
 }
 
 pub fn add_page(view: &ClusterView, name: &str) -> Page {
@@ -30,13 +31,12 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let is_unix_user = form.add(choice("Comes in with", ways).only_without(&role, &RUNNER));
     let user = line("Unix user", "").required().hint("the login on every manager");
     let user = form.add(user.only_with(&is_unix_user, &true));
-    let file =
-        form.add(new_path("Key file", "").hint("a new file; empty: NAME.bundle").only_with(&is_unix_user, &false));
-    let expiry = line("Ends after", "").hint("such as 30d; empty: as for nodes");
+    let file = form.add(new_path("Key file", "").hint(NEW_BUNDLE_HINT).only_with(&is_unix_user, &false));
+    let expiry = line("Expires after", "").hint("such as 30d; empty: as for nodes");
     let expiry = form.add(expiry.only_with(&is_unix_user, &false));
     let secrets = word_list("Secrets", "").required().hint("names or patterns, such as prod.*");
     let secrets = form.add(secrets.only_with(&role, &RUNNER));
-    let ttl = form.add(line("Ends after", "").hint("at most 90d; empty: 1d").only_with(&role, &RUNNER));
+    let ttl = form.add(line("Expires after", "").hint("at most 90d; empty: 1d").only_with(&role, &RUNNER));
     let issuer = line("CI system", "").hint("https://...; empty: the token is enough");
     let issuer = form.add(issuer.only_with(&role, &RUNNER));
     let claims = word_list("Claims", "").hint("that its jobs must have: NAME=PATTERN");
@@ -70,7 +70,7 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
     let is_person = operator.role() != OperatorRole::Runner;
     let title = format!("New {} for {name}", if is_person { "certificate" } else { "token" });
     let mut form = Form::default();
-    let expiry = form.add(line("Ends after", "").hint("such as 30d; empty: as long as before"));
+    let expiry = form.add(line("Expires after", "").hint("such as 30d; empty: as long as before"));
     let role = is_person.then(|| form.add(role_of_person(operator)));
     let file =
         is_person.then(|| form.add(new_path("Key file", &new_bundle(&name, now_ms)).required().hint("a new file")));
@@ -144,24 +144,32 @@ pub fn own_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageError>
     Ok(page.titled(format!("A drained worker for team {}", team.name)))
 }
 
-pub fn member_page(view: &ClusterView, team: &Team) -> Result<Page, PageError> {
+pub fn member_page(view: &ClusterView, team: &Team) -> Page {
     let others = view.operators.values().filter(|it| it.role() != OperatorRole::Admin && it.team != team.name);
     let mut others: Vec<&Operator> = others.collect();
-    if others.is_empty() {
-        return Err(PageError::NoPossibleMember);
-    }
     // Those who would have to leave another team come last.
     others.sort_by_key(|it| (!it.team.is_empty(), &it.name));
     let label = |it: &Operator| match it.team.as_str() {
         "" => it.name.clone(),
         team => format!("{} (leaves {team})", it.name),
     };
-    let names = others.into_iter().map(|it| (it.name.clone(), label(it)));
+    let known = others.into_iter().map(|it| (Some(it.name.clone()), label(it)));
     let mut form = Form::default();
-    let member = form.add(choice("Who", names));
-    let name = team.name.clone();
-    let page = Page::new(form, move |form| words(["operator", "update", member.chosen(form), "--team", &name]));
-    Ok(page.titled(format!("New member of team {}", team.name)))
+    let member = form.add(choice("Who", known.chain([(None, "a new person".to_owned())])));
+    let name = form.add(line("Name", "").required().only_with(&member, &None));
+    let role = form.add(choice("Role", ["operator", "viewer"].map(|role| (role, role))).only_with(&member, &None));
+    let file = form.add(new_path("Key file", "").hint(NEW_BUNDLE_HINT).only_with(&member, &None));
+    let title = format!("New member of team {}", team.name);
+    let team = team.name.clone();
+    let page = Page::new(form, move |form| {
+        if let Some(known) = member.chosen(form) {
+            return words(["operator", "update", known, "--team", &team]);
+        }
+        let mut line = words(["operator", "add", name.text(form), "--role", role.chosen(form), "--team", &team]);
+        line.extend(option("--out", file.text(form)));
+        line
+    });
+    page.titled(title)
 }
 
 pub fn team_page(known: Option<&Team>) -> Page {

@@ -1,4 +1,4 @@
-//! Changes the labels of a secret, its maximum age, the end of its value, and how many old versions it keeps.
+//! Changes the labels of a secret, its maximum age, its expiry date, and how many old versions it keeps.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
@@ -41,7 +41,7 @@ impl PolicyFields {
         };
         let is_automatic = renewal.map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions, for a rollback"));
-        let ends = form.add(proposal("Value ends", &end_text(secret)).hint("such as 2027-03-01; empty: not known"));
+        let ends = form.add(proposal("Expires", &end_text(secret)).hint("such as 2027-03-01; empty: not known"));
         Self { max_age, ends, is_automatic, keep }
     }
 

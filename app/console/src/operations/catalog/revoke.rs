@@ -6,7 +6,7 @@ use wardroom_view::format::count;
 use wardroom_view::{keys, secrets};
 
 use crate::operations::Page;
-use crate::operations::form::{FieldRef, Form, Switch, choice, number, switch};
+use crate::operations::form::{FieldRef, Form, NewField, Switch, choice, number, switch};
 use crate::operations::page::{title_of, words};
 use crate::operations::selected::Targets;
 
@@ -19,10 +19,10 @@ enum Scope {
     WholeSecret,
 }
 
-/// Adds the option to destroy old copies. A Docker Swarm has no keys that could be destroyed.
-fn add_shred(form: &mut Form, view: &ClusterView) -> Option<FieldRef<Switch>> {
+/// The option to destroy old copies. A Docker Swarm has no keys that could be destroyed.
+fn shred_field(view: &ClusterView) -> Option<NewField<Switch>> {
     let shred = switch("Disks", false, "make old logs and snapshots unreadable too");
-    (!keys::is_docker_swarm(view)).then(|| form.add(shred))
+    if keys::is_docker_swarm(view) { None } else { Some(shred) }
 }
 
 fn revoke_line(form: &Form, shred: Option<FieldRef<Switch>>, reference: &str) -> Vec<String> {
@@ -33,7 +33,7 @@ fn revoke_line(form: &Form, shred: Option<FieldRef<Switch>>, reference: &str) ->
 /// The page to revoke secrets with all their versions.
 pub fn all_versions_page(view: &ClusterView, names: &Targets<'_, str>) -> Page {
     let mut form = Form::default();
-    let shred = add_shred(&mut form, view);
+    let shred = shred_field(view).map(|field| form.add(field));
     Page::for_each(form, names.to_vec(), move |form, name| revoke_line(form, shred, name))
 }
 
@@ -69,7 +69,7 @@ pub fn version_page(view: &ClusterView, secret: &Secret, version: u32) -> Page {
         .choose(&Scope::Version(version));
     let mut form = Form::default();
     let scope = form.add(scope);
-    let shred = add_shred(&mut form, view);
+    let shred = shred_field(view).map(|field| form.add(field.only_without(&scope, &Scope::OldVersions)));
     let page = Page::new(form, move |form| match scope.chosen(form) {
         Scope::OldVersions => words(["secret", "prune", "--keep", "0", &name]),
         Scope::Version(number) => revoke_line(form, shred, &format!("{name}@{number}")),

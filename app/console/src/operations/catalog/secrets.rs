@@ -20,6 +20,9 @@ use crate::operations::selected::Targets;
 /// The length of a value that the leader generates.
 const LENGTH: u32 = 32;
 
+/// The kinds of sources that create a value for each request.
+const ISSUERS: [&str; 3] = ["certificate", "postgres", "mariadb"];
+
 const SOURCE_LABEL: &str = "New value";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,25 +89,36 @@ impl ValueFields {
 /// The fields for the age at which a value is due. One of them is shown, by the source of the value.
 #[derive(Clone, Copy)]
 struct AgeFields {
-    rotate_after: FieldRef<Line>,
-    remind_after: FieldRef<Line>,
+    generated: FieldRef<Line>,
+    /// For a source that only stores values.
+    stored: FieldRef<Line>,
+    /// For a source that issues certificates or accounts, which needs to know their lifetime.
+    issued: FieldRef<Line>,
+    manual: FieldRef<Line>,
 }
 
 impl AgeFields {
-    fn add(form: &mut Form, value: &ValueFields) -> Self {
-        let rotate_after = line("Rotate after", "").hint("such as 90d; empty: never automatically");
-        let remind_after = line("Remind after", "").hint("such as 90d; you rotate it by hand");
+    fn add(form: &mut Form, value: &ValueFields, view: &ClusterView) -> Self {
+        let names = |issues: bool| -> Vec<String> {
+            let found = sources::Source::all(view).into_iter().filter(|it| ISSUERS.contains(&it.kind()) == issues);
+            found.map(|source| source.name().to_owned()).collect()
+        };
+        let optional = || line("Rotate after", "").hint("such as 90d; empty: never automatically");
+        let required = line("Rotate after", "").required().hint("required, such as 30d");
+        let manual = line("Remind after", "").hint("such as 90d; you rotate it manually");
         Self {
-            rotate_after: form
-                .add(rotate_after.only_with_any(&value.source, &[ValueSource::Random, ValueSource::AtSource])),
-            remind_after: form.add(remind_after.only_with_any(&value.source, &[ValueSource::Typed, ValueSource::File])),
+            generated: form.add(optional().only_with(&value.source, &ValueSource::Random)),
+            stored: form.add(optional().only_with_any(&value.store, &names(false))),
+            issued: form.add(required.only_with_any(&value.store, &names(true))),
+            manual: form.add(manual.only_with_any(&value.source, &[ValueSource::Typed, ValueSource::File])),
         }
     }
 
     fn words(self, form: &Form, value: &ValueFields) -> Vec<String> {
         let is_random = *value.source.chosen(form) == ValueSource::Random;
-        let field = if self.rotate_after.is_visible(form) { self.rotate_after } else { self.remind_after };
-        match field.text(form) {
+        let fields = [self.generated, self.stored, self.issued, self.manual];
+        let shown = fields.into_iter().find(|field| field.is_visible(form));
+        match shown.map_or("", |field| field.text(form)) {
             "" => Vec::new(),
             age if is_random => words(["--max-age", age, "--rotate-generate", value.length.text(form)]),
             age => words(["--max-age", age]),
@@ -129,7 +143,7 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
         form.focus = 2;
     }
     let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop"));
-    let age = (!keys::is_docker_swarm(view)).then(|| AgeFields::add(&mut form, &value));
+    let age = (!keys::is_docker_swarm(view)).then(|| AgeFields::add(&mut form, &value, view));
     let typed = value.typed;
     let page = Page::new(form, move |form| {
         let mut line = words(["secret", "create"]);
@@ -164,7 +178,7 @@ pub enum OldValue {
     ByKindOfSecret,
 }
 
-/// A value that somebody has given may exist nowhere else. If one of the secrets has such a value, by default none is
+/// A manual value may exist nowhere else. If one of the secrets has such a value, by default none is
 /// replaced at random or erased.
 pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value: OldValue) -> Page {
     let is_replaceable = |secret: &Secret| followed(secret).is_some() || generated_length(secret).is_some();
@@ -177,11 +191,20 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
         let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(LENGTH)).max();
         Some(ValueFields::add(&mut form, default, length.unwrap_or(LENGTH), &[]))
     };
-    let erase_old = secrets.iter().any(|secret| secret.current > 0).then(|| {
-        let is_on =
-            old_value == OldValue::Erased || secrets.iter().filter(|secret| secret.current > 0).all(is_replaceable);
-        form.add(switch("Old value", is_on, erase_old_text(view, secrets)))
-    });
+    let mut erase_old = Vec::new();
+    if secrets.iter().any(|secret| secret.current > 0) {
+        let is_wanted = old_value == OldValue::Erased;
+        let is_on = is_wanted || secrets.iter().filter(|secret| secret.current > 0).all(is_replaceable);
+        let field = |is_on| switch("Old value", is_on, erase_old_text(view, secrets));
+        match &value {
+            // A manual value may be the wrong one, so by default the way back stays open.
+            Some(ValueFields { source, .. }) if is_on && !is_wanted => {
+                erase_old.push(form.add(field(true).only_with(source, &ValueSource::Random)));
+                erase_old.push(form.add(field(false).only_without(source, &ValueSource::Random)));
+            }
+            _ => erase_old.push(form.add(field(is_on))),
+        }
+    }
     let typed = value.as_ref().map(|value| value.typed);
     let targets = secrets.iter().map(|secret| (secret.name.clone(), followed(secret).is_some())).collect();
     let page = Page::for_each(form, targets, move |form, (name, has_source)| {
@@ -189,7 +212,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
         if let Some(value) = value.as_ref().filter(|_| !has_source) {
             line.extend(value.words(form));
         }
-        if erase_old.is_some_and(|erase_old| erase_old.is_on(form)) {
+        if erase_old.iter().any(|field| field.is_visible(form) && field.is_on(form)) {
             line.push("--erase-old".to_owned());
         }
         line

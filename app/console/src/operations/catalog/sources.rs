@@ -1,4 +1,4 @@
-//! Adds a source or gives it a new login, and imports its values.
+//! Adds a source or gives it new credentials, and imports its values.
 
 use wardroom_api::ClusterView;
 use wardroom_view::sources::Source;
@@ -27,7 +27,7 @@ pub fn kind_name(kind: &str) -> &str {
     KINDS.iter().find(|(word, _)| *word == kind).map_or(kind, |(_, name)| name)
 }
 
-/// With the name of a source that exists, the page replaces its login.
+/// With the name of a source that exists, the page replaces its credentials.
 pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let known = Source::all(view).into_iter().find(|source| source.name() == name);
     let (known_kind, known_address) = known.as_ref().map_or(("", ""), |source| (source.kind(), source.address()));
@@ -37,12 +37,12 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let kind = form.add(choice("Kind", KINDS).choose(&known_kind));
     let address = line("Address", known_address).hint("https://HOST:PORT; a database: HOST:PORT");
     let address = form.add(address.only_with_any(&kind, &WITH_ADDRESS));
-    let program = line("Program", known_address).required().hint("a file in the managers' hooks folder");
+    let program = line("Program", known_address).required().hint("a file in the managers' hooks directory");
     let program = form.add(program.only_with(&kind, &"exec"));
     let region = form.add(line("Region", "").hint("empty: as for aws on this machine").only_with_any(&kind, &AWS));
     let user = form.add(line("User", "").hint("one who may create users").only_with_any(&kind, &DATABASES));
     let role = form.add(line("Role id", "").hint("for AppRole; empty: a token").only_with(&kind, &"vault"));
-    let login = hidden("Login").hint("token, secret id or password; empty: as on this machine");
+    let login = hidden("Credentials").hint("token, secret id or password; empty: as on this machine");
     let login = form.add(login.only_with_any(&kind, &WITH_PASSWORD));
     let ca = form.add(path("CA file", "").hint("empty: the managers' roots").only_with_any(&kind, &WITH_ADDRESS));
     let no_tls = form.add(switch("Without TLS", false, "for private networks only").only_with_any(&kind, &DATABASES));
@@ -69,7 +69,7 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
         line.extend(more.words(form).into_iter().filter(|_| more.is_visible(form)));
         line
     });
-    page.titled(if replaces { "New login of a source" } else { "New source" }).with_value(Some(login))
+    page.titled(if replaces { "New credentials of a source" } else { "New source" }).with_value(Some(login))
 }
 
 pub fn import_page(source: &str) -> Page {

@@ -1,6 +1,7 @@
 //! Draws the page of a change: its form, plan and command line.
 
 mod plan;
+mod versions;
 
 use ratatui::layout::Rect;
 use wardroom_commands::advice::Advice;
@@ -20,6 +21,8 @@ const TYPE_A_NAME: &str = "; or type a name   ";
 const OTHER_OPTIONS: usize = 6;
 /// The most command lines that are shown for a change to several objects.
 const SHELL_LINES: usize = 3;
+/// The least width of the field for the name that confirms a change.
+const NAME_FIELD: u16 = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
     let area = Rect { width: area.width.min(WIDE), ..area };
@@ -46,20 +49,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let room = inner.height.saturating_sub(fields).saturating_sub(shell_height);
     let spacing = u16::from(room > 5);
     let middle = below(inner, y + spacing - inner.y);
-    let (verdict, lines) = plan::what_happens(page, width);
-    let wanted = extent(lines.len()).saturating_add(1);
-    let height = wanted.min(middle.height.saturating_sub(shell_height + spacing)).max(2).min(middle.height);
-    let shown = usize::from(height.saturating_sub(1));
-    let top = page.top.min(lines.len().saturating_sub(shown));
-    canvas.geometry.plan_last_top = Some(lines.len().saturating_sub(shown));
-    let more = lines.len().saturating_sub(top + shown);
-    let more = if more > 0 { dim(format!("   {more} more: pgdn")) } else { Text::default() };
-    // The verdict stands beside the title, where it is never scrolled away.
-    let note = verdict + more;
-    let middle = Rect { height, ..middle };
-    let text = canvas.section(middle, plan::TITLE, note, false);
-    canvas.lines(text, lines.into_iter().skip(top));
-    let mut end = below(inner, middle.bottom() + spacing - inner.y);
+    let height = middle.height.saturating_sub(shell_height + spacing).max(2).min(middle.height);
+    let plan_end = what_happens(canvas, Rect { height, ..middle }, page);
+    let mut end = below(inner, plan_end + spacing - inner.y);
     if !prompt.is_empty() {
         confirmation(canvas, end, page, &prompt);
         end = below(end, prompt_height);
@@ -69,6 +61,31 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     }
     let text = canvas.section(end, "The same from a shell", Text::default(), false);
     canvas.lines(text, shell);
+}
+
+/// Draws the plan with its verdict, which is never scrolled away. Returns the row below it.
+fn what_happens(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
+    // Without a form, the plan is all that the page shows, so it needs no title. Its verdict then stands below it.
+    let has_title = !page.page.form.fields.is_empty();
+    let frame = if has_title || area.height < 6 { 1 } else { 2 };
+    let room = usize::from(area.height.saturating_sub(frame));
+    let (verdict, lines) = plan::what_happens(page, usize::from(area.width.saturating_sub(2)), room);
+    let shown = lines.len().min(room);
+    let last_top = lines.len() - shown;
+    let top = page.top.min(last_top);
+    canvas.geometry.plan_last_top = Some(last_top);
+    let more = if top < last_top { dim(format!("   {} more: pgdn", last_top - top)) } else { Text::default() };
+    let note = verdict + more;
+    let frame = if has_title || note.width() > 0 { frame } else { 0 };
+    let area = Rect { height: (extent(shown) + frame).min(area.height), ..area };
+    let text = if has_title {
+        canvas.section(area, plan::TITLE, note, false)
+    } else {
+        canvas.lines(below(area, area.height.saturating_sub(1)), [note]);
+        area
+    };
+    canvas.lines(text, lines.into_iter().skip(top).take(shown));
+    area.bottom()
 }
 
 /// Returns the command lines, and the input that they need.
@@ -128,7 +145,7 @@ fn fits_beside(prompt: &[String], width: usize) -> bool {
 
 /// Draws the field for the name that confirms the change. The name is never cut, because the user has to type it.
 fn confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, prompt: &[String]) {
-    canvas.lines(Rect { x: area.x + 1, width: area.width.saturating_sub(1), ..area }, prompt.iter().map(strong));
+    canvas.lines(area, prompt.iter().map(strong));
     let is_beside = fits_beside(prompt, usize::from(area.width.saturating_sub(2)));
     let (x, y) = if is_beside {
         (area.x + 3 + extent(plain(&prompt[0]).width()), area.y)
@@ -141,7 +158,9 @@ fn confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, promp
     let focused = page.name_to_confirm().is_some();
     let width = area.right().saturating_sub(x + 1);
     if focused {
-        canvas.select(Rect { x, y, width, height: 1 });
+        let name = page.name_to_confirm().unwrap_or_default();
+        let wanted = extent(name.len().max(page.confirmation.text().len()) + 2).max(NAME_FIELD);
+        canvas.select(Rect { x, y, width: wanted.min(width), height: 1 });
     }
     canvas.input((x, y), width, &page.confirmation, focused);
 }

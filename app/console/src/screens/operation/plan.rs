@@ -3,23 +3,15 @@
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_view::plan_text::PlanLine;
 
+use super::versions;
 use crate::model::operation::OperationPage;
 use crate::operations::ConsoleChange;
-use crate::theme::Tone;
-use crate::theme::sign;
-use crate::widgets::Text;
-use crate::widgets::bad;
-use crate::widgets::dim;
-use crate::widgets::good;
-use crate::widgets::key;
-use crate::widgets::plain;
-use crate::widgets::toned;
-use crate::widgets::warning;
-use crate::widgets::wrap;
+use crate::theme::{Tone, sign};
+use crate::widgets::{Text, bad, dim, good, key, plain, toned, warning, wrap};
 
 /// Returns the fact that decides, if it fits beside the title, and the lines below it: first what else matters, then
-/// what happens to each object.
-pub fn what_happens(page: &OperationPage, width: usize) -> (Text, Vec<Text>) {
+/// what happens to each object. Its parts are set apart if they still fit into `height` lines.
+pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text, Vec<Text>) {
     if let Err(error) = &page.operation {
         let reason = error.to_string();
         // An edited text with a mistake is wrong. Any other form is only not complete yet.
@@ -40,15 +32,23 @@ pub fn what_happens(page: &OperationPage, width: usize) -> (Text, Vec<Text>) {
         let waiting = if waits { "the plan follows when you leave this field" } else { "making the plan ..." };
         return (Text::default(), vec![dim(waiting)]);
     };
-    let verdict = mark(text.level) + plain(format!(" {}", text.verdict));
-    let fits = verdict.width() + TITLE.len() + 8 <= width;
-    let mut lines = if fits { Vec::new() } else { marked(&mark(text.level), &text.verdict, width) };
     let (checks, steps): (Vec<&PlanLine>, Vec<&PlanLine>) = text.lines.iter().partition(|it| it.subject.is_empty());
     let others = checks.into_iter().filter(|check| check.text != text.verdict);
-    lines.extend(others.flat_map(|check| marked(&mark(check.level), &check.text, width)));
-    lines.extend(step_lines(steps, width));
-    lines.extend(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned());
-    (if fits { verdict } else { Text::default() }, lines)
+    let mut parts = vec![others.flat_map(|check| marked(&mark(check.level), &check.text, width)).collect()];
+    if let Some(change) = page.plan.as_ref().and_then(|shown| shown.versions.as_ref()) {
+        parts.push(versions::lines(change, width));
+    }
+    parts.extend(step_groups(steps, width));
+    parts.push(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned().collect());
+    let verdict = mark(text.level) + plain(format!(" {}", text.verdict));
+    let scrolls = parts.iter().map(Vec::len).sum::<usize>() > height;
+    let fits = verdict.width() + TITLE.len() + 8 + if scrolls { SCROLL_NOTE } else { 0 } <= width;
+    if !fits {
+        parts[0].splice(..0, marked(&mark(text.level), &text.verdict, width));
+    }
+    parts.retain(|part| !part.is_empty());
+    let spaced = parts.join(&Text::default());
+    (if fits { verdict } else { Text::default() }, if spaced.len() <= height { spaced } else { parts.concat() })
 }
 
 fn marked(mark: &Text, text: &str, width: usize) -> Vec<Text> {
@@ -60,52 +60,68 @@ fn mark(level: CheckLevel) -> Text {
     match level {
         CheckLevel::Blocked => bad(sign::BAD),
         CheckLevel::Warn => warning(sign::WARNING),
-        CheckLevel::Ok | CheckLevel::Unspecified => good(sign::GOOD),
+        CheckLevel::Ok => good(sign::GOOD),
+        CheckLevel::Unspecified => dim(sign::WAITING),
     }
 }
 
 /// The widest column for the subject of a step.
 const SUBJECT: usize = 26;
+/// The column of the headings.
+pub const HEADING: usize = 12;
+/// The room for `12 more: pgdn` behind the verdict.
+const SCROLL_NOTE: usize = 16;
 
 pub const TITLE: &str = "What will happen";
 
 /// Groups the steps by what happens, with the most harmful first and what stays last.
-fn step_lines(mut steps: Vec<&PlanLine>, width: usize) -> Vec<Text> {
+fn step_groups(mut steps: Vec<&PlanLine>, width: usize) -> Vec<Vec<Text>> {
     steps.sort_by_key(|step| Group::of(step.action).rank);
     let widest = |widths: &mut dyn Iterator<Item = usize>| match widths.max() {
         None | Some(0) => 0,
         Some(widest) => widest.min(SUBJECT) + 3,
     };
-    let headings = widest(&mut steps.iter().map(|step| Group::of(step.action).heading.len()));
+    let headings = if steps.iter().all(|step| step.action == PlanAction::Unspecified) { 0 } else { HEADING };
     let subjects = widest(&mut steps.iter().map(|step| subject(step).width()));
     let amounts = widest(&mut steps.iter().map(|step| plain(&step.amount).width()));
     let indent = headings + subjects + amounts;
-    let mut lines = Vec::new();
-    let mut previous = "";
-    for step in steps {
-        let heading = Group::of(step.action).heading;
-        let mut head =
-            toned(if heading == previous { "" } else { heading }, Tone::Heading).padded(headings) + subject(step);
-        previous = heading;
-        if subject(step).width() > SUBJECT {
-            lines.push(std::mem::take(&mut head));
+    let mut groups = Vec::new();
+    for group in steps.chunk_by(|a, b| Group::of(a.action).rank == Group::of(b.action).rank) {
+        let mut lines = Vec::new();
+        for step in group {
+            let heading = if lines.is_empty() { Group::of(step.action).heading } else { "" };
+            let mut head = toned(heading, Tone::Heading).padded(headings) + subject(step);
+            if subject(step).width() > SUBJECT {
+                lines.push(std::mem::take(&mut head));
+            }
+            head = head.padded(headings + subjects) + plain(&step.amount).padded(amounts);
+            let mut description = description(step, width.saturating_sub(indent)).into_iter();
+            lines.push(head + description.next().unwrap_or_default());
+            lines.extend(description.map(|part| plain(" ".repeat(indent)) + part));
         }
-        head = head.padded(headings + subjects) + plain(&step.amount).padded(amounts);
-        let room = width.saturating_sub(indent);
-        let description = match step.level {
-            CheckLevel::Ok => wrap(&step.text, room).into_iter().map(plain).collect(),
-            level => marked(&mark(level), &step.text, room),
-        };
-        let mut description = description.into_iter();
-        lines.push(head + description.next().unwrap_or_default());
-        lines.extend(description.map(|part| plain(" ".repeat(indent)) + part));
+        groups.push(lines);
     }
-    lines
+    groups
+}
+
+/// Below a heading, the name says what matters, and the rest only explains it.
+fn description(step: &PlanLine, width: usize) -> Vec<Text> {
+    let tone = match (step.level, step.action) {
+        (CheckLevel::Ok, PlanAction::Unspecified | PlanAction::Blocked) => Tone::Plain,
+        (CheckLevel::Ok, _) => Tone::Dim,
+        (level, _) => return marked(&mark(level), &step.text, width),
+    };
+    wrap(&step.text, width).into_iter().map(|line| toned(line, tone)).collect()
 }
 
 fn subject(step: &PlanLine) -> Text {
     let Group { symbol, tone, .. } = Group::of(step.action);
-    toned(format!("{symbol}{}", step.subject), tone)
+    let name_tone = match step.action {
+        PlanAction::Blocked | PlanAction::Destroy => Tone::Bad,
+        PlanAction::Keep => Tone::Plain,
+        _ => Tone::Strong,
+    };
+    toned(symbol, tone) + toned(&step.subject, name_tone)
 }
 
 /// How the steps with one action are shown.
@@ -113,6 +129,7 @@ struct Group {
     rank: u8,
     heading: &'static str,
     symbol: &'static str,
+    /// That of the symbol.
     tone: Tone,
 }
 
@@ -122,13 +139,13 @@ impl Group {
             // The lines of a rotation are sentences, which need no heading.
             PlanAction::Unspecified => (0, "", "", Tone::Strong),
             PlanAction::Blocked => (1, "BLOCKED", "! ", Tone::Bad),
-            PlanAction::Cut => (2, "STOPS", "- ", Tone::Warning),
-            PlanAction::Erase => (3, "ERASES", "- ", Tone::Warning),
+            PlanAction::Cut => (2, "STOPS", "- ", Tone::Bad),
+            PlanAction::Erase => (3, "ERASES", "- ", Tone::Bad),
             PlanAction::Destroy => (4, "DESTROYS", "- ", Tone::Bad),
             PlanAction::WriteOff => (5, "WRITES OFF", "- ", Tone::Warning),
-            PlanAction::Create => (6, "CREATES", "+ ", Tone::Strong),
-            PlanAction::Restart => (7, "RESTARTS", "~ ", Tone::Strong),
-            PlanAction::Swap | PlanAction::Move | PlanAction::Signal => (8, "CHANGES", "~ ", Tone::Strong),
+            PlanAction::Create => (6, "CREATES", "+ ", Tone::Good),
+            PlanAction::Restart => (7, "RESTARTS", "~ ", Tone::Accent),
+            PlanAction::Swap | PlanAction::Move | PlanAction::Signal => (8, "CHANGES", "~ ", Tone::Accent),
             PlanAction::Keep => (9, "KEEPS", "= ", Tone::Dim),
         };
         Self { rank, heading, symbol, tone }

@@ -4,6 +4,7 @@ mod confirm;
 pub mod edit;
 mod focus;
 pub mod grants;
+mod known_values;
 pub mod paths;
 mod plan;
 mod result;

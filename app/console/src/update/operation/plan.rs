@@ -5,7 +5,7 @@ use wardroom_commands::output::{Stage, Transcript};
 use wardroom_commands::secret_value::{self, Addition};
 use zeroize::Zeroizing;
 
-use super::{paths, refuse};
+use super::{known_values, paths, refuse};
 use crate::effect::Effect;
 use crate::model::operation::LastKey;
 use crate::model::operation::OperationPage;
@@ -95,10 +95,17 @@ fn request(model: &mut Model) {
     model.effects.push(Effect::Run(ticket, job));
 }
 
-pub fn arrived(model: &mut Model, transcripts: Vec<Transcript>) {
+pub fn arrived(model: &mut Model, mut transcripts: Vec<Transcript>) {
     let Some(page) = &mut model.operation else { return };
     match (page.planning.take(), &page.operation) {
         (Some((_, false)), Ok(operation)) => {
+            if let [Transcript { plans, notes, error: None, .. }] = transcripts.as_mut_slice()
+                && plans.is_empty()
+                && let Some(plan) = known_values::manual_plan(operation, &model.cluster, model.now_ms)
+            {
+                plans.push(plan);
+                notes.clear();
+            }
             let plan = ShownPlan::new(transcripts, operation, page.page.title(), &model.cluster);
             page.set_plan(plan, &model.cluster, model.now_ms);
         }

@@ -5,7 +5,7 @@ use wardroom_commands::output::{Change, Note, NoteLevel, Outcome, Transcript};
 use wardroom_report::Exit;
 use wardroom_view::keys;
 
-use super::{focus, plan, refuse};
+use super::{focus, known_values, plan, refuse};
 use crate::effect::Ticket;
 use crate::keymap::{self, Context};
 use crate::model::Overlay;
@@ -18,11 +18,9 @@ use crate::model::overlay::TextPage;
 use crate::model::overlay::word;
 use crate::model::{Dirty, Level, Model};
 use crate::operations::{ConsoleChange, Operation, one_line};
+use crate::theme::Tone;
 use crate::update::{lock, navigation};
-use crate::widgets::Text;
-use crate::widgets::dim;
-use crate::widgets::plain;
-use crate::widgets::wrap;
+use crate::widgets::{Text, dim, plain, toned, wrap};
 
 /// More lines of output than this are left to a shell.
 const LINES_MAX: usize = 20_000;
@@ -63,6 +61,14 @@ fn page_ran(model: &mut Model, transcripts: Vec<Transcript>) {
         && let Some(screen) = progress_screen(model, change)
     {
         navigation::show(model, screen);
+    }
+    // The only note of a removal says which values the operator knows.
+    if let [Transcript { outcomes, notes, error: None, .. }] = transcripts.as_slice()
+        && let ([Outcome::Done(text)], [_]) = (outcomes.as_slice(), notes.as_slice())
+        && let Some(next) = known_values::rotation_page(operation)
+    {
+        model.show_message(Level::Good, text);
+        return super::open(model, next);
     }
     show(model, operation, transcripts);
 }
@@ -152,7 +158,7 @@ fn follow(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
     match (changes.as_slice(), notes) {
         ([], _) => return,
         ([Outcome::Done(text) | Outcome::Created(_, text)], [note]) => {
-            return model.show_message(Level::Warn, format!("{text}; {}", note.line()));
+            return model.show_message(Level::Warn, format!("{text}; {}", note.text));
         }
         ([Outcome::Done(text) | Outcome::Created(_, text)], [_, ..]) if model.overlay.is_none() => {
             model.show_message(Level::Good, text);
@@ -215,7 +221,10 @@ fn show_answer(model: &mut Model, operation: &Operation, transcript: &Transcript
 /// Opens a page of text, unless that would hide what the user has opened meanwhile.
 fn show_text(model: &mut Model, title: String, mut lines: Vec<Text>, notes: &[Note]) {
     let width = usize::from(model.size.width.saturating_sub(2));
-    lines.extend(notes.iter().flat_map(|note| wrap(&note.line(), width)).map(plain));
+    for note in notes {
+        let tone = if note.level == NoteLevel::Warning { Tone::Warning } else { Tone::Plain };
+        lines.extend(wrap(&note.text, width).into_iter().map(|line| toned(line, tone)));
+    }
     if matches!(keymap::context(model), Context::List(_) | Context::Text) {
         model.overlay = Some(Overlay::Page(TextPage::new(title, lines)));
     }
@@ -236,6 +245,8 @@ fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
     Some(match change {
         // That screen shows the progress itself.
         _ if matches!(model.screen(), ScreenId::Leak { .. }) => return None,
+        // The map shows these as they happen.
+        Change::Rotation { .. } | Change::Erasure { .. } if *model.screen() == ScreenId::Cluster => return None,
         Change::Rotation { secret_id } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),
         // The user may want to change more of them.
         Change::Service { .. } if shows_grants => return None,

@@ -29,7 +29,7 @@ fn address_field() -> NewField<Hidden> {
 }
 
 fn program_field(program: &str) -> NewField<Line> {
-    line("Program", program).required().hint("its name in the managers' hooks folder")
+    line("Program", program).required().hint("its name in the managers' hooks directory")
 }
 
 pub fn add_page() -> Page {

@@ -30,8 +30,8 @@ pub fn schedule_page(view: &ClusterView) -> Page {
     let recipients = form.add(recipients.required().checked(are_recipients).hint("age1..., from age-keygen"));
     let every = proposal("Every", &known.map_or_else(|| "24h".to_owned(), |it| duration::short(it.every_ms)));
     let every = form.add(every.required().hint("the first is written at once"));
-    let folder =
-        form.add(proposal("Folder", known.map_or(BACKUP_FOLDER, |it| &it.folder)).required().hint("on every manager"));
+    let folder = form
+        .add(proposal("Directory", known.map_or(BACKUP_FOLDER, |it| &it.folder)).required().hint("on every manager"));
     let keep = form.add(number("Keep", known.map_or(7, |it| it.keep)).hint("the newest backups"));
     let page = Page::new(form, move |form| {
         let mut line = words(["backup", "schedule", "--every", every.text(form), "--folder", folder.text(form)]);
@@ -88,7 +88,7 @@ pub fn export_page(view: &ClusterView, backup: Option<&BackupRecord>) -> Page {
     let mut form = Form::default();
     let opening = Opening::add(&mut form, view, backup);
     let passphrase = opening.passphrase;
-    let folder = form.add(line("Into", "").required().hint("a new folder, best below /dev/shm"));
+    let folder = form.add(line("Into", "").required().hint("a new directory, best below /dev/shm"));
     let page = Page::new(form, move |form| {
         [words(["backup", "export"]), opening.words(form), words([folder.text(form)])].concat()
     });
