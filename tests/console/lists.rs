@@ -24,7 +24,7 @@ fn the_samples_fill_every_list_and_commands_run() {
         ("configs", "database db.internal:5432"),
         ("environments", "DEBUG_USER"),
         ("sources", "a CA for services"),
-        ("due", "the certificate ends"),
+        ("due", "the certificate expires"),
         ("stacks", "cart, search"),
         ("people", "a token"),
         ("refused", "was not allowed to remove secrets"),

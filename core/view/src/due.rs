@@ -19,7 +19,7 @@ pub struct Due {
     pub name: String,
     pub at_ms: i64,
     pub renewal: Renewal,
-    /// What happens then, such as `its token ends`.
+    /// What happens then, such as `the token expires`.
     pub what: String,
     /// The command that renews it now. May be empty.
     pub command: String,
@@ -104,7 +104,7 @@ fn add_secrets(view: &ClusterView, calendar: &mut Calendar) {
             at_ms,
             renewal,
             what: match (renewal, sources::source_of(secret)) {
-                _ if secrets::ends_at_ms(secret) == Some(at_ms) => format!("the {} ends", kind_of_value(secret)),
+                _ if secrets::ends_at_ms(secret) == Some(at_ms) => format!("the {} expires", kind_of_value(secret)),
                 (Renewal::ByPerson, _) => format!("v{} reaches its maximum age", secret.current),
                 (Renewal::Automatic { every_ms }, Some(source)) => format!("{}, by {source}", time::every(every_ms)),
                 (Renewal::Automatic { every_ms }, None) => time::every(every_ms),
@@ -122,7 +122,8 @@ fn by_person(key: String, name: String, at_ms: i64, what: &str, about: About) ->
 fn of_operators(view: &ClusterView) -> impl Iterator<Item = Due> {
     view.operators.values().filter_map(|operator| {
         let (_, ends_ms) = members::operator_life(operator);
-        let what = if operator.role() == OperatorRole::Runner { "the token ends" } else { "the certificate ends" };
+        let what =
+            if operator.role() == OperatorRole::Runner { "the token expires" } else { "the certificate expires" };
         let name = format!("{} {}", members::operator_role(operator), operator.name);
         let due = by_person(format!("operator/{}", operator.id), name, ends_ms, what, About::Operators);
         (ends_ms > 0).then(|| Due { command: format!("wardroom operator renew {}", operator.name), ..due })
@@ -133,8 +134,13 @@ fn of_sources(view: &ClusterView) -> impl Iterator<Item = Due> {
     Source::all(view).into_iter().filter_map(|source| {
         let name = source.name();
         let at_ms = source.login_ends_at_ms()?;
-        let due =
-            by_person(format!("source/{name}"), format!("source {name}"), at_ms, "the login ends", About::Sources);
+        let due = by_person(
+            format!("source/{name}"),
+            format!("source {name}"),
+            at_ms,
+            "the credentials expire",
+            About::Sources,
+        );
         Some(Due { command: source.new_login_command(), ..due })
     })
 }
@@ -144,7 +150,7 @@ fn of_tokens(view: &ClusterView) -> impl Iterator<Item = Due> {
         let at_ms = Some(members::join_token(view, role)?.expires_at_ms).filter(|at_ms| *at_ms > 0)?;
         let word = role.word();
         let due =
-            by_person(format!("token/{word}"), format!("{word} token"), at_ms, "the join token ends", About::Keys);
+            by_person(format!("token/{word}"), format!("{word} token"), at_ms, "the join token expires", About::Keys);
         Some(Due { command: format!("wardroom swarm join-token --rotate {word}"), ..due })
     })
 }
@@ -170,7 +176,7 @@ fn of_certificates(view: &ClusterView) -> impl Iterator<Item = Due> {
     let root_ends_ms = view.cluster.as_ref().map(|cluster| cluster.root_not_after_ms).filter(|at_ms| *at_ms > 0);
     let root = root_ends_ms.map(|at_ms| Due {
         command: "wardroom swarm ca --rotate".to_owned(),
-        ..by_person("root".to_owned(), "root certificate".to_owned(), at_ms, "it ends", About::Keys)
+        ..by_person("root".to_owned(), "root certificate".to_owned(), at_ms, "it expires", About::Keys)
     });
     let nodes = || view.nodes.values().filter(|node| !node.has_left() && !node.runner);
     let first_ms = nodes().map(|node| node.certificate_not_after_ms).filter(|at_ms| *at_ms > 0).min();
@@ -179,7 +185,7 @@ fn of_certificates(view: &ClusterView) -> impl Iterator<Item = Due> {
         name: format::count(nodes().count(), "node certificate"),
         at_ms,
         renewal: Renewal::Automatic { every_ms: 0 },
-        what: "each node renews its own before it ends".to_owned(),
+        what: "each node renews its own before it expires".to_owned(),
         command: String::new(),
         about: About::Keys,
     });

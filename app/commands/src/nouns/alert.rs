@@ -60,8 +60,8 @@ pub const COMMANDS: &[Command] = &[
     command("alert", "ls", "List receivers, settings and mutes").key(":alerts").alias("list"),
     command("alert", "test", "Send a test message, and show the result").key(":alerts t"),
     command("alert", "rm", "Remove receivers").key(":alerts x").alias("remove").changing().destroying(),
-    command("alert", "mute", "Mute a finding, with a reason and an end").key(":checks z").changing(),
-    command("alert", "unmute", "End the mute of a finding").key(":checks z").changing(),
+    command("alert", "mute", "Mute a finding, with a reason and an end").key("1 ] z").changing(),
+    command("alert", "unmute", "End the mute of a finding").key("1 ] z").changing(),
     command("alert", "update", "Set the delay, and the hours and networks of people").key(":alerts .").changing(),
 ];
 

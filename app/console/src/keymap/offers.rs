@@ -44,7 +44,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::Why => selection::can_explain(model),
         Action::AuditOf => selection::history_filter(model).is_some(),
         Action::Copy => selection::fix(model).is_some() || selection::name(model).is_some(),
-        Action::Remedy => selection::fix(model).is_some(),
+        Action::Fix => selection::fix(model).is_some(),
         Action::Leak if matches!(model.screen(), ScreenId::Leak { .. }) => false,
         Action::Leak => row.secret.is_some_and(|secret| !edit_config::is_config(secret)),
         Action::UsedBy | Action::WhoCanRead => row.secret.is_some(),
@@ -139,7 +139,7 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         {
             "unmute"
         }
-        (Context::List(ListId::Variables), Action::Remedy) => "set it",
+        (Context::List(ListId::Variables), Action::Fix) => "set it",
         (_, Action::Change(OperationId::PauseOrResumeRotation)) if is_paused() => "resume",
         (_, Action::Change(OperationId::EditOperator)) => match selection::of(model).operator {
             Some(operator) if operator.role() == OperatorRole::Runner => "team",

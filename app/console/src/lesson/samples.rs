@@ -19,8 +19,9 @@ secrets:
   payment_key: {external: true}
 ";
 
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 5] = [
     ("shop.yml", STACK),
+    ("web-1.conf", "listen 8080\nworkers 2\nlog_level debug\ndatabase db.internal:5432\n"),
     ("web.conf", "listen 8080\nworkers 4\nlog_level info\ndatabase db.internal:5432\n"),
     (
         "staging.env",
@@ -29,7 +30,7 @@ const FILES: [(&str, &str); 4] = [
     ("prod.env", "DATABASE_URL=postgres://db.internal/shop\nMAIL_FROM=orders@shop.example\n"),
 ];
 
-const SECRETS: [&str; 16] = [
+const SECRETS: [&str; 17] = [
     "secret create db_password --generate 24 --label team=storage --max-age 30d",
     "secret create api_token --generate 40 --label team=platform --max-age 20d --rotate-generate 40",
     "secret create session_key --generate 64 --label team=web --max-age 1m --rotate-generate 64",
@@ -37,7 +38,8 @@ const SECRETS: [&str; 16] = [
     "secret create payment_key --generate 32 --label team=shop",
     "source add services certificate",
     "secret create tls_key --from services:shop.example --max-age 1d --label team=platform",
-    "config create web_conf web.conf",
+    "config create web_conf web-1.conf",
+    "config rotate -y web_conf web.conf",
     "operator add ada --role admin --save-context",
     "team create shop shop_* staging.*",
     "operator add ben --role operator --team shop --expiry 48h --save-context",

@@ -92,7 +92,7 @@ pub enum Action {
     /// Opens the page that sends all marks as one change.
     Plan,
     /// Opens the page of the command that solves the selected problem.
-    Remedy,
+    Fix,
     // on pages, in lines and fields
     Run,
     Accept,

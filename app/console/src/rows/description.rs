@@ -20,6 +20,8 @@ pub struct Description {
     pub tabs: &'static [Tab],
     /// Whether `tab` gives it the focus. If not, another list moves in it or filters it.
     pub is_part: bool,
+    /// Whether the screen draws its selected row even while another list has the focus. Otherwise it stays at its top.
+    pub keeps_selection: bool,
     /// The list in which `left` and `right` move while this one has the focus.
     pub across: Option<ListId>,
     /// The list that `/` filters while this one has the focus, if that is another one.
@@ -59,6 +61,7 @@ impl Description {
         Self {
             tabs: &[],
             is_part: true,
+            keeps_selection: false,
             across: None,
             filters: None,
             groups: None,

@@ -69,7 +69,7 @@ pub fn wrapped(text: &Text, width: usize) -> Vec<Text> {
 }
 
 /// The command, behind the key that opens its page.
-pub fn remedy(command: &str) -> Text {
+pub fn fix_command(command: &str) -> Text {
     if command.is_empty() { Text::default() } else { key("f") + dim("  $ ") + plain(command) }
 }
 

@@ -113,6 +113,7 @@ pub fn finding_to_mute(model: &Model) -> Option<&Attention> {
             let mut findings = model.gathered.checklist.iter().filter_map(Checked::finding);
             findings.find(|it| it.about == *about && matches!(it.check, Check::SecretEnds | Check::SecretAge))
         }
+        _ if model.focused() == ListId::Memory => model.problems.first(),
         _ => row.finding,
     }
 }

@@ -1,7 +1,6 @@
 //! Draws the selected row in full: beside its list on a wide screen, and else in the room that the lists leave.
 
 use ratatui::layout::Rect;
-use wardroom_spec::config_name::shown;
 
 use super::parts::{details, list};
 use super::{Canvas, health, nodes, secret, service};
@@ -9,7 +8,7 @@ use crate::model::gathered::Stack;
 use crate::model::{ListId, Model, ScreenId, TABS};
 use crate::rows::lists;
 use crate::rows::selection;
-use crate::widgets::{Text, below, dim};
+use crate::widgets::{Text, below};
 
 /// With fewer lines, a title would stand over almost nothing.
 const HEIGHT_MIN: u16 = 4;
@@ -59,9 +58,6 @@ fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
         let screen = ScreenId::about(&item.about);
         return list::matching(canvas, area, model, screen.lists()[0], TABS[screen.tab()].name, item.about.filter());
     }
-    if model.focused() == ListId::Configs {
-        return config(canvas, area, model);
-    }
     if let Some(stack) = selection::of(model).stack.and_then(|name| model.gathered.stacks.get(name)) {
         return stack_parts(canvas, area, model, stack);
     }
@@ -76,13 +72,6 @@ fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     } else if let Some(node) = node() {
         nodes::draw_preview(canvas, area, model, node);
     }
-}
-
-fn config(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let Some(config) = selection::secret(model) else { return };
-    let title = format!("{} v{}", shown(&config.name), config.current);
-    let inner = canvas.section(area, title, dim("d shows all of it"), false);
-    canvas.lines(inner, lists::secrets::secret::config_lines(model, usize::from(inner.height)));
 }
 
 fn stack_parts(canvas: &mut Canvas<'_>, area: Rect, model: &Model, stack: &Stack) {

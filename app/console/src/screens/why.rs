@@ -68,7 +68,7 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool
         let Rect { y, height, .. } = canvas.paragraph(right, &link.next, Tone::Dim);
         rest = Rect { y, height, ..rest };
     }
-    if let Some(command) = chain.remedy().filter(|_| is_selected) {
+    if let Some(command) = chain.fix().filter(|_| is_selected) {
         canvas.lines(rest, [key("f") + dim("  $ ") + plain(command)]);
         rest = below(rest, 1);
     }

@@ -61,7 +61,7 @@ fn the_plan_names_the_reader_that_keeps_a_leaked_value() {
 }
 
 #[test]
-fn a_leaked_value_is_reported_until_it_is_gone_and_its_remedy_is_one_key_away() {
+fn a_leaked_value_is_reported_until_it_is_gone_and_its_fix_is_one_key_away() {
     let message = "x the old value of pay_webhook_sig still exists: v1 stays until worker";
     let mut play = home(rotated(VersionState::Superseded));
     play.shows(message);

@@ -337,7 +337,7 @@ fn hundreds_of_secrets_fit_on_a_screen() {
     });
     let mut play = sized((80, 24), "");
     play.show(many());
-    for words in ["EACH SIGN IS 2 SECRETS", "checkout  ", "ident     x", "60 services have failed"] {
+    for words in ["> prod_checkout_*", "68", "60 services have failed"] {
         play.shows(words);
     }
     looks("rotate_many", &many(), |play| {
@@ -346,8 +346,7 @@ fn hundreds_of_secrets_fit_on_a_screen() {
     let mut play = sized((120, 40), "");
     play.show(many());
     play.open(ScreenId::Services).act("matrix of access").filter("prod_ident");
-    play.shows("prod_ident_~_token");
-    play.shows("0001 0007 0013 0019");
+    play.shows("prod_ident_0007_token");
 }
 
 #[test]
@@ -367,13 +366,13 @@ fn old_data_is_shown_with_its_age() {
 }
 
 #[test]
-fn what_a_silent_worker_has_is_not_called_proved() {
+fn what_an_unreachable_worker_has_is_not_called_verified() {
     let mut view = cluster();
     view.nodes.get_mut("id-wrk-2").unwrap().state = NodeState::Down.into();
     let mut play = sized((120, 40), "");
     play.show(view);
-    play.shows("files are on silent workers");
-    play.hides("every file in memory is proved");
+    play.shows("files are on unreachable workers");
+    play.hides("every file in memory is verified");
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub fn perform(model: &mut Model, action: Action) {
             sort(model, list, action);
         }
         Action::Columns => columns::open(model),
-        Action::Remedy => match selection::fix(model) {
+        Action::Fix => match selection::fix(model) {
             Some(line) => command::run(model, &line),
             None if selection::of(model).finding.is_some() => open(model),
             None => model.show_message(Level::Info, "no command helps with this row; d says more about it"),
@@ -85,6 +85,9 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::NextRefused => next_refused(model),
         Action::ShowToken => reveal::open(model, RevealKind::Token(selection::token_role(model))),
         Action::ShowUnlockKey => reveal::open(model, RevealKind::UnlockKey),
+        Action::Change(OperationId::RotateUnlockKey) if selection::of(model).key == "master" => {
+            model.show_message(Level::Info, "the master key is never rotated; the keys around it are");
+        }
         Action::Change(OperationId::RotateUnlockKey) => operation::open_selected(model, key_rotation(model)),
         Action::Change(id) => operation::open_selected(model, id),
         Action::Mark => {
@@ -251,7 +254,9 @@ fn open(model: &mut Model) {
 }
 
 fn copy(model: &mut Model) {
-    let Some(name) = selection::fix(model).or_else(|| selection::name(model)) else {
+    // On the map, the fix belongs to a finding, and not to the selected secret.
+    let fix = selection::fix(model).filter(|_| model.focused() != ListId::Memory);
+    let Some(name) = fix.or_else(|| selection::name(model)) else {
         model.show_message(Level::Info, "nothing is selected");
         return;
     };

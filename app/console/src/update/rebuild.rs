@@ -36,7 +36,7 @@ pub fn rebuild_rows(model: &mut Model) {
             list.select(&first);
         }
         // The newest version stays selected. A list without the focus stays at its top.
-        if was_first && (*id == ListId::Versions || model.focused() != *id) {
+        if was_first && (*id == ListId::Versions || (model.focused() != *id && !lists::of(*id).keeps_selection)) {
             list.select_at(0);
         }
         // Follow the newest line unless the view is held.

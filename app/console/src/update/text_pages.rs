@@ -195,7 +195,6 @@ pub fn details(model: &mut Model) {
             let lines = wrapped(model, &inspect::readable(&value));
             show(model, title, lines);
         }
-        None if model.focused() == ListId::Keys => manual(model, "keys"),
         None => model.show_message(Level::Info, "the list shows all that is known about this row"),
     }
 }

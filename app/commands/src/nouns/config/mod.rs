@@ -43,12 +43,12 @@ pub enum Config {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("config", "create", "Create a config from a file or standard input").key("4 4 n").changing(),
-    command("config", "ls", "List configs").key("4 4").alias("list"),
-    command("config", "inspect", "Show configs with their data").key("4 4 d"),
-    command("config", "rotate", "Give a config new data").key("4 4 e").changing().asking(),
-    command("config", "rollback", "Make kept data of a config current again").key("4 4 b").changing().asking(),
-    command("config", "rm", "Remove configs that no service uses").key("4 4 x").alias("remove").changing().destroying(),
+    command("config", "create", "Create a config from a file or standard input").key("4 ] n").changing(),
+    command("config", "ls", "List configs").key("4 ]").alias("list"),
+    command("config", "inspect", "Show configs with their data").key("4 ] d"),
+    command("config", "rotate", "Give a config new data").key("4 ] e").changing().asking(),
+    command("config", "rollback", "Make kept data of a config current again").key("4 ] b").changing().asking(),
+    command("config", "rm", "Remove configs that no service uses").key("4 ] x").alias("remove").changing().destroying(),
 ];
 
 pub async fn dispatch(command: &Config, session: &mut Session) -> Result<(), Report> {

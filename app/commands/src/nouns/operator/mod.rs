@@ -54,14 +54,14 @@ pub enum Operator {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("operator", "add", "Give a role to a person or program").key("3 3 n").changing(),
-    command("operator", "ls", "List operators and their certificates").key("3 3").alias("list"),
-    command("operator", "inspect", "Show an operator, and the secrets that it can read").key("3 3"),
-    command("operator", "update", "Change the team of an operator, or the role of a Unix user").key("3 3 e").changing(),
+    command("operator", "add", "Give a role to a person or program").key("9 n").changing(),
+    command("operator", "ls", "List operators and their certificates").key("9").alias("list"),
+    command("operator", "inspect", "Show an operator, and the secrets that it can read").key("9"),
+    command("operator", "update", "Change the team of an operator, or the role of a Unix user").key("9 e").changing(),
     command("operator", "renew", "Replace a certificate or token, and reject the old one")
-        .key("3 3 r").changing().asking(),
+        .key("9 r").changing().asking(),
     command("operator", "rm", "Remove operators and reject their certificates")
-        .key("3 3 x").alias("remove").changing().asking().destroying(),
+        .key("9 x").alias("remove").changing().asking().destroying(),
     command("operator", "exposure", "List or rotate the values that a removed operator could read")
         .changing_with("rotate").asking(),
 ];

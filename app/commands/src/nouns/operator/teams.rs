@@ -38,10 +38,10 @@ pub enum Team {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("team", "create", "Create a team from the patterns of its names").key("3 3 3 n").changing(),
-    command("team", "ls", "List teams with their patterns, members and nodes").key("3 3 3").alias("list"),
-    command("team", "update", "Add or remove patterns of a team").key("3 3 3 e").changing(),
-    command("team", "rm", "Remove teams without members").key("3 3 3 x").alias("remove").changing().destroying(),
+    command("team", "create", "Create a team from the patterns of its names").key("9 +").changing(),
+    command("team", "ls", "List teams with their patterns, members and nodes").key(":teams").alias("list"),
+    command("team", "update", "Add or remove patterns of a team").key(":teams e").changing(),
+    command("team", "rm", "Remove teams without members").key(":teams x").alias("remove").changing().destroying(),
 ];
 
 pub async fn dispatch(command: &Team, session: &mut Session) -> Result<(), Report> {

@@ -66,13 +66,13 @@ pub enum Stack {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("stack", "deploy", "Deploy or update a stack from compose files").key("5 5 n").alias("up").changing(),
+    command("stack", "deploy", "Deploy or update a stack from compose files").key("5 +").alias("up").changing(),
     command("stack", "config", "Print the merged compose files, without secret values"),
-    command("stack", "ls", "List stacks").key("5 5").alias("list"),
-    command("stack", "services", "List the services of a stack").key("5 5 enter"),
+    command("stack", "ls", "List stacks").key(":stacks").alias("list"),
+    command("stack", "services", "List the services of a stack").key(":stacks enter"),
     command("stack", "ps", "List the tasks of a stack"),
     command("stack", "rm", "Remove stacks with their services and secrets")
-        .key("5 5 x").alias("remove").changing().asking().destroying(),
+        .key(":stacks x").alias("remove").changing().asking().destroying(),
 ];
 
 pub async fn dispatch(command: &Stack, session: &mut Session) -> Result<(), Report> {

@@ -62,7 +62,7 @@ pub enum Swarm {
 pub const COMMANDS: &[Command] = &[
     command("swarm", "init", "Create a cluster with this machine as its first manager").changing().review(Review::None),
     command("swarm", "join", "Join this machine to a cluster").changing().review(Review::None),
-    command("swarm", "join-token", "Show or rotate a join token").key("6 6 enter").changing_with("rotate"),
+    command("swarm", "join-token", "Show or rotate a join token").key("6 n enter").changing_with("rotate"),
     command("swarm", "leave", "Leave the cluster and erase the state and secrets of this machine").changing(),
     command("swarm", "update", "Update the settings of the cluster").key("3 .").changing().asking(),
     command("swarm", "unlock", "Unlock the managers on this machine").changing().review(Review::None),

@@ -34,7 +34,7 @@ const MEANINGS: &[(char, &[ListId], Action)] = &[
     ('p', MATRIX, Action::Plan),
     ('u', MATRIX, Action::Undo),
     ('f', &[Services, ServiceTasks, ServiceGrants], Action::Change(OperationId::ReplaceTasks)),
-    ('y', &[Why], Action::Remedy),
+    ('y', &[Why], Action::Fix),
     ('y', MATRIX, Action::Plan),
     ('y', EVERY_LIST, Action::Details),
     ('p', NODES, Action::Change(OperationId::PromoteOrDemoteNode)),

@@ -75,7 +75,7 @@ pub const ROLL_BACK_SERVICE: Binding = Binding::change("roll-back", &[char_key('
 pub const MARK: Binding = Binding::new("mark", &[char_key(' ')], Action::Mark).menu("mark").help("change several rows");
 pub const MARK_ALL: Binding =
     Binding::new("mark-all", &[char_key('*')], Action::MarkAll).help("mark all rows, or none");
-pub const FIX: Binding = Binding::new("remedy", &[char_key('f')], Action::Remedy)
+pub const FIX: Binding = Binding::new("remedy", &[char_key('f')], Action::Fix)
     .writing()
     .bar("fix")
     .help("open the command that solves the problem");

@@ -6,7 +6,7 @@ use wardroom_view::{format, keys, secrets, time};
 
 use crate::model::size::WIDE;
 use crate::model::{Link, ListId, Model};
-use crate::rows::lists::cluster::overview::mark;
+use crate::rows::lists::cluster::overview::{first_fix, mark};
 use crate::screens::Canvas;
 use crate::screens::parts::list;
 use crate::theme::sign;
@@ -27,6 +27,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         Text::default()
     } else if focused {
         key("enter") + dim(" shows why")
+    } else if model.focused() == ListId::Memory && !model.read_only() && first_fix(model).is_some() {
+        key("f") + dim(" fixes the first  ") + key("tab") + dim(" selects")
     } else {
         key("tab") + dim(" selects")
     };

@@ -111,7 +111,7 @@ fn draw_below(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let [left, right] = columns(area, area.width / 2);
     attention::draw(canvas, left, model);
     let rest = below(canvas.unused(left), 1);
-    if rest.height > 4 && !model.cluster.services.is_empty() {
+    if (1..=usize::from(rest.height / 2).max(6)).contains(&model.cluster.services.len()) && rest.height >= 8 {
         list::draw_static(canvas, rest, "Services", Text::default(), &lists::table(model, ListId::Services));
     }
     latest::draw(canvas, right, model);

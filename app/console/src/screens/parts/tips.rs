@@ -17,11 +17,11 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
     Some(match model.screen() {
         ScreenId::Cluster => "Try: r and y rotate the selected secret. :learn starts lessons",
         ScreenId::Raft => "Try: D and y stop the leader, and another manager takes over",
-        ScreenId::Keys => "Try: tab, and see what a thief would get from each machine or person",
+        ScreenId::Keys => "Try: tab, then move down to see what a thief would get",
         ScreenId::People => "Try: n adds a person or a runner. F4 brings the samples back",
         ScreenId::Backups => "Try: n writes a backup, and v checks its file",
         ScreenId::Secrets => "Try: r and y rotate the selected secret. ] shows configs and more",
-        ScreenId::Secret(_) => "Try: b rolls back to an earlier value",
+        ScreenId::Secret(_) => "Try: b rolls back to an earlier value, and X shows who had this one",
         ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! leaves the variables that an environment lacks",
         ScreenId::Sources => "Try: t tests the source now",

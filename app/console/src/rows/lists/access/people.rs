@@ -72,7 +72,7 @@ pub fn since_ms(model: &Model, operator: &Operator) -> i64 {
     model.gathered.audit.operator_since_ms.get(&operator.name).copied().unwrap_or(operator.created_at_ms)
 }
 
-fn expires_soon(model: &Model, operator: &Operator) -> bool {
+pub fn expires_soon(model: &Model, operator: &Operator) -> bool {
     let (from_ms, until_ms) = members::operator_life(operator);
     until_ms > 0 && (is_soon(model, until_ms, Renewal::ByPerson) || is_expiring(model.now_ms, from_ms, until_ms))
 }

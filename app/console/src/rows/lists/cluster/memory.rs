@@ -13,6 +13,7 @@ use super::{files, overview};
 use crate::model::gathered::Gathered;
 use crate::model::map::SecretGroup;
 use crate::model::{List, ListId, Model, ScreenId, Tab};
+use crate::rows::binding::Binding;
 use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{search, secret};
 use crate::rows::{Description, Destination, Selection, Table, cells};
@@ -27,11 +28,13 @@ const DOTS_MAX: usize = 6;
 
 pub static MEMORY: Description = Description {
     tabs: &[Tab::new(1, "Map", ScreenId::Cluster)],
+    keeps_selection: true,
     gather,
     set_rows,
     first_row,
     select: secret::select,
     open,
+    fix: |model, _| overview::first_fix(model),
     actions: &[
         overview::TRY_DEMO,
         overview::LESSONS,
@@ -51,6 +54,8 @@ pub static MEMORY: Description = Description {
         actions::USED_BY,
         actions::WHO_CAN_READ,
         actions::BREAK_NODE,
+        Binding { is_on_bar: false, ..actions::FIX },
+        Binding { is_on_bar: false, ..actions::MUTE },
         overview::BACK_UP,
         overview::ALL_CHECKS,
     ],

@@ -42,6 +42,12 @@ pub const LESSONS: Binding = Binding::new("lessons", &[char_key('L')], Action::S
 pub const ALL_CHECKS: Binding =
     Binding::new("checks", NO_KEY, Action::Checks).menu("all checks").help("also what is met, or muted");
 
+/// The fix of the worst finding. It is one key away while the focus is on the secrets.
+pub fn first_fix(model: &Model) -> Option<String> {
+    let finding = model.problems.first()?;
+    if finding.is_sum() || finding.command.is_empty() { None } else { Some(finding.command.clone()) }
+}
+
 pub fn attention_table<'a>(model: &'a Model) -> Table<'a> {
     let row = |item: &&'a Attention| Row::new(&item.name, item.text()).problem(true);
     let cells = |item: &&Attention| vec![mark(item.severity) + " ".into() + plain(item.text())];

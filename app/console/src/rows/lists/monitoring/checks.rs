@@ -5,7 +5,7 @@ use wardroom_view::attention::{Attention, Checked, checklist, findings};
 
 use crate::model::gathered::Gathered;
 use crate::model::{Model, ScreenId, Tab};
-use crate::rows::details::{Details, Facts, remedy, when};
+use crate::rows::details::{Details, Facts, fix_command, when};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::overview::mark;
 use crate::rows::{Description, Destination, Fold, Row, Selection, Table};
@@ -93,7 +93,7 @@ fn cause(finding: &Attention) -> Facts<'static> {
 fn fix_and_state(model: &Model, finding: &Attention) -> Facts<'static> {
     let mute = finding.mute.as_ref().map(|mute| alerts::mute(&model.cluster, mute));
     vec![
-        ("fix", remedy(&finding.command)),
+        ("fix", fix_command(&finding.command)),
         ("since", when(model, finding.since_ms)),
         ("muted", plain(mute.unwrap_or_default())),
     ]

@@ -9,7 +9,7 @@ use wardroom_view::time::{self, DAY};
 use crate::input::char_key;
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
-use crate::rows::details::{Details, remedy};
+use crate::rows::details::{Details, fix_command};
 use crate::rows::lists::actions;
 use crate::rows::{Description, Destination, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
@@ -24,7 +24,7 @@ pub static DUE: Description = Description {
     fix: |_, row| Some(row.due?.command.clone()),
     actions: &[
         actions::OPEN,
-        Binding::new("remedy", &[char_key('f'), char_key('r')], Action::Remedy)
+        Binding::new("remedy", &[char_key('f'), char_key('r')], Action::Fix)
             .writing()
             .bar("fix")
             .help("renew the value, certificate, token or backup"),
@@ -187,7 +187,7 @@ fn details(model: &Model, due: &Due, secret: Option<&Secret>) -> Details {
     let when = format!("{} UTC, {}", time::date(due.at_ms), time::relative(model.now_ms, due.at_ms));
     let readers = if let About::Secret(id) = &due.about { model.states.readers(id) } else { String::new() };
     let version = secret.and_then(Secret::current_version);
-    let renewal = if due.command.is_empty() { plain("nothing to do") } else { remedy(&due.command) };
+    let renewal = if due.command.is_empty() { plain("nothing to do") } else { fix_command(&due.command) };
     let facts = vec![
         ("when", plain(when)),
         (if due.renewal == Renewal::ByPerson { "fix" } else { "renew now" }, renewal),

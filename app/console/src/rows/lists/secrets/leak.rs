@@ -14,7 +14,7 @@ use crate::model::gathered::Gathered;
 use crate::model::{Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
-use crate::rows::details::{Details, remedy};
+use crate::rows::details::{Details, fix_command};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::Track;
@@ -39,7 +39,7 @@ pub static HOLDERS: Description = Description {
 };
 
 const ACTIONS: &[Binding] = &[
-    Binding::new("remedy", &[char_key('f')], Action::Remedy)
+    Binding::new("remedy", &[char_key('f')], Action::Fix)
         .writing()
         .bar("fix")
         .help("the page of the next command that helps"),
@@ -168,7 +168,7 @@ fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
 fn step_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let step = model.gathered.exposure.as_ref()?.steps.iter().find(|step| step.goal == row.key)?;
     let state = if step.is_done { "done" } else { "open" };
-    Some(Details::new(&step.goal, vec![(state, plain(&step.proof)), ("fix", remedy(&step.command))]))
+    Some(Details::new(&step.goal, vec![(state, plain(&step.proof)), ("fix", fix_command(&step.command))]))
 }
 
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {

@@ -35,7 +35,7 @@ pub static VARIABLES: Description = Description {
             .bar("rotate")
             .help("a new value in this environment only")
             .only_if(|_, row| row.secret.is_some()),
-        Binding::new("remedy", &[char_key('f')], Action::Remedy)
+        Binding::new("remedy", &[char_key('f')], Action::Fix)
             .writing()
             .bar("fix")
             .help("give the missing variable a value"),

@@ -15,9 +15,9 @@ use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::{stacks, tasks};
-use crate::rows::{Cell, Description, Destination, Fold, Row, Status, Table, cells};
+use crate::rows::{Cell, Description, Destination, Row, Status, Table, cells};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, accent, bar, dim, good, plain, strong, warning};
+use crate::widgets::{Column, Text, accent, bad, bar, dim, good, plain, strong, warning};
 
 pub static SERVICES: Description = Description {
     tabs: &[Tab::new(5, "Services", ScreenId::Services).noun("service").aliases(&["svc", "deploy", "dp"])],
@@ -88,8 +88,6 @@ pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action
 
 /// Up to this number, each task is one dot. More tasks are shown as a bar.
 const DOTS: usize = 10;
-/// From this number on, the overview folds the services that run as they should.
-const LISTED: usize = 12;
 
 /// The heading of the files that tasks see.
 pub fn files_heading<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> &'static str {
@@ -140,15 +138,12 @@ fn first_service(model: &Model) -> Option<String> {
 /// Each stack above its services, then the other services.
 fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
     let view = &model.cluster;
-    // The overview begins with the services that fail or change, and folds the others if they are many.
-    let folds = *model.screen() == ScreenId::Cluster && view.services.len() > LISTED;
     let tasks = service_status::tasks_by_service(view);
     let row = |service: &'a Service| {
         let verdict = verdict(model, &tasks, service);
         Row::new(&service.id, format::service_name(service))
             .at(service.created_at_ms)
             .problem(verdict.failure().is_some())
-            .old(folds && verdict == ServiceStatus::Settled && rotation_of(model, &service.id).is_none())
             .labels(service.spec.as_ref().map(|spec| &spec.labels))
     };
     let mut stacks: Vec<_> = model.gathered.stacks.iter().collect();
@@ -160,7 +155,7 @@ fn rows<'a>(model: &'a Model) -> Vec<Row<'a>> {
         rows.extend(services);
     }
     let mut others: Vec<Row<'a>> = view.services.values().filter(|it| group(model, it).is_none()).map(row).collect();
-    others.sort_by(|a, b| (folds && !a.problem, Natural(&a.name)).cmp(&(folds && !b.problem, Natural(&b.name))));
+    others.sort_by(|a, b| Natural(&a.name).cmp(&Natural(&b.name)));
     rows.extend(others);
     rows
 }
@@ -197,7 +192,6 @@ pub fn table(model: &Model) -> Table<'_> {
         .grouped(heading)
         .with_tree("STACK", parent)
         .or_empty("there is no service yet: n creates one, and + deploys a stack file")
-        .folded(Fold { noun: "running service", is_past: false })
 }
 
 /// How many tasks of a service run, and how many should.
@@ -354,7 +348,9 @@ fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Cell> {
     let proven = grants::proven(view, tasks, grant, version);
     let figure = format!("v{version} in {proven} of {}", format::count(tasks.len(), "task"));
     let pinned = if grant.pinned == 0 { "" } else { ", pinned" };
-    let memory = if proven == tasks.len() && proven > 0 {
+    let memory = if version == 0 {
+        bad(sign::BAD) + plain(" revoked")
+    } else if proven == tasks.len() && proven > 0 {
         good(sign::GOOD) + plain(format!(" {figure}{pinned}"))
     } else {
         warning(sign::WAITING) + plain(format!(" {figure}{pinned}"))

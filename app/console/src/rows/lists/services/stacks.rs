@@ -44,10 +44,6 @@ pub fn of_service(service: &Service) -> Option<&str> {
 }
 
 pub fn gather(model: &Model, gathered: &mut Gathered) {
-    // Other screens list the services without their stacks.
-    if *model.screen() != ScreenId::Services {
-        return;
-    }
     for service in model.cluster.services.values() {
         let Some(stack) = of_service(service) else { continue };
         gathered.stacks.entry(stack.to_owned()).or_default().services.push(service.id.clone());

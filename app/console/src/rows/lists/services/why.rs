@@ -16,10 +16,10 @@ use crate::widgets::{Column, Text, bad, dim, good, plain, warning};
 pub static WHY: Description = Description {
     select,
     details: tasks::details,
-    fix: |model, _| selected_chain(model)?.remedy(),
+    fix: |model, _| selected_chain(model)?.fix(),
     actions: &[
         actions::OPEN,
-        Binding::new("remedy", &[char_key('f')], Action::Remedy)
+        Binding::new("remedy", &[char_key('f')], Action::Fix)
             .writing()
             .bar("fix")
             .help("the page of the command that helps"),
@@ -50,7 +50,7 @@ impl Chain {
     }
 
     /// The command that solves the problem or shows more about it.
-    pub fn remedy(&self) -> Option<String> {
+    pub fn fix(&self) -> Option<String> {
         self.problem().map(|link| link.command.clone()).filter(|command| !command.is_empty())
     }
 }

@@ -92,10 +92,8 @@ fn of_node(model: &Model, node: &Node) -> Certificate {
 }
 
 fn of_operator(model: &Model, operator: &Operator) -> Certificate {
-    let (issued_ms, expires_ms) = members::operator_life(operator);
-    // A person has to renew it, so the warning comes as early as in the list of people.
-    let is_soon = expires_ms > 0 && expires_ms.saturating_sub(model.now_ms) < SOON_MS;
-    let expires = is_soon || is_expiring(model.now_ms, issued_ms, expires_ms);
+    let (_, expires_ms) = members::operator_life(operator);
+    let expires = people::expires_soon(model, operator);
     Certificate {
         key: operator.id.clone(),
         name: operator.name.clone(),

@@ -8,7 +8,8 @@ use crate::rows::lists::secrets::search;
 use crate::rows::{Description, Table};
 use crate::widgets::{Column, plain};
 
-pub static VALUES: Description = Description { is_part: false, set_rows, ..Description::new(table) };
+pub static VALUES: Description =
+    Description { keeps_selection: true, is_part: false, set_rows, ..Description::new(table) };
 
 /// The number of secrets among which the first one is chosen.
 const CANDIDATES: usize = 50;
