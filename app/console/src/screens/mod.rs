@@ -80,6 +80,7 @@ fn all(canvas: &mut Canvas<'_>, model: &Model) {
     canvas.fade(model.old_since_ms().is_some() && model.overlay.is_none() && model.operation.is_none());
     self::body(canvas, body, model);
     canvas.fade(false);
+    lesson::highlight(canvas, body, model);
     frame::line(canvas, bottom, model);
 }
 

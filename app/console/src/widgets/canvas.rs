@@ -146,6 +146,19 @@ impl<'a, G> Canvas<'a, G> {
         below(area, area.rows().rfind(is_used).map_or(0, |row| row.bottom() - area.y))
     }
 
+    /// The places in the area at which this text is drawn. Compares cell by cell, so that a secret text on the screen
+    /// leaves no copy on the heap.
+    pub fn find(&self, area: Rect, text: &str) -> Vec<Rect> {
+        let area = area.intersection(self.area());
+        let width = extent(text.chars().count());
+        let has_text = |place: &Rect| {
+            let mut cells = place.positions().zip(text.chars());
+            cells.all(|(position, character)| self.buffer[position].symbol().starts_with(character))
+        };
+        let places = area.positions().map(|at| Rect::new(at.x, at.y, width, 1));
+        places.filter(|place| width > 0 && place.right() <= area.right()).filter(has_text).collect()
+    }
+
     pub fn clear(&mut self, area: Rect) {
         let area = area.intersection(self.area());
         for position in area.positions() {
