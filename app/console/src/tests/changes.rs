@@ -1,6 +1,6 @@
 //! Tests changes that are made with keys: each has one page, `y` runs it, and the screen with its progress opens next.
 
-use wardroom_api::v1::{Secret, Team};
+use wardroom_api::v1::{FormerOperator, Secret, Team};
 use wardroom_api::{CallError, ClusterView};
 use wardroom_commands::command::Changes;
 use wardroom_commands::nouns::grammar::COMMANDS;
@@ -400,10 +400,10 @@ fn is_demo(play: &mut Play) {
 #[test]
 fn the_overview_of_a_demo_offers_a_fault_in_the_leader() {
     let mut play = sized((120, 40), "");
-    play.hides("D break");
+    play.keys(".").hides("break a node");
     is_demo(&mut play);
-    play.shows("D break a node");
-    play.keys("D");
+    play.shows("break a node");
+    play.keys("<esc>D");
     play.shows("wardroom demo fault stop mgr-2");
     play.keys("<esc>6GD");
     play.shows("wardroom demo fault stop wrk-2");
@@ -472,6 +472,9 @@ fn a_new_person_can_be_added_to_a_team() {
 #[test]
 fn the_removal_of_a_person_who_knows_values_leads_to_their_rotation() {
     let mut play = play(":operator rm ben<enter>ben<enter>");
+    let patterns = vec!["db_*".to_owned()];
+    let ben = FormerOperator { name: "ben".into(), removed_at_ms: play.now_ms, patterns, ..FormerOperator::default() };
+    play.model.cluster.monitoring.get_or_insert_default().former_operators.push(ben);
     let note = Note { level: NoteLevel::Warning, text: "ben has set or could read 1 current value".into() };
     play.ran(vec![Transcript { notes: vec![note], ..success(Outcome::Done("ben is removed".into())) }]);
     assert_eq!(super::slips::shell(&play), "wardroom operator exposure --rotate ben");
