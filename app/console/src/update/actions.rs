@@ -85,7 +85,9 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::NextRefused => next_refused(model),
         Action::ShowToken => reveal::open(model, RevealKind::Token(selection::token_role(model))),
         Action::ShowUnlockKey => reveal::open(model, RevealKind::UnlockKey),
-        Action::Change(OperationId::RotateUnlockKey) if selection::of(model).key == "master" => {
+        Action::Change(OperationId::RotateUnlockKey)
+            if selection::of(model).key == lists::access::keys::layers::MASTER =>
+        {
             model.show_message(Level::Info, "the master key is never rotated; the keys around it are");
         }
         Action::Change(OperationId::RotateUnlockKey) => operation::open_selected(model, key_rotation(model)),

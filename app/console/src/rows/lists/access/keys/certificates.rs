@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use wardroom_api::v1::{Node, Operator, OperatorRole, Role};
 use wardroom_view::attention::Check;
 use wardroom_view::attention::certificates::is_expiring;
-use wardroom_view::due::SOON_MS;
 use wardroom_view::order::Natural;
 use wardroom_view::{copies, format, keys, members, time};
 

@@ -48,7 +48,7 @@ pub static KEYS: Description = Description {
 const UNLOCK: &str = "unlock-key";
 const DISK: &str = "disk/";
 const SWARM_DISKS: &str = "unreported";
-const MASTER: &str = "master";
+pub const MASTER: &str = "master";
 const VERSION: &str = "secret/chosen";
 
 /// A younger key has no age worth showing.
