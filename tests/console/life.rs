@@ -81,7 +81,8 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
         assert!(!path.exists(), "{} is gone", path.display());
     }
     // If the answer came late, the last enter has opened a page, which q closes.
-    terminal.keys("q:everything\r");
+    terminal.press_and_await_output("q");
+    terminal.keys(":everything\r");
     terminal.shows("erased pin v2");
     terminal.keys(":q\r");
     assert_eq!(terminal.ended(), 0);

@@ -204,7 +204,7 @@ fn confirm_in_console(line: &str, recorder: &ChangeRecorder) -> Vec<RecordedChan
     let key = if command_of(line).destroys {
         let name = screen.split_once(" to confirm").unwrap().0.rsplit_once("Type ").unwrap().1;
         terminal.keys(name);
-        terminal.shows(&format!("to confirm {name}"));
+        terminal.shows(&format!("to confirm  {name}"));
         "\r"
     } else {
         "y"

@@ -15,6 +15,7 @@ type OfRow<T> = fn(&Model, &Selection<'_>) -> Option<T>;
 type Remarks = fn(&Model, width: usize) -> Vec<Text>;
 
 /// A list names the fields that it needs, and takes the others from [`Description::new`].
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Description {
     /// How a digit and `:` reach the list. Empty for a list that is only a part of another one's screen.
     pub tabs: &'static [Tab],

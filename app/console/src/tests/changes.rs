@@ -43,8 +43,15 @@ fn every_command_with_a_key_opens_its_page_or_screen() {
             _ => format!("<{key}>"),
         };
         let keys: String = command.key.split(' ').map(typed).collect();
-        let mut play = play(&keys);
         let path = command.path();
+        let mut view = super::fixture::cluster();
+        if path.starts_with("stack") {
+            let spec = view.services.get_mut("v-api").unwrap().spec.as_mut().unwrap();
+            spec.labels.insert("com.docker.stack.namespace".into(), "shop".into());
+        }
+        let mut play = play("");
+        play.show(view);
+        play.keys(&keys);
         if keys.ends_with('.') {
             play.shows("What you can do");
             continue;

@@ -89,12 +89,12 @@ fn a_manager_without_a_quorum_does_not_lead() {
     let mut play = on(ScreenId::Cluster);
     elect(&mut play, "id-mgr-2", 41, 0);
     lose(&mut play, "id-mgr-1");
-    play.shows("leads");
+    play.shows("* mgr-2");
     lose(&mut play, "id-mgr-3");
     play.shows("x no quorum, 1/3 managers");
     play.shows("#18842, ");
     play.shows("start more than half of the managers");
-    play.hides("leads");
+    play.hides("* mgr-2");
     assert_eq!(play.model.problems[0].name, "quorum");
 }
 

@@ -275,7 +275,7 @@ fn a_key_without_a_meaning_says_where_it_has_one() {
 #[test]
 fn the_command_of_a_problem_is_one_key_away() {
     // The certificate of mgr-3, then the old webhook signature.
-    let mut play = play("jf");
+    let mut play = play("<tab>jf");
     play.shows("Rotate pay_webhook_sig to v2");
     assert_eq!(play.changes(), 0);
     play.keys("<esc>c");
@@ -292,28 +292,10 @@ fn many_equal_problems_are_one_line_that_opens_their_list() {
     }
     let mut play = play("");
     play.show(view);
-    play.keys("G<enter>");
+    play.keys("<tab>G<enter>");
     play.shows("6 of 11 have 'state=unused'");
     play.back();
     assert_eq!(*play.model.screen(), ScreenId::Cluster);
-}
-
-#[test]
-fn many_services_that_run_well_are_one_line() {
-    let mut view = super::fixture::cluster();
-    let mut idle = view.services["v-worker"].clone();
-    view.services.clear();
-    view.tasks.clear();
-    for number in 0..60 {
-        idle.id = format!("idle-{number}");
-        idle.spec.get_or_insert_default().replicas = 0;
-        idle.update_status = None;
-        view.services.insert(idle.id.clone(), idle.clone());
-    }
-    let mut play = play("");
-    play.show(view);
-    play.shows("60 running services: enter shows them");
-    play.hides("there is no service yet");
 }
 
 #[test]

@@ -360,7 +360,7 @@ fn old_data_is_shown_with_its_age() {
     let mut play = sized((120, 40), "");
     age(&mut play);
     play.shows("change 18,842, 12 s old");
-    play.hides("live");
+    play.hides("  live");
     let good = play.theme.style(crate::theme::Tone::Good).fg;
     assert!(play.buffer().content().iter().all(|cell| Some(cell.fg) != good), "nothing old is green");
 }
@@ -369,7 +369,7 @@ fn old_data_is_shown_with_its_age() {
 fn what_an_unreachable_worker_has_is_not_called_verified() {
     let mut view = cluster();
     view.nodes.get_mut("id-wrk-2").unwrap().state = NodeState::Down.into();
-    let mut play = sized((120, 40), "");
+    let mut play = sized((200, 60), "");
     play.show(view);
     play.shows("files are on unreachable workers");
     play.hides("every file in memory is verified");

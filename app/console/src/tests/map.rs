@@ -9,6 +9,7 @@ use wardroom_api::v1::{
 use super::fixture::cluster;
 use super::looks::looks;
 use super::play::{Play, empty};
+use crate::effect::Effect;
 use crate::model::motion::DURATION_MS;
 use crate::model::{ListId, ScreenId};
 use crate::msg::{Mouse, Msg};
@@ -155,6 +156,16 @@ fn the_last_of_a_thousand_workers_can_be_selected_and_shows_its_tasks() {
     assert_eq!(press(&mut play, &["right", "end"]), "wrk-1000");
     play.shows("api.1000");
     assert_eq!(press(&mut play, &["tab"]), "api.1000");
+}
+
+#[test]
+fn the_first_finding_is_fixed_with_one_key_from_the_secrets() {
+    let mut view = cluster();
+    view.managers.get_mut("id-mgr-2").unwrap().followers.iter_mut().for_each(|follower| follower.matched = 18_842);
+    let mut play = showing((80, 24), view);
+    play.act("copy");
+    assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == "db_password"));
+    play.act("fix").shows("Rotate pay_webhook_sig to v2");
 }
 
 #[test]

@@ -241,7 +241,7 @@ fn one_esc_does_not_discard_a_typed_value() {
 #[test]
 fn r_in_the_key_tree_rotates_the_selected_key() {
     assert_eq!(shell(on(ScreenId::Keys).down().keys("r")), "wardroom swarm dek --rotate");
-    assert!(shell(on(ScreenId::Keys).keys("r")).starts_with("wardroom secret rotate"));
+    assert!(shell(on(ScreenId::Keys).last_row().keys("r")).starts_with("wardroom secret rotate"));
     assert!(shell(on(ScreenId::Keys).keys("r")).contains("unlock-key"));
 }
 

@@ -78,7 +78,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 /// Returns the height that it has used.
 fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
-    let [side, room] = columns(area, (area.width / 4 + 2).clamp(23, 44));
+    let [side, room] = columns(area, secrets::width(scene.model, area.width));
     if room.width < MACHINES_MIN.0 || room.height < MACHINES_MIN.1 {
         secrets::draw(canvas, area, scene);
         return area.height;

@@ -19,6 +19,7 @@ use crate::screens::parts::{list, tips};
 use crate::theme::sign;
 use crate::widgets::{Text, bad, below, dim, extent, plain};
 
+const NAMES_MEASURED: usize = 60;
 const VERSIONS_SHOWN: usize = 3;
 /// The title, the versions, an empty line and three facts.
 const FACTS_HEIGHT: u16 = 8;
@@ -27,6 +28,14 @@ const LEGEND_HEIGHT: u16 = 4;
 fn list_height(model: &Model) -> u16 {
     let rows = model.list(ListId::Memory).map_or(0, |list| list.keys.len());
     extent(rows.max(1)).saturating_add(1 + u16::from(memory::left_out(model) > 0))
+}
+
+/// A quarter of the screen, and up to a third for long names.
+pub fn width(model: &Model, all: u16) -> u16 {
+    let keys = model.list(ListId::Memory).into_iter().flat_map(|list| list.keys.iter().take(NAMES_MEASURED));
+    let names = keys.filter_map(|id| model.cluster.secrets.get(id)).map(|secret| shown(&secret.name).len());
+    let needed = extent(names.max().unwrap_or(0) + 9);
+    needed.min(all / 3 + 2).max(all / 4 + 2).clamp(23, 44)
 }
 
 pub fn wanted_height(scene: &Scene<'_>) -> u16 {
@@ -111,11 +120,11 @@ fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: us
 
 fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
     // Docker sends no receipts.
-    let done = if keys::is_docker_swarm(&model.cluster) { "there, says Docker" } else { "delivered and verified" };
+    let done = if keys::is_docker_swarm(&model.cluster) { "reported by Docker" } else { "there and verified" };
     [
         (FileState::Verified, done),
         (FileState::Arriving, "on its way"),
-        (FileState::Old, "still the old version"),
+        (FileState::Old, "the old version"),
         (FileState::MustBeErased, "must be erased"),
     ]
     .map(|(state, meaning)| state.symbol() + dim(format!(" {meaning}")))
