@@ -1,14 +1,14 @@
 //! Tests changes that are made with keys: each has one page, `y` runs it, and the screen with its progress opens next.
 
-use wardroom_api::v1::{FormerOperator, Secret, Team};
-use wardroom_api::{CallError, ClusterView};
+use wardroom_api::CallError;
+use wardroom_api::v1::Secret;
 use wardroom_commands::command::Changes;
 use wardroom_commands::nouns::grammar::COMMANDS;
 use wardroom_commands::output::Change;
 use wardroom_commands::output::Created;
 use wardroom_commands::output::CreatedKind;
 use wardroom_commands::output::Outcome;
-use wardroom_commands::output::{Basis, Note, NoteLevel, Plan, Stage, Transcript};
+use wardroom_commands::output::{Basis, Plan, Stage, Transcript};
 
 use super::play::{Play, play, sized};
 use super::play::{failure, success};
@@ -16,7 +16,6 @@ use super::steps::on;
 use crate::effect::Effect;
 use crate::model::ScreenId;
 use crate::msg::Msg;
-use crate::operations::catalog::operators;
 use crate::operations::{Call, Request};
 
 fn rotated() -> Outcome {
@@ -446,48 +445,10 @@ fn a_plan_says_in_sentences_what_happens_to_each_service() {
 }
 
 #[test]
-fn the_plan_of_a_rotation_draws_the_versions_before_and_after() {
-    let mut play = on(ScreenId::Secrets);
-    play.select("pay_tls_key").act("rotate").shows("NOW         - v2");
-    play.shows("AFTERWARDS  o v2 destroyed    - v3");
-    play.keys("<tab><tab> ").shows("AFTERWARDS  - v2 kept    - v3");
-}
-
-#[test]
-fn a_value_that_is_not_checked_yet_has_no_good_mark() {
-    let mut play = on(ScreenId::Secrets);
-    play.act("new").keys("pw<tab>").paste("hunter2").plan();
-    play.shows("o the value is checked when it runs");
-}
-
-#[test]
 fn a_rotation_that_is_started_on_the_map_stays_there() {
     let mut play = on(ScreenId::Cluster);
     play.command("secret rotate pay_tls_key").confirm().succeed(rotated());
     assert_eq!(*play.model.screen(), ScreenId::Cluster);
-}
-
-#[test]
-fn a_new_person_can_be_added_to_a_team() {
-    let team = Team { name: "shop".into(), patterns: Vec::new() };
-    let mut page = operators::member_page(&ClusterView::default(), &team);
-    page.form.step(true);
-    page.paste("zoe").unwrap();
-    assert_eq!(page.shell(), ["wardroom operator add zoe --role operator --team shop"]);
-}
-
-#[test]
-fn the_removal_of_a_person_who_knows_values_leads_to_their_rotation() {
-    let mut play = play(":operator rm ben<enter>ben<enter>");
-    let patterns = vec!["db_*".to_owned()];
-    let ben = FormerOperator { name: "ben".into(), removed_at_ms: play.now_ms, patterns, ..FormerOperator::default() };
-    play.model.cluster.monitoring.get_or_insert_default().former_operators.push(ben);
-    let note = Note { level: NoteLevel::Warning, text: "ben has set or could read 1 current value".into() };
-    play.ran(vec![Transcript { notes: vec![note], ..success(Outcome::Done("ben is removed".into())) }]);
-    assert_eq!(super::slips::shell(&play), "wardroom operator exposure --rotate ben");
-    // The command makes no plan if all values have to be rotated manually.
-    play.ran(vec![Transcript::default()]).shows("rotate each of them manually");
-    assert_eq!(play.keys("y").changes(), 1);
 }
 
 #[test]

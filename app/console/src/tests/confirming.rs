@@ -1,9 +1,14 @@
-//! Tests that text is no confirmation, however slowly it is typed, and that a page follows its object.
+//! Tests that text is no confirmation, however slowly it is typed, and that a page shows and follows its object.
 
-use wardroom_api::v1::{Secret, Version, watch_message};
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{FormerOperator, Secret, Team, Version, watch_message};
+use wardroom_commands::output::{Note, NoteLevel, Outcome, Transcript};
 
-use super::play::{Play, play};
+use super::play::{Play, play, success};
 use super::slips::{shell, with_given};
+use super::steps::on;
+use crate::model::ScreenId;
+use crate::operations::catalog::operators;
 
 const OPEN_SECRET: &str = ":db_password<enter>";
 const ROTATE: &str = "r";
@@ -120,4 +125,42 @@ fn the_page_of_a_removed_secret_does_not_move_on_to_the_next_row() {
     play.screen();
     assert_eq!(play.keys("yy").changes(), 0);
     play.shows("db_password was changed or removed");
+}
+
+#[test]
+fn the_plan_of_a_rotation_draws_the_versions_before_and_after() {
+    let mut play = on(ScreenId::Secrets);
+    play.select("pay_tls_key").act("rotate").shows("NOW         - v2");
+    play.shows("AFTERWARDS  o v2 destroyed    - v3");
+    play.keys("<tab><tab> ").shows("AFTERWARDS  - v2 kept    - v3");
+}
+
+#[test]
+fn a_value_that_is_not_checked_yet_has_no_good_mark() {
+    let mut play = on(ScreenId::Secrets);
+    play.act("new").keys("pw<tab>").paste("hunter2").plan();
+    play.shows("o the value is checked when it runs");
+}
+
+#[test]
+fn a_new_person_can_be_added_to_a_team() {
+    let team = Team { name: "shop".into(), patterns: Vec::new() };
+    let mut page = operators::member_page(&ClusterView::default(), &team);
+    page.form.step(true);
+    page.paste("zoe").unwrap();
+    assert_eq!(page.shell(), ["wardroom operator add zoe --role operator --team shop"]);
+}
+
+#[test]
+fn the_removal_of_a_person_who_knows_values_leads_to_their_rotation() {
+    let mut play = play(":operator rm ben<enter>ben<enter>");
+    let patterns = vec!["db_*".to_owned()];
+    let ben = FormerOperator { name: "ben".into(), removed_at_ms: play.now_ms, patterns, ..FormerOperator::default() };
+    play.model.cluster.monitoring.get_or_insert_default().former_operators.push(ben);
+    let note = Note { level: NoteLevel::Warning, text: "ben has set or could read 1 current value".into() };
+    play.ran(vec![Transcript { notes: vec![note], ..success(Outcome::Done("ben is removed".into())) }]);
+    assert_eq!(shell(&play), "wardroom operator exposure --rotate ben");
+    // The command makes no plan if all values have to be rotated manually.
+    play.ran(vec![Transcript::default()]).shows("rotate each of them manually");
+    assert_eq!(play.keys("y").changes(), 1);
 }
