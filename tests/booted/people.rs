@@ -16,10 +16,10 @@ pub(crate) fn teams_are_apart(m1: &Machine) {
         console.shows(&format!("{user}, team {team}"));
         console.keys(&format!(":secret rotate {other}_db --generate 24\r"));
         console.shows(&format!("team {other} owns it"));
-        console.press_until("\x1b", "Needs attention");
+        console.press_until("\x1b", "Map  Health");
         console.keys(&format!(":secret rotate {team}_db --generate 24\r"));
         console.shows("y rotate");
-        console.press_until("y", "Versions");
+        console.press_until("y", "Map  Health");
         m1.wait_until(&format!("wardroom audit ls --filter who={user} | grep 'secret.rotate.*{team}_db'"));
         m1.wait_until(&format!("wardroom audit ls --filter who={user} --filter refused | grep RotateSecret"));
     }

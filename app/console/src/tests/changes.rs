@@ -43,7 +43,7 @@ fn every_command_with_a_key_opens_its_page_or_screen() {
         };
         let keys: String = command.key.split(' ').map(typed).collect();
         let path = command.path();
-        let mut view = super::fixture::cluster();
+        let mut view = if path.starts_with("team") { super::teams::with_teams() } else { super::fixture::cluster() };
         if path.starts_with("stack") {
             let spec = view.services.get_mut("v-api").unwrap().spec.as_mut().unwrap();
             spec.labels.insert("com.docker.stack.namespace".into(), "shop".into());
