@@ -203,7 +203,7 @@ pub mod sign {
 
 /// All signs, and the ASCII characters that stand for them, in the same order.
 const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤";
-const ASCII: &str = "**o~x!-.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|";
+const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|";
 
 /// Replaces the signs of a frame, for a terminal that can only show ASCII.
 pub fn to_ascii(frame: &mut Buffer) {

@@ -1,6 +1,5 @@
 //! Tests the map of the cluster.
 
-use ratatui::style::Color;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
     Change, Changes, Holding, HoldingState, Node, NodeState, Object, Role, Task, change, watch_message,
@@ -129,7 +128,7 @@ fn only_the_workers_with_the_selected_secret_are_lit() {
 fn a_worker_without_a_granted_task_says_so() {
     let mut view = with_workers(3);
     view.nodes.get_mut("id-wrk-3").unwrap().state = NodeState::Ready.into();
-    showing((120, 40), view).shows("never gets db_password");
+    showing((120, 40), view).shows("does not have it");
 }
 
 #[test]
@@ -215,22 +214,16 @@ fn an_erased_file_fades_and_its_secret_stays_selected() {
 }
 
 #[test]
-fn the_star_travels_to_a_new_leader() {
+fn a_new_leader_slides_to_the_middle() {
     let mut play = showing((120, 40), cluster());
     let status = |play: &Play, id: &str| play.model.cluster.managers[id].clone();
     let same = status(&play, "id-mgr-2");
     play.feed(watch_message::Body::Manager(same), 0);
     let elected = wardroom_api::v1::ManagerStatus { role: "leader".into(), term: 42, ..status(&play, "id-mgr-1") };
     play.feed(watch_message::Body::Manager(elected), 0);
-    let tint: Color = play.theme.tint(Tint::Accent).bg.unwrap();
-    let mut star = |ms| {
-        after(&mut play, ms);
-        let buffer = play.buffer();
-        (0..120).find(|x| buffer[(*x, 5)].bg == tint)
-    };
-    let (first, second) = (star(0).unwrap(), star(400).unwrap());
-    assert!(second < first, "{first}, then {second}");
-    assert_eq!(star(400), None);
+    let mut column = |ms| after(&mut play, ms).lines().nth(5).unwrap().find("* mgr-1").unwrap();
+    let columns = [0, 400, 400, 400].map(&mut column);
+    assert!(columns[0] < columns[1] && columns[1] < columns[2] && columns[2] == columns[3], "{columns:?}");
 }
 
 #[test]

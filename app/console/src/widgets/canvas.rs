@@ -183,7 +183,7 @@ impl<'a, G> Canvas<'a, G> {
         let at = self.text((area.x + 1, area.y), room, title + " ".into());
         let end = area.x + 1 + room;
         let note_width = extent(note.width());
-        let note_from = if note_width == 0 { end } else { end.saturating_sub(note_width + 2).max(at) };
+        let note_from = if note_width == 0 { end } else { end.saturating_sub(note_width + 1).max(at) };
         let rule: String = std::iter::repeat_n(sign::RULE, usize::from(note_from.saturating_sub(at))).collect();
         let at = self.text((at, area.y), note_from.saturating_sub(at), line(rule));
         if note_width > 0 {

@@ -18,7 +18,7 @@ const NEW_BUNDLE_HINT: &str = "a new file; empty: NAME.bundle";
 /// The names of the teams with their labels, after the empty name for none.
 fn teams(view: &ClusterView) -> Vec<(String, String)> {
     let teams = access::teams(view).iter().map(|team| (team.name.clone(), team.name.clone()));
-    [(String::new(), "none: can access everything".to_owned())].into_iter().chain(teams).collect()
+    [(String::new(), "none: only the role limits them".to_owned())].into_iter().chain(teams).collect()
 }
 
 pub fn add_page(view: &ClusterView, name: &str) -> Page {

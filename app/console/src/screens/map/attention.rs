@@ -2,7 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_view::attention::{Attention, Severity};
-use wardroom_view::{format, keys, secrets, time};
+use wardroom_view::{due, format, keys, secrets, time};
 
 use crate::model::size::WIDE;
 use crate::model::{Link, ListId, Model};
@@ -16,7 +16,8 @@ use crate::widgets::{Text, bad, dim, extent, good, key, plain, warning, wrap};
 pub fn height(model: &Model, area: Rect) -> u16 {
     let width = if area.width < WIDE { area.width } else { area.width / 2 };
     let lines = |finding: &Attention| wrap(&finding.text(), width.saturating_sub(5).into()).len();
-    extent(model.problems.iter().take(area.height.into()).map(lines).sum::<usize>().max(1) + 1)
+    let findings: usize = model.problems.iter().take(area.height.into()).map(lines).sum();
+    extent((findings + usize::from(expiring_certificate(model).is_some())).max(1) + 1)
 }
 
 /// Draws the problems in full, however long they are. Below them it lists the passed checks.
@@ -28,13 +29,17 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else if focused {
         key("enter") + dim(" shows why")
     } else if model.focused() == ListId::Memory && !model.read_only() && first_fix(model).is_some() {
-        key("f") + dim(" fixes the first  ") + key("tab") + dim(" selects")
+        key("f") + dim(" next step  ") + key("tab") + dim(" selects")
     } else {
         key("tab") + dim(" selects")
     };
     let inner = canvas.section(
         area,
-        if model.problems.iter().all(is_advice) { "Nothing needs attention" } else { "Needs attention" },
+        if model.problems.iter().all(is_advice) && expiring_certificate(model).is_none() {
+            "Nothing needs attention"
+        } else {
+            "Needs attention"
+        },
         note,
         focused,
     );
@@ -78,12 +83,23 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let used = extent(shown.len());
     canvas.geometry.viewport(ListId::Attention, list).set_lines(inner, shown);
     list::select(canvas, inner, ListId::Attention, list, focused);
-    let spacing = u16::from(used > 0 && inner.height > used + 3);
-    let rest = (inner.y + used + spacing..inner.bottom()).zip(checked(model));
+    let rest = (inner.y + used..inner.bottom()).zip(checked(model));
     for (y, (text, figure)) in rest {
         canvas.text((inner.x + 1, y), inner.width - 2, text);
         canvas.text((inner.x + 42, y), inner.width.saturating_sub(43), dim(figure));
     }
+}
+
+/// The first certificate that Keys and People warn of.
+fn expiring_certificate(model: &Model) -> Option<Text> {
+    let nodes = model.cluster.nodes.values().filter(|node| !node.runner);
+    let nodes = nodes.map(|node| (node.certificate_not_after_ms, &node.hostname));
+    let people = model.cluster.operators.values().map(|it| (it.certificate_not_after_ms, &it.name));
+    let (at_ms, name) = nodes.chain(people).filter(|(at_ms, _)| *at_ms > model.now_ms).min()?;
+    let is_reported = |finding: &Attention| finding.object() == Some(name) && finding.name.starts_with("certificate");
+    let text = format!(" {name}'s certificate expires {}", time::relative(model.now_ms, at_ms));
+    let is_soon = at_ms.saturating_sub(model.now_ms) < due::SOON_MS;
+    (is_soon && !model.problems.iter().any(is_reported)).then(|| warning(sign::WARNING) + plain(text))
 }
 
 /// Lists the passed checks, each with its figure. A failed check is shown as failed.
@@ -108,15 +124,11 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
         };
         facts.push((text, format!("{} of {}", format::number(proved), format::number(all))));
     }
-    let (count, ends) = keys::certificates(&model.cluster);
-    if count > 0 && ends > model.now_ms {
-        let is_soon = ends.saturating_sub(model.now_ms) < wardroom_view::due::SOON_MS;
-        let text = if is_soon {
-            warning(sign::WAITING) + plain(" a certificate expires in")
-        } else {
-            passed("certificates are valid")
-        };
-        facts.push((text, time::long_left(model.now_ms, ends)));
+    let (count, expires_ms) = keys::certificates(&model.cluster);
+    if let Some(text) = expiring_certificate(model) {
+        facts.insert(0, (text, String::new()));
+    } else if count > 0 && expires_ms.saturating_sub(model.now_ms) >= due::SOON_MS {
+        facts.push((passed("certificates are valid"), time::long_left(model.now_ms, expires_ms)));
     }
     match (model.broken_record, model.cluster.audit.len()) {
         (Some(record), _) => {

@@ -86,7 +86,7 @@ fn events(model: &Model, room: usize, is_wide: bool) -> Vec<Vec<Text>> {
         }
     }
     let changes = groups.into_iter().map(|RecordGroup { newest: record, times, first_ms, has_similar }| {
-        let more = if has_similar { dim("   and others") } else { since(times, first_ms) };
+        let more = if has_similar && is_wide { dim("   and others") } else { since(times, first_ms) };
         event(record.at_ms, history::who(view, &record.actor), audit::sentence(model, record), more)
     });
     let terms = history::leader_terms(view).into_iter().map(|tenure| {

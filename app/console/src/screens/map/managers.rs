@@ -1,5 +1,5 @@
-//! Draws the managers in a row, with the connections on which the leader replicates its log. Each keeps its place, so
-//! that it is the leadership that moves.
+//! Draws the managers in a row, with the connections on which the leader replicates its log. The leader is in the
+//! middle, and a new one slides there.
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
@@ -15,7 +15,7 @@ use crate::theme::{Tint, Tone, sign};
 use crate::widgets::{Border, Text, accent, bad, dim, extent, line, plain, strong, toned, warning};
 
 const WIDTH_MIN: u16 = 15;
-const WIDTH_MAX: u16 = 32;
+const WIDTH_MAX: u16 = 40;
 const GAP_MIN: u16 = 3;
 
 /// What the connections to the workers need to know.
@@ -23,10 +23,15 @@ pub struct Row {
     pub height: u16,
     /// The column below which the leader's connections begin.
     pub leader_x: Option<u16>,
+    /// Whether the leader is still on its way there.
+    pub is_moving: bool,
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Row {
-    let found = managers(&scene.model.cluster);
+    let last_leader = scene.model.leadership.last.as_ref().map(|leader| leader.node_id.as_str());
+    let by_name = managers(&scene.model.cluster);
+    let leader = by_name.iter().find(|manager| manager.leads()).map(|manager| manager.node.id.as_str());
+    let found = around(&by_name, leader.or(last_leader));
     let count = extent(found.len()).max(1);
     let width = ((area.width + GAP_MIN) / count).saturating_sub(GAP_MIN);
     if width < WIDTH_MIN {
@@ -39,10 +44,15 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Row {
     let has_log = found.iter().any(|manager| manager.status.is_some_and(|status| status.last_index > 0));
     let height = if scene.is_roomy && has_log { 4 } else { 3 };
     let boxes: Vec<Rect> = (0..count).map(|at| Rect::new(left + at * (width + gap), area.y, width, height)).collect();
+    let leader = found.iter().position(Manager::leads);
+    let row = Row { height, leader_x: leader.map(|at| boxes[at].x + width / 2), is_moving: false };
+    if let Some((replaced, progress)) = election(scene, &by_name) {
+        draw_sliding(canvas, scene, &around(&by_name, Some(replaced)), &found, &boxes, progress);
+        return Row { is_moving: true, ..row };
+    }
     for (manager, area) in found.iter().zip(&boxes) {
         draw_one(canvas, *area, scene, manager);
     }
-    let leader = found.iter().position(Manager::leads);
     for (at, pair) in boxes.windows(2).enumerate() {
         let between = Rect::new(pair[0].right(), area.y + 1, gap, 1);
         let is_rightwards = leader.is_none_or(|leader| leader <= at);
@@ -55,10 +65,25 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Row {
             canvas.text((between.x, between.y), gap, line(sign::RULE.to_string().repeat(gap.into())));
         }
     }
-    if let Some(leader) = leader {
-        draw_election(canvas, scene, &found, &boxes, leader);
+    row
+}
+
+/// The managers in their order, but with this one in the middle.
+fn around<'a>(by_name: &[Manager<'a>], middle: Option<&str>) -> Vec<Manager<'a>> {
+    let mut ordered = by_name.to_vec();
+    if let Some(at) = ordered.iter().position(|manager| Some(manager.node.id.as_str()) == middle) {
+        let manager = ordered.remove(at);
+        ordered.insert(ordered.len() / 2, manager);
     }
-    Row { height, leader_x: leader.map(|at| boxes[at].x + width / 2) }
+    ordered
+}
+
+/// The leader that has just been replaced.
+fn election<'a>(scene: &Scene<'_>, managers: &[Manager<'a>]) -> Option<(&'a str, Progress)> {
+    managers.iter().find_map(|manager| {
+        let motion = Motion::Replaced { node_id: manager.node.id.clone() };
+        Some((manager.node.id.as_str(), scene.model.motions.progress(&motion, scene.model.now_ms)?))
+    })
 }
 
 fn storing(scene: &Scene<'_>) -> Option<Progress> {
@@ -78,15 +103,23 @@ fn draw_replication(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, is_r
     }
 }
 
-/// The star travels from the last leader to the new one.
-fn draw_election(canvas: &mut Canvas<'_>, scene: &Scene<'_>, found: &[Manager<'_>], boxes: &[Rect], leader: usize) {
-    let to = boxes[leader];
-    for (manager, from) in found.iter().zip(boxes) {
-        let motion = Motion::Replaced { node_id: manager.node.id.clone() };
-        let Some(progress) = scene.model.motions.progress(&motion, scene.model.now_ms) else { continue };
-        let step = extent(progress.of(from.x.abs_diff(to.x).into()));
-        let x = if from.x < to.x { from.x + step } else { from.x - step };
-        canvas.chip((x + 2, to.y), 3, accent(sign::LEADER), Tint::Accent);
+/// Draws each manager on the way from its last place to its new one, the leader in front.
+fn draw_sliding(
+    canvas: &mut Canvas<'_>,
+    scene: &Scene<'_>,
+    before: &[Manager<'_>],
+    now: &[Manager<'_>],
+    boxes: &[Rect],
+    progress: Progress,
+) {
+    let mut moves: Vec<(&Manager<'_>, &Rect)> = now.iter().zip(boxes).collect();
+    moves.sort_by_key(|(manager, _)| manager.leads());
+    for (manager, to) in moves {
+        let from = before.iter().position(|known| known.node.id == manager.node.id).map_or(to.x, |at| boxes[at].x);
+        let step = extent(progress.of(from.abs_diff(to.x).into()));
+        let area = Rect { x: if from < to.x { from + step } else { from - step }, ..*to };
+        canvas.clear(area);
+        draw_one(canvas, area, scene, manager);
     }
 }
 
@@ -173,8 +206,13 @@ fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, manager
         canvas.chip((x, y), width, accent(version), Tint::Accent)
     };
     let room = usize::from(area.right() - end);
-    let older = stored.next().map(|number| format!(" v{number}")).unwrap_or_default();
-    let texts = [format!("{older}  encrypted"), " encrypted".to_owned(), older];
+    let older: Vec<u32> = stored.collect();
+    let older = match older.as_slice() {
+        [] => String::new(),
+        [only] => format!(" v{only}"),
+        several => format!(" +{}", several.len()),
+    };
+    let texts = [format!("{older} encrypted"), older];
     let text = texts.into_iter().find(|text| text.len() <= room).unwrap_or_default();
     canvas.text((end, y), area.right() - end, dim(text));
 }
@@ -202,5 +240,5 @@ fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, found: 
             canvas.select(tile);
         }
     }
-    Row { height, leader_x: found.iter().any(Manager::leads).then_some(area.x + area.width / 2) }
+    Row { height, leader_x: found.iter().any(Manager::leads).then_some(area.x + area.width / 2), is_moving: false }
 }

@@ -87,7 +87,9 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
     let row = managers::draw(canvas, room, scene);
     let gap = wires::height(scene);
     let drawn = workers::draw(canvas, below(room, row.height + gap), scene);
-    wires::draw(canvas, Rect { y: room.y + row.height, height: gap, ..room }, row.leader_x, &drawn.inlets);
+    if !row.is_moving {
+        wires::draw(canvas, Rect { y: room.y + row.height, height: gap, ..room }, row.leader_x, &drawn.inlets);
+    }
     let height = (row.height + gap + drawn.height).max(secrets::wanted_height(scene)).min(area.height);
     let side = Rect { height, width: side.width - u16::from(scene.is_roomy), ..side };
     // A tile has no room for its tasks.

@@ -33,7 +33,7 @@ fn list_height(model: &Model) -> u16 {
 /// A quarter of the screen, and up to a third for long names.
 pub fn width(model: &Model, all: u16) -> u16 {
     let keys = model.list(ListId::Memory).into_iter().flat_map(|list| list.keys.iter().take(NAMES_MEASURED));
-    let names = keys.filter_map(|id| model.cluster.secrets.get(id)).map(|secret| shown(&secret.name).len());
+    let names = keys.filter_map(|id| model.cluster.secrets.get(id)).map(|secret| secret.name.len());
     let needed = extent(names.max().unwrap_or(0) + 9);
     needed.min(all / 3 + 2).max(all / 4 + 2).clamp(23, 44)
 }
@@ -66,7 +66,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) {
         let text = format!("{} on no worker", format::number(left_out));
         canvas.lines(below(Rect { height, ..area }, rows.height), [dim(text)]);
     }
-    let Some(spread) = &scene.spread else { return };
+    let Some(spread) = scene.spread.as_ref().filter(|_| scene.is_roomy) else { return };
     let rest = below(area, height + 1);
     if rest.height > 2 {
         let inner = canvas.section(rest, shown(&spread.secret.name), Text::default(), false);
@@ -102,11 +102,14 @@ fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: us
     let secret = spread.secret;
     let files: Vec<File<'_>> =
         spread.in_memory().filter(|file| file.holding.version == version.number).copied().collect();
+    let (left, files): (Vec<File<'_>>, Vec<File<'_>>) =
+        files.into_iter().partition(|it| it.state == FileState::MustBeErased);
     let tasks: BTreeSet<&str> = files.iter().map(|file| file.holding.task_id.as_str()).collect();
     let state = match FileState::of_all(&files) {
         Some(state) => state.symbol() + plain(format!(" in {}", format::count(tasks.len(), "task"))),
+        None if !left.is_empty() => bad(format!("{} {} to erase", sign::BAD, format::number(left.len()))),
         None if version.state() == VersionState::Failed => bad(sign::BAD) + " failed".into(),
-        None if secrets::is_sealed(view, &secret.id, version.number) => dim(format!("{} stored", sign::NOTHING)),
+        None if secrets::is_sealed(view, &secret.id, version.number) => dim(format!("{} kept", sign::NOTHING)),
         None if Erasure::after_revoke(view, &secret.id, version.number).is_complete() => {
             dim(format!("{} erased", sign::NOTHING))
         }

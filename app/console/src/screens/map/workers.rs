@@ -15,7 +15,7 @@ use crate::theme::{Tint, Tone, sign};
 use crate::widgets::{Border, SafeText, Text, bad, dim, extent, good, line, plain, strong};
 
 const CARD_WIDTH_MIN: u16 = 18;
-const CARD_WIDTH_MAX: u16 = 52;
+const CARD_WIDTH_MAX: u16 = 76;
 /// A card in one of several rows needs room for two tasks.
 const CARD_HEIGHT_MIN: u16 = 5;
 const TILE_DOTS: usize = 4;

@@ -11,6 +11,8 @@ use crate::widgets::{Text, below, key, plain};
 /// One line for the current screen of a demo.
 pub fn of_demo(model: &Model) -> Option<&'static str> {
     let is_exploring = model.is_demo && model.coach.is_none() && !model.read_only();
+    // The tips name the default keys.
+    let is_exploring = is_exploring && model.options.keys.is_empty();
     if !is_exploring || !matches!(keymap::context(model), Context::List(_)) || model.cluster.secret_count() == 0 {
         return None;
     }
@@ -18,17 +20,17 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
         ScreenId::Cluster => "Try: r and y rotate the selected secret. :learn starts lessons",
         ScreenId::Raft => "Try: D and y stop the leader, and another manager takes over",
         ScreenId::Keys => "Try: tab, then move down to see what a thief would get",
-        ScreenId::People => "Try: n adds a person or a runner. F4 brings the samples back",
+        ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",
         ScreenId::Backups => "Try: n writes a backup, and v checks its file",
         ScreenId::Secrets => "Try: r and y rotate the selected secret. ] shows configs and more",
         ScreenId::Secret(_) => "Try: b rolls back to an earlier value, and X shows who had this one",
         ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
-        ScreenId::Environments => "Try: ! leaves the variables that an environment lacks",
+        ScreenId::Environments => "Try: ! shows only the variables that are missing somewhere",
         ScreenId::Sources => "Try: t tests the source now",
         ScreenId::Services | ScreenId::Service(_) => "Try: l shows what the programs write when they get a new value",
         ScreenId::Nodes => "Try: D cuts a worker off; then revoke a secret that it has",
         ScreenId::Checks => "Try: z mutes a finding, with a reason and an expiry date",
-        ScreenId::Audit(_) => "Try: / and who=ben",
+        ScreenId::Audit(_) => "Try: press / and type who=ben",
         _ => return None,
     })
 }

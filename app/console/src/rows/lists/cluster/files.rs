@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Holding, HoldingState, RotationPhase, Secret, Task};
 use wardroom_view::states::FileCounts;
-use wardroom_view::{format, rotations, secrets};
+use wardroom_view::{format, members, rotations, secrets};
 
 use crate::theme::{Tint, Tone, sign};
 use crate::widgets::{Text, toned};
@@ -62,10 +62,12 @@ impl FileState {
     }
 }
 
-/// A revoked version has to go at once, and does not wait for the next one.
+/// A revoked version does not wait for the next one, and neither does a file that an unreachable worker should erase.
 fn is_being_replaced(view: &ClusterView, holding: &Holding) -> bool {
     let Some(rotation) = view.rotation_of_secret(&holding.secret_id) else { return false };
+    let is_stranded = holding.owed && view.nodes.get(&holding.node_id).is_some_and(members::is_down);
     rotations::is_running(rotation)
+        && !is_stranded
         && rotation.phase() != RotationPhase::RollingBack
         && rotation.from == holding.version
         && secrets::is_sealed(view, &holding.secret_id, holding.version)
@@ -142,25 +144,22 @@ impl<'a> Spread<'a> {
     }
 }
 
-/// A symbol for each file in memory. If there are more than `most`, one symbol and their number.
+/// A symbol for each file in memory. If there are more than `most`, the most urgent state and its number.
 pub fn dots(files: &[File<'_>], most: usize) -> Text {
     let mut states: Vec<FileState> = files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect();
     if let Some(state) = FileState::of_all(files).filter(|_| states.len() > most) {
-        return state.symbol() + format::number(states.len()).into();
+        return state.symbol() + format::number(states.iter().filter(|known| **known == state).count()).into();
     }
     // Like a progress bar: what is done comes first.
     states.sort_by_key(|state| (*state != FileState::Verified, *state));
     states.into_iter().fold(Text::default(), |all, state| all + state.symbol())
 }
 
-/// One symbol for all files, and their number.
+/// The number of files that are in use, and of those that must be erased.
 pub fn counted(counts: FileCounts, is_rotating: bool) -> Text {
-    let state = if counts.owed > 0 {
-        FileState::MustBeErased
-    } else if counts.waiting > 0 || is_rotating {
-        FileState::Arriving
-    } else {
-        FileState::Verified
-    };
-    state.symbol() + format::number(counts.sum()).into()
+    let state = if counts.waiting > 0 || is_rotating { FileState::Arriving } else { FileState::Verified };
+    let parts = [(state, counts.proved + counts.waiting), (FileState::MustBeErased, counts.owed)];
+    let parts = parts.into_iter().filter(|(_, count)| *count > 0);
+    let texts = parts.map(|(state, count)| state.symbol() + format::number(count).into());
+    texts.reduce(|all, text| all + " ".into() + text).unwrap_or_default()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_api::v1::Node;
 use wardroom_view::managers::managers;
 use wardroom_view::order::Natural;
-use wardroom_view::{format, members};
+use wardroom_view::{format, members, secrets};
 
 use super::files::Spread;
 use super::{memory, nodes, raft};
@@ -99,6 +99,11 @@ pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, spread: Option<&Spread<'
     let mut found = BTreeMap::new();
     for task in model.cluster.tasks_on_node(node_id).filter(|task| format::is_active(task)) {
         found.insert(task.id.as_str(), ShownTask { id: &task.id, name: &task.name, is_lit: false });
+    }
+    if model.states.files_of_node(node_id).owed > 0 {
+        for left in secrets::holdings_on(&model.cluster, node_id).filter(|holding| holding.owed) {
+            found.insert(&left.task_id, ShownTask { id: &left.task_id, name: &left.task_name, is_lit: false });
+        }
     }
     for file in spread.into_iter().flat_map(|spread| spread.on(node_id)) {
         let id = file.holding.task_id.as_str();

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use wardroom_api::v1::Secret;
-use wardroom_spec::config_name::shown;
+use wardroom_spec::config_name::{CONFIG, shown};
 use wardroom_view::format;
 use wardroom_view::secrets::{self, SecretState};
 
@@ -24,7 +24,7 @@ use crate::widgets::{Column, Text, dim, names, plain};
 const LISTED_MAX: usize = 60;
 /// The most secrets that are listed above the groups, because something happens to them.
 const ABOVE_GROUPS_MAX: usize = 8;
-const DOTS_MAX: usize = 6;
+const DOTS_MAX: usize = 7;
 
 pub static MEMORY: Description = Description {
     tabs: &[Tab::new(1, "Map", ScreenId::Cluster)],
@@ -217,7 +217,8 @@ fn table(model: &Model) -> Table<'_> {
             return Some(cells![name, dim(format::number(group.count))]);
         }
         let secret = model.cluster.secrets.get(key)?;
-        Some(cells![plain(shown(&secret.name)), files_text(model, key).by_number(model.states.files(key).sum())])
+        let kind = if secret.name.starts_with(CONFIG) { dim(CONFIG) } else { Text::default() };
+        Some(cells![kind + plain(shown(&secret.name)), files_text(model, key).by_number(model.states.files(key).sum())])
     };
     Table::new([Column::new("SECRET"), Column::new("FILES")], Vec::new, cells).or_empty("none yet: n creates one")
 }
