@@ -9,7 +9,7 @@ use wardroom_api::v1::OperatorRole;
 use wardroom_view::{access, format};
 
 use super::{Action, Binding};
-use crate::model::{ListId, Model};
+use crate::model::{ListId, Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::selection;
 
@@ -43,6 +43,10 @@ fn callers(model: &Model, action: Action) -> Option<Callers> {
         Action::Test if list == ListId::Alerts => Rpc::TestReceiver,
         Action::Test => Rpc::TestSource,
         Action::Logs => Rpc::Logs,
+        // The selected cell of the grants changes its service.
+        Action::Toggle if *model.screen() == ScreenId::Grants => {
+            return Some(Callers::Operators(TeamRule::OwnServices));
+        }
         Action::Edit if selection::service(model).is_some() => Rpc::UpdateService,
         Action::Edit | Action::EditSecret => Rpc::UpdateSecret,
         _ => return None,

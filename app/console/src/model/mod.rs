@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ratatui::layout::{Rect, Size};
 use wardroom_api::ClusterView;
 use wardroom_api::Word;
-use wardroom_api::v1::{Operator, OperatorRole};
+use wardroom_api::v1::{ManagerStatus, Operator, OperatorRole};
 use wardroom_api::v1::{WatchMessage, watch_message};
 use wardroom_view::attention::Attention;
 use wardroom_view::rotations;
@@ -391,6 +391,14 @@ impl Model {
     /// Only the map has motion.
     pub fn shows_motion(&self) -> bool {
         *self.screen() == ScreenId::Cluster && !self.options.no_motion
+    }
+
+    /// Whether the console has a later status of that manager. After a reconnection, the next manager passes on the last
+    /// status that it has heard, which lacks what a cut-off leader has added to its log.
+    pub fn has_later_status(&self, status: &ManagerStatus) -> bool {
+        self.cluster.managers.get(&status.node_id).is_some_and(|known| {
+            known.term == status.term && known.at_ms > status.at_ms && known.last_index > status.last_index
+        })
     }
 
     pub fn order_secrets(&mut self) {

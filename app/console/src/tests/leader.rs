@@ -1,6 +1,6 @@
 //! Tests a lost leader, a new leader, and a manager that is behind: the screen keeps the last facts, with their age.
 
-use wardroom_api::v1::{Change, Changes, Election, ManagerLost, Snapshot, change, watch_message};
+use wardroom_api::v1::{Change, Changes, Election, ManagerLost, ManagerStatus, Snapshot, change, watch_message};
 use wardroom_api::{CallError, ClusterView, FeedEvent};
 
 use super::fixture::cluster;
@@ -164,4 +164,17 @@ fn another_cluster_at_the_same_address_is_shown_at_once() {
     play.feed(snapshot(&view), 12);
     play.shows("fresh");
     assert_eq!((play.model.cluster.index, play.model.lagging.is_none()), (12, true));
+}
+
+#[test]
+fn a_status_that_another_manager_passes_on_does_not_replace_a_later_one() {
+    let mut play = on(ScreenId::Raft);
+    let known = play.model.cluster.managers["id-mgr-2"].clone();
+    let passed_on = ManagerStatus { at_ms: known.at_ms - 300, last_index: known.last_index - 1, ..known.clone() };
+    play.feed(watch_message::Body::Manager(passed_on.clone()), 0);
+    assert_eq!(play.model.cluster.managers["id-mgr-2"], known);
+    // Its clock was set back, but it has a new term.
+    let restarted = ManagerStatus { term: known.term + 1, ..passed_on };
+    play.feed(watch_message::Body::Manager(restarted.clone()), 0);
+    assert_eq!(play.model.cluster.managers["id-mgr-2"], restarted);
 }

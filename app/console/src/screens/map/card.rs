@@ -23,6 +23,13 @@ const FOR_PATHS: u16 = 46;
 const FRAME_LINES: u16 = 3;
 const HEIGHT_MIN: u16 = 7;
 
+/// The files that get a line of their own, if they fit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum FileLines {
+    All,
+    Lit,
+}
+
 /// One line inside the box.
 struct Line {
     left: Text,
@@ -35,7 +42,7 @@ struct Line {
 /// The height at which every file has a line.
 pub fn wanted_height(scene: &Scene<'_>, node: &Node) -> u16 {
     let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
-    extent(lines_with_files(scene, &tasks)).saturating_add(FRAME_LINES + 1).max(HEIGHT_MIN)
+    extent(lines_with_files(scene, &tasks)).saturating_add(FRAME_LINES).max(HEIGHT_MIN)
 }
 
 fn lines_with_files(scene: &Scene<'_>, tasks: &[ShownTask<'_>]) -> usize {
@@ -47,7 +54,7 @@ fn task_of<'a>(scene: &Scene<'a>, shown: &ShownTask<'_>) -> Option<&'a Task> {
     scene.model.cluster.tasks.get(shown.id)
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node) {
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node, files: FileLines) {
     let is_cut = members::is_silent(&scene.model.cluster, node);
     let border = if is_cut {
         Border::Broken(Tone::Bad)
@@ -69,16 +76,23 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node)
     if tasks.is_empty() {
         return canvas.lines(room, [dim("no tasks")]);
     }
-    draw_tasks(canvas, room, scene, node, &tasks);
+    draw_tasks(canvas, room, scene, node, &tasks, files);
 }
 
-fn draw_tasks(canvas: &mut Canvas<'_>, room: Rect, scene: &Scene<'_>, node: &Node, tasks: &[ShownTask<'_>]) {
+fn draw_tasks(
+    canvas: &mut Canvas<'_>,
+    room: Rect,
+    scene: &Scene<'_>,
+    node: &Node,
+    tasks: &[ShownTask<'_>],
+    files: FileLines,
+) {
     let model = scene.model;
     let is_entered = scene.entered_worker() == Some(&node.id);
     let selected =
         model.selected(ListId::MachineTasks).filter(|_| is_entered && model.focused() == ListId::MachineTasks);
     let selected = selected.and_then(|id| tasks.iter().position(|task| task.id == id));
-    let lines = lines(scene, node, tasks, room, selected);
+    let lines = lines(scene, node, tasks, room, selected, files);
     let is_cut = members::is_silent(&model.cluster, node);
     let mut rows = Vec::new();
     for (y, line) in (room.y..room.bottom()).zip(lines) {
@@ -101,15 +115,22 @@ fn draw_tasks(canvas: &mut Canvas<'_>, room: Rect, scene: &Scene<'_>, node: &Nod
 }
 
 /// As much as fits: a line for every file, only for those of the selected secret, or one line for each task.
-fn lines(scene: &Scene<'_>, node: &Node, tasks: &[ShownTask<'_>], room: Rect, selected: Option<usize>) -> Vec<Line> {
+fn lines(
+    scene: &Scene<'_>,
+    node: &Node,
+    tasks: &[ShownTask<'_>],
+    room: Rect,
+    selected: Option<usize>,
+    files: FileLines,
+) -> Vec<Line> {
     let height = usize::from(room.height);
     let one_line = |(at, task)| task_in_one_line(scene, node, task, at, room.width);
     if room.width >= FOR_FILES && tasks.len() < height {
-        for has_all_files in [true, false] {
+        for files in [files, FileLines::Lit] {
             let mut lines = Vec::new();
             for (at, task) in tasks.iter().enumerate() {
                 let has_room = task_of(scene, task).is_none_or(|task| task.files.len() < height);
-                if has_room && has_all_files {
+                if has_room && files == FileLines::All {
                     lines.extend(task_with_lit_files(scene, node, task, at, room.width));
                     lines.extend(other_file_lines(scene, task, room.width));
                 } else if task.is_lit {

@@ -70,7 +70,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
     let area = below(area, u16::from(scene.is_roomy));
     let findings = attention::height(model, area).min(area.height / if is_focused { 4 } else { 2 });
-    let bottom = if scene.is_roomy { findings.max(7) + 1 } else { findings };
+    let bottom = if scene.is_roomy { findings.max(6) + 1 } else { findings };
     let above = Rect { height: area.height.saturating_sub(bottom), ..area };
     let used = draw_map(canvas, above, &scene);
     draw_below(canvas, below(area, used + u16::from(scene.is_roomy)), model);
@@ -95,7 +95,9 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
     // A tile has no room for its tasks.
     let entered = scene.entered_worker().filter(|_| !drawn.has_cards);
     match entered.and_then(|id| scene.model.cluster.nodes.get(id)) {
-        Some(node) => card::draw(canvas, Rect { x: side.x + 1, width: side.width - 2, ..side }, scene, node),
+        Some(node) => {
+            card::draw(canvas, Rect { x: side.x + 1, width: side.width - 2, ..side }, scene, node, card::FileLines::All);
+        }
         None => secrets::draw(canvas, side, scene),
     }
     height

@@ -4,6 +4,7 @@ use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::Node;
 use wardroom_view::{format, members};
 
+use super::card::FileLines;
 use super::wires::Inlet;
 use super::{Scene, card, place};
 use crate::model::map::{Machine, MachinePlace};
@@ -71,11 +72,13 @@ fn draw_side_by_side(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, wor
     let width = ((area.width + gap) / count - gap).min(CARD_WIDTH_MAX);
     let left = area.x + (area.width + gap - count * (width + gap)) / 2;
     let wanted = workers.iter().map(|node| card::wanted_height(scene, node)).max().unwrap_or(0);
-    let height = wanted.min(area.height);
+    let height = wanted.saturating_add(1).min(area.height);
+    // All cards look alike.
+    let files = if wanted <= height { FileLines::All } else { FileLines::Lit };
     let mut inlets = Vec::new();
     for (at, node) in (0..count).zip(workers) {
         let area = Rect::new(left + at * (width + gap), area.y, width, height);
-        card::draw(canvas, area, scene, node);
+        card::draw(canvas, area, scene, node, files);
         place(canvas, Machine::Worker(&node.id), area, true);
         inlets.push(Inlet {
             x: area.x + width / 2,
@@ -168,7 +171,7 @@ fn state(scene: &Scene<'_>, node: &Node) -> Option<FileState> {
 
 fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, node: &Node, detail: Detail) {
     if detail == Detail::Card {
-        return card::draw(canvas, area, scene, node);
+        return card::draw(canvas, area, scene, node, FileLines::Lit);
     }
     let is_cut = members::is_silent(&scene.model.cluster, node);
     let state = state(scene, node);

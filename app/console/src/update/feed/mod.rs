@@ -34,6 +34,9 @@ pub fn apply(model: &mut Model, event: FeedEvent) {
             secret_pages::read(model);
         }
         FeedEvent::Message(message) => {
+            if matches!(&message.body, Some(watch_message::Body::Manager(status)) if model.has_later_status(status)) {
+                return;
+            }
             let touches = touches(model, &message);
             secret_pages::observe(model, &message);
             if !catch_up::apply(model, message) {
@@ -158,6 +161,9 @@ pub fn on_response(model: &mut Model, ticket: Ticket, response: Result<Response,
         Ok(Response::Status(status)) => {
             model.attached = Some(status.answered_by.clone());
             for manager in status.managers {
+                if model.has_later_status(&manager) {
+                    continue;
+                }
                 model.cluster.lost_managers.remove(&manager.node_id);
                 model.cluster.managers.insert(manager.node_id.clone(), manager);
             }
