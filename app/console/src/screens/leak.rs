@@ -36,7 +36,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
         others.insert(0, dim(exposure.without_holders()));
     }
     let limits = sentences(&exposure.limits);
-    let steps = extent(exposure.steps.len()) + 2;
+    let steps = list::height_within(model, ListId::LeakSteps, area) + 1;
     let [holders, below_holders, closing, cannot] = stack(
         area,
         [

@@ -107,7 +107,7 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         canvas.paragraph(area, text, Tone::Plain);
         return;
     }
-    let (area, right) = split_off(area, model.screen());
+    let (area, right) = split_off(area, model);
     match model.screen() {
         ScreenId::Cluster => map::draw(canvas, area, model),
         ScreenId::Raft => raft::draw(canvas, area, model),
@@ -136,10 +136,24 @@ fn screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 /// Splits off the room for the selected row.
-fn split_off(area: Rect, screen: &ScreenId) -> (Rect, Option<Rect>) {
-    if area.width < WIDEST || charts::takes_whole_width(screen) || preview::needs_whole_width(screen) {
+fn split_off(area: Rect, model: &Model) -> (Rect, Option<Rect>) {
+    let screen = model.screen();
+    let is_stacked = charts::takes_whole_width(screen) || preview::needs_whole_width(screen) || is_short(area, model);
+    if area.width < WIDEST || is_stacked {
         return (area, None);
     }
     let [left, right] = columns(area, left_width(area.width));
     (left, Some(right))
+}
+
+/// Whether the lists leave half of the lines to the selected row. A filter does not count, so that typing one does not
+/// change the layout.
+fn is_short(area: Rect, model: &Model) -> bool {
+    let screen = model.screen();
+    // These draw more than their lists.
+    if matches!(screen, ScreenId::Service(_) | ScreenId::Why { .. }) {
+        return false;
+    }
+    let rows: usize = screen.lists().iter().filter_map(|id| model.list(*id)).map(|list| list.total).sum();
+    rows <= usize::from(area.height / 2)
 }

@@ -5,14 +5,14 @@ use wardroom_api::v1::Node;
 use wardroom_view::{format, keys, members, time};
 
 use super::charts::diagram::{Station, chain};
+use super::parts::details;
 use super::parts::layout::{Height, gone, stack, subject};
 use super::parts::list::{self, height};
-use super::parts::{details, tabs};
 use super::{Canvas, tasks};
 use crate::model::{ListId, Model};
-use crate::rows::details::Details;
+use crate::rows::details::{Details, when};
 use crate::rows::lists;
-use crate::rows::lists::cluster::nodes::{certificate_text, files_table, role_text, status_text};
+use crate::rows::lists::cluster::nodes::{files_table, status_text};
 use crate::theme::{Tint, Tone};
 use crate::widgets::{Border, Text, below, dim, key, plain, strong, warning};
 
@@ -31,17 +31,21 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &N
     tasks::activity(canvas, area, model, &node.id);
 }
 
+/// What neither the list nor the card shows.
 fn summary(model: &Model, node: &Node) -> Details {
     let since = dim(format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms)));
-    let is_swarm = keys::is_docker_swarm(&model.cluster);
-    let facts = vec![
+    let mut facts = vec![
         ("state", status_text(model, node) + since),
         ("why", warning(model.cluster.lost_managers.get(&node.id).map_or("", String::as_str))),
-        ("role", role_text(model, node)),
-        ("address", plain(&node.address)),
-        ("version", plain(&node.version)),
-        ("certificate", if is_swarm { Text::default() } else { certificate_text(model, node) }),
+        ("joined", when(model, node.created_at_ms)),
+        ("id", plain(&node.id)),
     ];
+    if !keys::is_docker_swarm(&model.cluster) {
+        facts.push(("certificate", plain(format!("expires {}", time::date(node.certificate_not_after_ms)))));
+        if let Some(found) = keys::of_manager(&model.cluster, &node.id) {
+            facts.push(("disk key", plain(format!("number {}", found.dek_epoch()))));
+        }
+    }
     Details::new(&node.hostname, facts)
 }
 
@@ -53,7 +57,10 @@ pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let area = subject(canvas, area, "Nodes", &node.hostname, facts);
     let parts = stack(
         area,
-        [Height::new(6, height(model, ListId::NodeFiles)), Height::new(4, height(model, ListId::NodeTasks))],
+        [
+            Height::new(6, list::height_within(model, ListId::NodeFiles, area)),
+            Height::new(4, height(model, ListId::NodeTasks)),
+        ],
     );
     list::draw(canvas, parts[0], model, ListId::NodeFiles, "In its memory", Text::default());
     list::draw(canvas, parts[1], model, ListId::NodeTasks, "Its tasks", Text::default());
@@ -62,12 +69,13 @@ pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 
 /// Draws what to do on a new machine, and the machines that have joined meanwhile.
 pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let area = subject(canvas, area, "Nodes", "Join", Text::default());
     let tokens = Height::new(4, 4);
     let joined = Height::new(2, height(model, ListId::Joined));
     let has_diagram = area.height >= STEPS_HEIGHT + DIAGRAM_HEIGHT + 7;
     let text = STEPS_HEIGHT + if has_diagram { DIAGRAM_HEIGHT } else { 0 };
     let [above, tokens, joined] = stack(area, [Height::new(text, text), tokens, joined]);
-    let mut inner = tabs::section(canvas, above, model, Text::default(), false);
+    let mut inner = canvas.section(above, "How a machine joins", Text::default(), false);
     if has_diagram {
         inner = below(join_diagram(canvas, inner, model), 1);
     }

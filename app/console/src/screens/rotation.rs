@@ -1,4 +1,4 @@
-//! Draws one rotation while it runs: a sign for each task, by worker, and the progress of each service.
+//! Draws one rotation while it runs: a lane for each task, or for many a sign, and the progress of each service.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,7 @@ use wardroom_view::{format, history, rotations, secrets, time};
 
 use super::charts::diagram::fan;
 use super::parts::layout::{Height, gone, stack, subject};
+use super::parts::list;
 use super::parts::strips::{self, StripStyle, Strips};
 use super::{Canvas, logs, secret};
 use crate::model::{List, ListId, Model};
@@ -19,10 +20,13 @@ use crate::rows::lists::secrets::rotation::{Sign, Versions, glyph, sign_label, s
 use crate::rows::lists::services::service;
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{Column, Text, accent, bad, bar, below, dim, extent, good, heading, plain, strong, table, toned};
+use crate::widgets::{
+    Column, Text, accent, bad, bar, below, dim, extent, good, heading, plain, strong, table, toned, wrap,
+};
 
 /// The most symbols for the tasks of one service.
 const TASK_DOTS: usize = 20;
+const OUTCOME_LINES: u16 = 3;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(rotation) = model.cluster.rotations.get(id) else { return gone(canvas, area, "rotation") };
@@ -32,27 +36,29 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(list) = model.list(ListId::RotationTasks) else { return };
     let found = signs(model, rotation);
     let strips = Strips::new(ListId::RotationTasks, &strips::groups(&list.keys, |id| worker(model, id)), area.width, 1);
-    let tasks = if found.is_empty() { 0 } else { strips.height().saturating_add(2) };
+    let has_lanes = list.total <= usize::from(area.height / 3);
+    let tasks = match found.len() {
+        0 => 0,
+        _ if has_lanes => list::height(model, ListId::RotationTasks),
+        _ => strips.height().saturating_add(2),
+    };
     let services = if rotation.services.is_empty() { 0 } else { extent(rotation.services.len()).saturating_add(2) };
     let lines = logs::last_lines_height(model);
-    let end = if area.height > 22 { 4 } else { 3 };
-    let [progress, tasks, services, end, lines] = stack(
+    let Outcome { text, tone } = outcome(model, rotation);
+    let above = extent(wrap(&text, area.width.saturating_sub(2).into()).len()).min(OUTCOME_LINES) + 2;
+    let [progress, tasks, services, lines] = stack(
         area,
-        [
-            Height::new(2, 2),
-            Height::new(5, tasks),
-            Height::new(4, services),
-            Height::new(2, end),
-            Height::new(lines.min(4), lines),
-        ],
+        [Height::new(above, above), Height::new(5, tasks), Height::new(4, services), Height::new(lines.min(4), lines)],
     );
-    let inner = canvas.section(progress, title(rotation), keys(model, rotation), true);
+    let inner = canvas.section(progress, title(rotation), keys(model, rotation), !has_lanes);
     canvas.text((inner.x + 1, inner.y), inner.width.saturating_sub(2), measure(model, rotation, inner.width));
-    draw_tasks(canvas, tasks, model, rotation, &found, &strips, list);
+    canvas.paragraph(below(inner, 1), text, tone);
+    if has_lanes {
+        list::draw(canvas, tasks, model, ListId::RotationTasks, "Tasks", Text::default());
+    } else {
+        draw_tasks(canvas, tasks, model, rotation, &found, &strips, list);
+    }
     draw_services(canvas, services, model, rotation);
-    let Outcome { title, text, tone } = outcome(model, rotation);
-    let inner = canvas.section(end, title, Text::default(), false);
-    canvas.paragraph(inner, text, tone);
     logs::last_lines(canvas, lines, model);
 }
 
@@ -69,7 +75,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation
         vec![plain(&part.service_name), dots(&groups, TASK_DOTS), service_state(model, rotation, part)]
     };
     let rest = fan(canvas, inner, root, rotation.services.len(), rotation.services.iter().map(branch));
-    let Outcome { text, tone, .. } = outcome(model, rotation);
+    let Outcome { text, tone } = outcome(model, rotation);
     let rest = canvas.paragraph(rest, text, tone);
     if let Some(secret) = model.cluster.secrets.get(&rotation.secret_id) {
         secret::newest_versions(canvas, below(rest, 1), model, secret);
@@ -164,24 +170,21 @@ pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress
 
 /// What happened, or what happens if a task fails.
 pub struct Outcome {
-    title: &'static str,
     pub text: String,
     pub tone: Tone,
 }
 
 pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
     let message = format::with_hostnames(&model.cluster, rotations::cause(rotation));
-    let if_it_fails = |text| Outcome { title: "If it fails", text, tone: Tone::Dim };
+    let if_it_fails = |text| Outcome { text, tone: Tone::Dim };
     match rotation.phase() {
         RotationPhase::Failed | RotationPhase::RollingBack | RotationPhase::RolledBack => {
             let text = if message.is_empty() { "no reason is on record".to_owned() } else { message };
-            Outcome { title: "Why it failed", text, tone: Tone::Bad }
+            Outcome { text: format!("Why it failed: {text}"), tone: Tone::Bad }
         }
-        RotationPhase::Done if message.is_empty() => {
-            Outcome { title: "Result", text: result(model, rotation), tone: Tone::Dim }
-        }
-        RotationPhase::Done => Outcome { title: "Result", text: message, tone: Tone::Dim },
-        _ if !message.is_empty() => Outcome { title: "Now", text: message, tone: Tone::Plain },
+        RotationPhase::Done if message.is_empty() => Outcome { text: result(model, rotation), tone: Tone::Dim },
+        RotationPhase::Done => Outcome { text: message, tone: Tone::Dim },
+        _ if !message.is_empty() => Outcome { text: message, tone: Tone::Plain },
         _ if rotation.from == 0 => if_it_fails("The tasks wait; there is no earlier value.".to_owned()),
         _ => if_it_fails(format!("If a task fails, every service returns to v{} automatically.", rotation.from)),
     }
@@ -194,9 +197,9 @@ fn result(model: &Model, rotation: &Rotation) -> String {
     match rotation.from {
         0 => finished,
         from if secrets::is_sealed(&model.cluster, &rotation.secret_id, from) => {
-            format!("{finished} The managers still store v{from}.")
+            format!("{finished} The managers still keep v{from}.")
         }
-        from => format!("{finished} The managers have deleted v{from}."),
+        from => format!("{finished} The managers have erased v{from}."),
     }
 }
 
@@ -219,7 +222,7 @@ fn draw_tasks(
     let mut signs = vec![Sign::Has, Sign::Changing, Sign::Before, Sign::Failed];
     signs.retain(|sign| found.iter().any(|(_, known)| known == sign));
     let legend = signs.into_iter().map(|sign| glyph(sign) + dim(format!(" {}   ", sign_label(rotation, sign))));
-    let legend = legend.fold(heading("ONE SYMBOL PER TASK   "), |all, one| all + one);
+    let legend = legend.fold(heading("TASKS   "), |all, one| all + one);
     let rank = |id: &str| match by_id.get(id) {
         Some((_, Sign::Failed)) => 2,
         Some((_, Sign::Changing)) => 1,

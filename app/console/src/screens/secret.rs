@@ -141,7 +141,7 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
     let inner = canvas.section(area, rotation::title(rotation), rotation::keys(model, rotation), false);
     canvas.lines(inner, [rotation::measure(model, rotation, inner.width)]);
     let mut rest = below(inner, if inner.height > 4 { 2 } else { 1 });
-    let Outcome { text, tone, .. } = rotation::outcome(model, rotation);
+    let Outcome { text, tone } = rotation::outcome(model, rotation);
     if tone == Tone::Bad {
         rest = canvas.paragraph(rest, &text, tone);
     }

@@ -1,9 +1,9 @@
 //! Draws the rotations and the tasks of the cluster.
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::{HoldingState, Reading, SecretFile, Task};
+use wardroom_api::v1::{SecretFile, Task};
 use wardroom_spec::config_name::shown;
-use wardroom_view::{format, secrets, time};
+use wardroom_view::{format, time};
 
 use super::charts::axis;
 use super::charts::diagram::fan;
@@ -12,10 +12,10 @@ use super::parts::list::{self, height};
 use super::{Canvas, logs};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
-use crate::rows::lists::services::tasks::{recent_period, status};
+use crate::rows::lists::services::tasks::{event_bars, file_read, file_state, recent_period, status};
 use crate::rows::{Row, Table};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Column, Text, accent, bad, below, dim, good, key, line, plain, spark, strong, warning};
+use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let rotations = height(model, ListId::Rotations);
@@ -51,27 +51,14 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &T
 }
 
 fn file_cells(model: &Model, task: &Task, file: &SecretFile) -> Vec<Text> {
-    let view = &model.cluster;
-    let when = |at_ms| time::clock_or_day(model.now_ms, at_ms);
-    let held = secrets::holding(view, task, file);
-    let state = match held {
-        Some(held) if held.owed => bad(format!("{} to be erased", sign::BAD)),
-        Some(held) if held.state() == HoldingState::Failed => bad(format!("{} {}", sign::BAD, held.message)),
-        Some(held) if held.state() == HoldingState::Erased => dim(format!("{} erased", sign::NOTHING)),
-        Some(held) if secrets::is_proof(held) => {
-            good(sign::GOOD) + plain(format!(" {} {}", secrets::proved(view), when(held.since_ms)))
-        }
-        _ if format::is_active(task) => warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
-        _ => Text::default(),
-    };
-    let read = match held {
-        Some(held) if held.reading() == Reading::Read => dim(format!("read {}", when(held.read_at_ms))),
-        Some(held) if held.reading() == Reading::Watched => dim("not read yet"),
-        _ => Text::default(),
-    };
     let name = shown(&file.secret_name);
     let target = if file.target == name { Text::default() } else { dim(format!("as {}", file.target)) };
-    vec![plain(format!("{name} v{}", file.version)), state, read, target]
+    vec![
+        plain(format!("{name} v{}", file.version)),
+        file_state(model, task, file),
+        file_read(model, task, file),
+        target,
+    ]
 }
 
 /// Draws what the failed tasks of a service wrote last, and its last hour.
@@ -92,9 +79,7 @@ pub fn activity(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) ->
         let minutes = model.activity.of(id, *event);
         let sum = minutes.iter().flatten().copied().reduce(|a, b| a + b);
         let sum = sum.map_or_else(|| dim("-"), |sum| plain(sum.to_string()));
-        let unknown = minutes.iter().take_while(|count| count.is_none()).count();
-        let bars = line(sign::NOTHING.repeat(unknown)) + spark(&minutes[unknown..], event.tone());
-        vec![dim(event.label()), bars, sum]
+        vec![dim(event.label()), event_bars(minutes, *event), sum]
     };
     let events = if canvas.is_docker_swarm { vec![Event::Restart] } else { vec![Event::Restart, Event::Read] };
     let table = Table::of(vec![Column::untitled(); 3], events, row, cells);

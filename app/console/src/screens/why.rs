@@ -1,14 +1,17 @@
 //! Draws why services can read secrets, or cannot: for each task a chain from the grant to the program. A chain ends
 //! where it breaks.
 
+use std::collections::BTreeSet;
+
 use ratatui::layout::Rect;
+use wardroom_view::format;
 use wardroom_view::why::{Link, Step, StepResult};
 
 use super::Canvas;
 use super::logs;
 use super::parts::layout::{Height, stack, subject};
 use super::parts::list::{self, height};
-use crate::model::{ListId, Model};
+use crate::model::{ListId, Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, sign};
@@ -27,6 +30,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         (false, _) => format!("services that read {}", first.secret),
     };
     let area = subject(canvas, area, "Why", &title, Text::default());
+    let area = copies_to_erase(canvas, area, model);
     let rows = height(model, ListId::Why).min(area.height / 2).max(5);
     let [above, mut rest] = stack(area, [Height::new(5, rows), Height::new(5, area.height.saturating_sub(rows + 1))]);
     let broken = found.iter().filter(|chain| chain.problem().is_some()).count();
@@ -44,6 +48,19 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         }
     }
     logs::last_lines(canvas, Rect { height: logs::last_lines_height(model).min(rest.height), ..rest }, model);
+}
+
+/// Complete chains say nothing about the copies that earlier tasks have left. Returns the area below.
+fn copies_to_erase(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
+    let ScreenId::Why { pairs, .. } = model.screen() else { return area };
+    let secrets: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();
+    let files: usize = secrets.into_iter().map(|id| model.states.files(id).owed).sum();
+    if files == 0 {
+        return area;
+    }
+    let text = format!("{} {} still to be erased", sign::BAD, format::count(files, "old file"));
+    canvas.lines(area, [bad(text) + dim(": no worker has confirmed that yet")]);
+    below(area, 2)
 }
 
 /// Explains the first step that does not hold, and what to do. The key for that works on the selected chain. Returns

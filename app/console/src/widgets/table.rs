@@ -1,6 +1,6 @@
 //! Draws tables whose columns are as wide as their content. If there is not enough room, the last column is cut, then
 //! very wide ones, and only then the least important column is dropped. Names lose the beginning that they have in
-//! common. Dropped columns can be scrolled into view.
+//! common. Dropped columns can be scrolled into view. Empty columns are left out.
 
 use std::ops::Range;
 
@@ -185,7 +185,9 @@ pub fn draw_with<G>(
     for (at, (width, column)) in layout.widths.iter_mut().zip(columns).enumerate() {
         let bounded = rows.iter().filter(|row| row.len() > at + 1 || row.len() == columns.len());
         let cells = bounded.filter_map(|row| row.get(at)).map(Text::width).max().unwrap_or(0);
-        let needed = cells.max(SafeText::new(&column.title).width());
+        // A column without content is left out. In linked rows, it shows the steps that were not reached.
+        let is_empty = !rows.is_empty() && rows.iter().filter_map(|row| row.get(at)).all(|cell| cell.width() == 0);
+        let needed = if is_empty && !options.is_linked { 0 } else { cells.max(SafeText::new(&column.title).width()) };
         *width = if column.is_time_line { extent(needed) } else { (*width).max(extent(needed)) };
     }
     let x = area.x + 1;
@@ -318,6 +320,11 @@ mod tests {
          db          9B
          session     9B
         ");
+    }
+
+    #[test]
+    fn an_empty_column_is_left_out() {
+        assert!(drawn(40, &["", ""]).starts_with(" LABELS   SIZE"));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::ops::Range;
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Finding, Monitoring, Receiver, Severity};
 use wardroom_spec::duration;
+use wardroom_view::attention::Check;
 use wardroom_view::format;
 use wardroom_view::order::Natural;
 
@@ -17,7 +18,7 @@ use crate::screens::Canvas;
 use crate::screens::parts::list;
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Border, Column, Text, below, dim, extent, good, plain, table, toned, warning};
+use crate::widgets::{Border, Column, Text, below, dim, extent, good, line, plain, table, toned, warning};
 
 /// The most findings on the time line.
 const FINDINGS_MAX: usize = 6;
@@ -25,6 +26,13 @@ const WAITING_DOTS: usize = 4;
 /// The room for the names before the strips and for the notes after them.
 const NAME_WIDTH: usize = 20;
 const NOTE_WIDTH: usize = 18;
+const GOAL_WIDTH: u16 = 60;
+const RECEIVER_KINDS: [(&str, &str); 4] = [
+    ("Slack", "a message in a channel"),
+    ("Alertmanager", "an alert, which its routes pass on"),
+    ("webhook", "an HTTP request with JSON, to any address"),
+    ("hook", "your own program, which the leader runs"),
+];
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_alone(canvas, area, model);
@@ -46,7 +54,34 @@ fn without_receiver(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitori
     ];
     let rest = below(chain(canvas, area, stations), 1);
     let findings = lists::table(model, ListId::Attention);
-    list::draw_static(canvas, rest, "What needs attention now", Text::default(), &findings);
+    let rest = list::draw_static(canvas, rest, "What needs attention now", Text::default(), &findings);
+    let rest = receiver_kinds(canvas, rest);
+    watched(canvas, rest, model);
+}
+
+/// Returns the area below.
+fn receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) -> Rect {
+    let rows = RECEIVER_KINDS.map(|(kind, effect)| vec![plain(kind), dim(effect)]);
+    if usize::from(area.height) <= rows.len() {
+        return area;
+    }
+    let inner = canvas.section(area, "Where alerts can go", Text::default(), false);
+    table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
+    below(inner, extent(rows.len()) + 1)
+}
+
+/// Draws the goals of the checks, as far as they fit.
+fn watched(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    if area.height < 3 {
+        return;
+    }
+    let checks = Check::ALL.iter().filter(|check| check.applies_to(&model.cluster));
+    let goals: Vec<Text> = checks.map(|check| line(sign::NOTHING) + dim(format!(" {}", check.goal()))).collect();
+    let across = usize::from(area.width / GOAL_WIDTH).max(1);
+    let rows: Vec<Vec<Text>> = goals.chunks(across).take(usize::from(area.height - 1)).map(<[Text]>::to_vec).collect();
+    let note = dim(format!("{} of {}", rows.iter().map(Vec::len).sum::<usize>(), goals.len()));
+    let inner = canvas.section(area, "What the checks watch", note, false);
+    table::draw(canvas, inner, &vec![Column::untitled(); across], &rows);
 }
 
 fn strips(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {

@@ -4,9 +4,10 @@ use std::ops::Range;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::AuditRecord;
-use wardroom_view::{history, time};
+use wardroom_view::{format, history, time};
 
 use super::axis;
+use super::diagram::{Station, chain};
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::{audit, backups};
 use crate::rows::selection;
@@ -14,10 +15,12 @@ use crate::screens::Canvas;
 use crate::screens::parts::list;
 use crate::theme::{Tone, sign};
 use crate::widgets::text::Track;
-use crate::widgets::{Column, Text, accent, below, dim, good, plain, spark, table, warning};
+use crate::widgets::{Border, Column, Text, accent, below, dim, extent, good, key, plain, spark, table, warning};
 
 /// The lines of the time line with its title, and an empty one above.
 const CHART_HEIGHT: u16 = 6;
+/// Without a backup, every change is in none. Some examples are enough.
+const FIRST_CHANGES: u16 = 8;
 const LABEL_WIDTH: usize = 10;
 /// How the actions end that change what a backup contains.
 const CHANGING: [&str; 6] = [".create", ".add", ".update", ".rotate", ".revoke", ".rm"];
@@ -31,12 +34,39 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if model.cluster.monitoring.is_none() || rest.height < CHART_HEIGHT - 1 {
         return;
     }
-    let newest_ms = backups::all(model).map(|backup| backup.at_ms).max();
+    let Some(newest_ms) = backups::all(model).map(|backup| backup.at_ms).max() else {
+        return without_backup(canvas, rest, model);
+    };
     let mut rest = time_line(canvas, rest, model, newest_ms);
     if model.selected(ListId::Backups).is_some() && rest.height >= DETAILS_HEIGHT + 4 {
         rest.height -= DETAILS_HEIGHT;
     }
-    uncovered_changes(canvas, rest, model, newest_ms.unwrap_or(0));
+    uncovered_changes(canvas, rest, model, newest_ms);
+}
+
+/// Draws where the way to a restored cluster breaks, and the steps that complete it.
+fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let view = &model.cluster;
+    let contents = [format::count(view.secret_count(), "secret"), format::count(view.services.len(), "service")];
+    let missing = Border::Broken(Tone::Warning);
+    let stations = [
+        Station::listing("this cluster", contents.map(plain).into()),
+        Station::listing("backup file", vec![warning(format!("{} none", sign::WARNING)), dim("no changes saved")])
+            .bordered(missing),
+        Station::listing("after a loss", vec![warning("nothing to restore")]).bordered(missing),
+    ];
+    let rest = below(chain(canvas, area, stations), 1);
+    let steps = [
+        (key("n"), "create", "saves the cluster in an encrypted file"),
+        (key("v"), "verify", "checks that the file opens, and shows what it contains"),
+        (key("e"), "schedule", "lets the leader write backups regularly"),
+        (dim("$"), "restore", "wardroom backup restore FILE, on a machine without a cluster"),
+    ];
+    let rows = steps.map(|(key, step, effect)| vec![key + plain(format!(" {step}")), dim(effect)]);
+    let inner = canvas.section(rest, "How to protect it", Text::default(), false);
+    table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
+    let rest = below(inner, extent(rows.len()) + 1);
+    uncovered_changes(canvas, Rect { height: rest.height.min(FIRST_CHANGES + 1), ..rest }, model, 0);
 }
 
 /// The changes among the newest audit records, newest first. Their number is limited, so a frame may go through them.
@@ -45,33 +75,24 @@ fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
     records.filter(|record| record.outcome == "ok" && CHANGING.iter().any(|end| record.action.ends_with(end)))
 }
 
-/// From a little before the oldest backup, or from the creation of the cluster, until now.
+/// From a little before the oldest backup until now.
 fn period(model: &Model) -> Range<i64> {
     let created_at_ms = model.cluster.cluster.as_ref().map_or(model.now_ms, |cluster| cluster.created_at_ms);
-    let start = match backups::all(model).map(|backup| backup.at_ms).min() {
-        Some(oldest_ms) => {
-            let margin_ms = (model.now_ms.saturating_sub(oldest_ms) / 8).max(time::DAY);
-            oldest_ms.saturating_sub(margin_ms).max(created_at_ms).min(oldest_ms)
-        }
-        None => created_at_ms,
-    };
+    let oldest_ms = backups::all(model).map(|backup| backup.at_ms).min().unwrap_or(created_at_ms);
+    let margin_ms = (model.now_ms.saturating_sub(oldest_ms) / 8).max(time::DAY);
+    let start = oldest_ms.saturating_sub(margin_ms).max(created_at_ms).min(oldest_ms);
     start..model.now_ms.max(start + 1)
 }
 
 /// Returns the area below.
-fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: Option<i64>) -> Rect {
-    let note = match newest_ms {
-        Some(at_ms) => dim(format!("the newest is from {}", time::relative(model.now_ms, at_ms.min(model.now_ms)))),
-        None => warning(format!("{} nothing", sign::WARNING)),
-    };
+fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: i64) -> Rect {
+    let note = dim(format!("the newest is from {}", time::relative(model.now_ms, newest_ms.min(model.now_ms))));
     let inner = canvas.section(area, "What the backups cover", note, false);
     let period = period(model);
     let width = usize::from(inner.width.saturating_sub(2)).saturating_sub(LABEL_WIDTH);
     let mut track = Track::new(period.clone(), width);
     track.fill(period.clone(), sign::UNCOMMITTED.chars().next().unwrap_or(' '), Tone::Warning);
-    if let Some(newest_ms) = newest_ms {
-        track.fill(period.start..newest_ms, sign::FULL, Tone::Good);
-    }
+    track.fill(period.start..newest_ms, sign::FULL, Tone::Good);
     for backup in backups::all(model) {
         track.mark(backup.at_ms, if backup.verified_at_ms > 0 { sign::GOOD } else { sign::WAITING }, Tone::Good);
     }
@@ -79,11 +100,9 @@ fn time_line(canvas: &mut Canvas<'_>, area: Rect, model: &Model, newest_ms: Opti
         track.mark(selected.at_ms, sign::DOWN, Tone::Accent);
     }
     let mut legend = warning(sign::UNCOMMITTED) + dim(" in no backup");
-    if newest_ms.is_some() {
-        legend = legend + good(format!("   {}", sign::GOOD)) + dim(" verified");
-        legend = legend + good(format!("   {}", sign::WAITING)) + dim(" not verified");
-        legend = legend + accent(format!("   {}", sign::DOWN)) + dim(" selected");
-    }
+    legend = legend + good(format!("   {}", sign::GOOD)) + dim(" verified");
+    legend = legend + good(format!("   {}", sign::WAITING)) + dim(" not verified");
+    legend = legend + accent(format!("   {}", sign::DOWN)) + dim(" selected");
     let rows = [
         ("changes", change_bars(model, &track, &period, width)),
         ("backups", track.text()),

@@ -19,6 +19,8 @@ const WIDTH_MIN: u16 = 26;
 const ACROSS_MAX: u16 = 3;
 /// The top and the bottom line of a card.
 const BORDER: u16 = 2;
+/// The columns of the top line that are neither the name nor the state, with the pointer.
+const AROUND_TITLE: usize = 11;
 /// The least height of a card that is worth drawing.
 const HEIGHT_MIN: u16 = 4;
 /// The most tasks on one card.
@@ -110,7 +112,9 @@ impl<'a> Card<'a> {
             Tone::Bad => Border::Broken(Tone::Bad),
             _ => Border::Solid(tone),
         };
-        let pointer = if is_selected { toned(format!("{} ", sign::RIGHT), tone) } else { Text::default() };
+        // The state matters more than the pointer, which the list has too.
+        let has_room = self.node.hostname.len() + status.text().width() + AROUND_TITLE <= usize::from(area.width);
+        let pointer = if is_selected && has_room { toned(format!("{} ", sign::RIGHT), tone) } else { Text::default() };
         let inner = canvas.boxed(area, border, pointer + strong(&self.node.hostname), status.text());
         let room = usize::from(inner.height).saturating_sub(self.facts.len()).min(self.tasks.len());
         if self.task_count > room {

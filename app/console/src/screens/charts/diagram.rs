@@ -7,20 +7,26 @@ use crate::screens::Canvas;
 use crate::theme::{Tone, sign};
 use crate::widgets::{Border, Column, SafeText, Text, below, dim, extent, line, strong, table};
 
-const BOX_HEIGHT: u16 = 3;
-const BOX_WIDTH: std::ops::RangeInclusive<u16> = 20..=32;
+/// The top and the bottom line of a box.
+const BORDER: u16 = 2;
+const BOX_WIDTH: std::ops::RangeInclusive<u16> = 20..=48;
 const ARROW_WIDTH: u16 = 4;
 
 /// One box of a chain.
 pub struct Station {
     title: Text,
-    text: Text,
+    lines: Vec<Text>,
     border: Border,
 }
 
 impl Station {
     pub fn new(title: impl Into<SafeText>, text: Text) -> Self {
-        Self { title: strong(title), text, border: Border::Solid(Tone::Line) }
+        Self::listing(title, vec![text])
+    }
+
+    /// A box with several lines, each with an arrow of its own.
+    pub fn listing(title: impl Into<SafeText>, lines: Vec<Text>) -> Self {
+        Self { title: strong(title), lines, border: Border::Solid(Tone::Line) }
     }
 
     pub fn bordered(self, border: Border) -> Self {
@@ -33,23 +39,26 @@ impl Station {
 pub fn chain<const N: usize>(canvas: &mut Canvas<'_>, area: Rect, stations: [Station; N]) -> Rect {
     let count = extent(N).max(1);
     let width = (area.width.saturating_sub(2 + ARROW_WIDTH * (count - 1)) / count).min(*BOX_WIDTH.end());
-    if area.height < BOX_HEIGHT || width < *BOX_WIDTH.start() {
+    let height = extent(stations.iter().map(|station| station.lines.len()).max().unwrap_or(0)) + BORDER;
+    if area.height < height || width < *BOX_WIDTH.start() {
         return area;
     }
     let mut x = area.x + 1;
-    for (at, Station { title, text, border }) in stations.into_iter().enumerate() {
+    for (at, Station { title, lines, border }) in stations.into_iter().enumerate() {
         if at > 0 {
-            canvas.text((x, area.y + 1), ARROW_WIDTH, arrow(usize::from(ARROW_WIDTH)));
+            for y in (area.y + 1..).take(lines.len()) {
+                canvas.text((x, y), ARROW_WIDTH, arrow(usize::from(ARROW_WIDTH)));
+            }
             x += ARROW_WIDTH;
         }
-        let inner = canvas.boxed(Rect::new(x, area.y, width, BOX_HEIGHT), border, title, Text::default());
-        canvas.lines(inner, [text]);
+        let inner = canvas.boxed(Rect::new(x, area.y, width, height), border, title, Text::default());
+        canvas.lines(inner, lines);
         x += width;
     }
-    below(area, BOX_HEIGHT)
+    below(area, height)
 }
 
-pub fn arrow(width: usize) -> Text {
+fn arrow(width: usize) -> Text {
     line(sign::RULE.to_string().repeat(width.saturating_sub(1)) + sign::RIGHT)
 }
 

@@ -32,6 +32,7 @@ pub fn takes_whole_width(screen: &ScreenId) -> bool {
             | ScreenId::Configs
             | ScreenId::Environments
             | ScreenId::Nodes
+            | ScreenId::Rotation(_)
             | ScreenId::Secret(_)
             | ScreenId::Sources
             | ScreenId::Tasks
@@ -78,7 +79,10 @@ fn draw_task(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection
     }
     match (model.focused(), row.secret, row.service) {
         (ListId::Tasks, ..) => tasks::draw_recent(canvas, rest, model, &task.service_id),
-        (ListId::RotationTasks | ListId::Why, Some(secret), _) => secret::draw_preview(canvas, rest, model, secret),
+        (ListId::RotationTasks, Some(secret), _) => {
+            secret::newest_versions(canvas, rest, model, secret);
+        }
+        (ListId::Why, Some(secret), _) => secret::draw_preview(canvas, rest, model, secret),
         (ListId::NodeTasks | ListId::Readers, _, Some(service)) => service::draw_preview(canvas, rest, model, service),
         _ => {}
     }

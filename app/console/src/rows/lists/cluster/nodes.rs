@@ -135,7 +135,14 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
         }
     }
     let count: usize = groups.iter().map(|group| group.count).sum();
-    if count == 0 { dim("none").by_number(0) } else { dots(&groups, DOTS).by_number(count) }
+    let [troubled, ..] = &groups;
+    let words = match troubled.count {
+        0 if count == 0 => dim("none"),
+        0 => Text::default(),
+        _ if members::is_down(node) => warning(" unknown"),
+        _ => warning(" unhealthy"),
+    };
+    (dots(&groups, DOTS) + words).by_number(count)
 }
 
 fn memory_cell(model: &Model, node: &Node) -> Cell {
@@ -198,7 +205,7 @@ fn is_gone(holding: &Holding) -> bool {
     holding.state() == HoldingState::Erased && !holding.owed
 }
 
-/// Files that must be erased first, then the others by secret and task. Erased files come last.
+/// Files that must be erased first, then the others by task and secret. Erased files come last.
 pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
     let view = &model.cluster;
     let prefix = format!("{node_id}/");
@@ -206,7 +213,7 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
         let of_node = view.holdings.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
         let mut found: Vec<(&String, &Holding)> = of_node.collect();
         found.sort_by_key(|(_, it)| {
-            (is_gone(it), !it.owed, Natural(&it.secret_name), Natural(&it.task_name), std::cmp::Reverse(it.version))
+            (is_gone(it), !it.owed, Natural(&it.task_name), Natural(&it.secret_name), std::cmp::Reverse(it.version))
         });
         let row = |(key, holding): (&'a String, &'a Holding)| {
             Row::new(key, &holding.secret_name)
@@ -217,6 +224,7 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
         found.into_iter().map(row).collect()
     };
     let cells = |key: &str| Some(file_cells(model, view.holdings.get(key)?));
+    let task = |key: &str| Some(format::with_hostnames(view, &view.holdings.get(key)?.task_name));
     Table::new(
         vec![
             Column::new("SECRET"),
@@ -229,6 +237,8 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
         rows,
         cells,
     )
+    .grouped(task)
+    .with_tree("TASK", task)
     .or_empty("no secret is in its memory")
     .folded(Fold { noun: "erased file", is_past: true })
 }
@@ -271,7 +281,7 @@ pub fn joined_table<'a>(model: &'a Model) -> Table<'a> {
         vec![plain(&node.hostname), status_text(model, node), plain(joined)]
     };
     Table::of(vec![Column::untitled(); 3], joined.collect(), row, cells)
-        .or_empty("waiting: a machine appears here as soon as it has joined")
+        .or_empty("waiting: each machine appears here as soon as it has joined")
 }
 
 /// What a new machine runs to join. wardroom's command then asks for the token.

@@ -30,7 +30,7 @@ pub static ALERTS: Description = Description {
     actions: &[
         Binding::change("new", &[char_key('n')], OperationId::AddReceiver)
             .bar("new")
-            .help("a chat, a webhook, Alertmanager or a hook"),
+            .help("Slack, Alertmanager, a webhook or your own program"),
         Binding::new("test", &[char_key('t')], Action::Test)
             .bar("test")
             .help("have the leader send a message now")
@@ -100,7 +100,7 @@ fn table<'a>(model: &'a Model) -> Table<'a> {
         Column::new(STATE.heading),
         Column::new(HEARTBEAT.heading).optional(2),
     ];
-    Table::new(columns, rows, cells).or_empty("nobody gets alerts: n adds Slack, a webhook, Alertmanager or a hook")
+    Table::new(columns, rows, cells).or_empty("nobody gets alerts: n adds a receiver")
 }
 
 /// The settings of alerts, and what is muted.

@@ -10,6 +10,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, when};
 use crate::rows::{Description, Row, Table, cells};
 use crate::theme::sign;
+use crate::widgets::text::hint;
 use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
@@ -97,7 +98,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     let schedule = model.cluster.monitoring.as_ref().and_then(|monitoring| monitoring.backup_schedule.as_ref());
     let mut remarks: Vec<Text> = vec![match schedule {
         Some(schedule) => accent(sign::RENEWED) + plain(format!(" {}", backups::schedule(schedule))),
-        None => dim("no backups are scheduled: e sets a schedule"),
+        None => hint("no backups are scheduled: e sets a schedule"),
     }];
     if let Some(due) = due::of_backups(&model.cluster).filter(|due| due.at_ms > model.now_ms) {
         remarks.push(dim(format!("  the next one is due {}", time::relative(model.now_ms, due.at_ms))));

@@ -11,6 +11,7 @@ use wardroom_view::{format, time};
 
 use crate::input::char_key;
 use crate::model::gathered::Gathered;
+use crate::model::size::WIDE;
 use crate::model::{Model, ScreenId};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
@@ -18,7 +19,7 @@ use crate::rows::details::{Details, fix_command};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::Track;
-use crate::widgets::{Column, Text, dim, good, plain, warning};
+use crate::widgets::{Column, Text, dim, extent, good, plain, warning};
 
 pub static STEPS: Description = Description {
     gather,
@@ -37,6 +38,9 @@ pub static HOLDERS: Description = Description {
     actions: ACTIONS,
     ..Description::new(holders_table)
 };
+
+/// On a lower terminal, the further lines of one step would push other steps out.
+const WRAPS_FROM_HEIGHT: u16 = 32;
 
 const ACTIONS: &[Binding] = &[
     Binding::new("remedy", &[char_key('f')], Action::Fix)
@@ -102,7 +106,7 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     let columns = [
         Column::new(WHO.heading),
         Column::new("TIME LINE").optional(1).time_line(),
-        Column::new(NOW.heading),
+        Column::new("STATE"),
         Column::new(WHERE.heading).optional(2),
         Column::new(WHEN.heading).right_aligned().optional(3),
     ];
@@ -120,7 +124,10 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
             track.span(holder.from_ms, holder.until_ms(), tone);
             let shared = |column| Cell::of(column, *holder, &());
             let track = track.text().by_time(holder.from_ms);
-            vec![shared(&WHO), track, shared(&NOW).after(mark), shared(&WHERE), shared(&WHEN)]
+            // The state names the machines that still have it.
+            let machines = Some(shared(&WHERE)).filter(|cell| !holder.state().ends_with(&cell.text.string()));
+            let machines = machines.unwrap_or_else(|| Text::default().into());
+            vec![shared(&WHO), track, shared(&NOW).after(mark), machines, shared(&WHEN)]
         }
         Exposed::Reader(reader) => {
             track.fill(reader.time.from_ms..reader.time.until_ms, sign::BROKEN_RULE, Tone::Dim);
@@ -143,15 +150,24 @@ fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
 pub fn steps_table<'a>(model: &'a Model) -> Table<'a> {
     let steps = model.gathered.exposure.iter().flat_map(|exposure| &exposure.steps);
     let row = |step: &&'a Step| Row::new(&step.goal, &step.goal).problem(!step.is_done);
-    let cells = |step: &&Step| {
-        let (mark, proof) = if step.is_done {
-            (good(sign::GOOD), dim(&step.proof))
-        } else {
-            (warning(sign::WAITING), warning(&step.proof))
-        };
-        vec![mark + plain(format!(" {} ", step.goal)), proof]
+    let cells = |step: &&Step| vec![goal(step), if step.is_done { dim(&step.proof) } else { warning(&step.proof) }];
+    let widest = steps.clone().map(|step| goal(step).width()).max().unwrap_or(0);
+    let table = Table::of(vec![Column::untitled(); 2], steps.collect(), row, cells);
+    if model.size.width >= WIDE && model.size.height >= WRAPS_FROM_HEIGHT {
+        table.wrapping_after(extent(widest) + 3)
+    } else {
+        table
+    }
+}
+
+/// An open goal alone would read as a fact.
+fn goal(step: &Step) -> Text {
+    let mark = if step.is_done {
+        good(format!("{} done: ", sign::GOOD))
+    } else {
+        warning(format!("{} to do:", sign::WAITING))
     };
-    Table::of(vec![Column::untitled(); 2], steps.collect(), row, cells)
+    mark + plain(format!(" {}", step.goal))
 }
 
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {

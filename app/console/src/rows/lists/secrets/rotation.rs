@@ -10,8 +10,8 @@ use crate::model::{Model, ScreenId};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::tasks;
 use crate::rows::{Description, Destination, Row, Table};
-use crate::theme::sign;
-use crate::widgets::{Column, Text, accent, bad, dim, good, plain};
+use crate::theme::{Tone, sign};
+use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, toned};
 
 pub static TASKS: Description = Description {
     first_row: changing_task,
@@ -127,11 +127,49 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let cells = move |id: &str| {
         let task = model.cluster.tasks.get(id)?;
         let sign = *by_id.get(id)?;
-        let state = glyph(sign) + " ".into() + plain(sign_label(rotation?, sign));
-        Some(vec![plain(&task.name), plain(model.cluster.hostname(&task.node_id)), state])
+        let rotation = rotation?;
+        let file = task.files.iter().find(|file| file.secret_id == rotation.secret_id);
+        let label = match file {
+            // A later rotation may have replaced the version again.
+            Some(file) if sign == Sign::Has && file.version != versions(rotation).to => {
+                format!("has v{}", file.version)
+            }
+            _ => sign_label(rotation, sign),
+        };
+        Some(vec![
+            plain(format::with_hostnames(&model.cluster, &task.name)),
+            plain(model.cluster.hostname(&task.node_id)),
+            lane(rotation, sign, usize::from(model.size.width / 5)),
+            plain(label),
+            file.map_or_else(Text::default, |file| tasks::file_state(model, task, file)),
+            file.map_or_else(Text::default, |file| tasks::file_read(model, task, file)),
+        ])
     };
-    Table::new(vec![Column::new("TASK"), Column::new("WORKER"), Column::new("STATE")], rows, cells)
-        .or_empty("no task reads it")
+    let columns = [
+        Column::new("TASK"),
+        Column::new("WORKER").optional(1),
+        Column::new("PROGRESS").time_line(),
+        Column::new("STATE"),
+        Column::new("FILE").optional(2),
+        Column::new("PROGRAM").optional(3),
+    ];
+    Table::new(columns, rows, cells).or_empty("no task reads it")
+}
+
+/// The way of a task from one version to the other, with its sign where it is now.
+fn lane(rotation: &Rotation, sign: Sign, width: usize) -> Text {
+    let Versions { to, from } = versions(rotation);
+    let (behind, tone) = match sign {
+        Sign::Before => (0, Tone::Dim),
+        Sign::Changing => (width / 2, Tone::Accent),
+        Sign::Failed => (width / 2, Tone::Bad),
+        Sign::Has => (width, Tone::Good),
+    };
+    let way = toned(sign::FULL.to_string().repeat(behind), tone)
+        + glyph(sign)
+        + line(sign::EMPTY.to_string().repeat(width - behind));
+    let name = |version: u32| if version == 0 { "none".to_owned() } else { format!("v{version}") };
+    dim(format!("{} ", name(from))) + way + plain(format!(" {}", name(to)))
 }
 
 /// The id of the task that the shown rotation changes now.

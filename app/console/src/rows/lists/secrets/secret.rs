@@ -82,7 +82,7 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 pub fn status_of(state: SecretState) -> Status {
     match state {
-        SecretState::Erasing => Status::new(sign::BAD, Tone::Bad, "to be erased"),
+        SecretState::Erasing => Status::new(sign::BAD, Tone::Bad, "copies not erased"),
         SecretState::Failed => Status::new(sign::WARNING, Tone::Warning, "rolled back"),
         SecretState::Stale => Status::new(sign::WARNING, Tone::Warning, "too old"),
         SecretState::Rolling => Status::new(sign::UNDER_WAY, Tone::Accent, "rotating"),
@@ -168,10 +168,11 @@ fn origin(secret: &Secret) -> Text {
 
 fn due_cell(model: &Model, secret: &Secret) -> Cell {
     let Some((at_ms, renewal)) = due::of_secret(secret) else { return Text::default().into() };
-    let when = if at_ms > model.now_ms {
-        format!("in {}", time::span(at_ms - model.now_ms))
-    } else {
-        format!("{} ago", time::age(model.now_ms, at_ms))
+    let when = match at_ms.saturating_sub(model.now_ms) {
+        ..=0 => format!("{} ago", time::age(model.now_ms, at_ms)),
+        left if left < 2 * time::DAY => format!("in {}", time::span(left)),
+        // To the nearest day, like `time::relative`.
+        left => format!("in {}", time::span(left.saturating_add(time::DAY / 2))),
     };
     let text = match renewal {
         Renewal::Automatic { .. } => accent(sign::RENEWED) + plain(format!(" {when}")),

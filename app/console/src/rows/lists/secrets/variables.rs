@@ -15,7 +15,7 @@ use crate::rows::binding::{Action, Binding, ENTER};
 use crate::rows::details::{Details, Facts};
 use crate::rows::{Cell, Description, Destination, Row, Selection, Table};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, good, plain, warning};
+use crate::widgets::{Column, Text, dim, good, plain, strong, warning};
 
 pub static VARIABLES: Description = Description {
     tabs: &[Tab::new(4, "Environments", ScreenId::Environments).noun("env")],
@@ -98,8 +98,8 @@ impl<'a> Comparison<'a> {
         match self {
             Self::Single => Text::default(),
             Self::Equal(environments) => warning(format!("{} {}", sign::WARNING, environments.join(" = "))),
-            Self::Different => good(sign::GOOD) + plain(" different"),
-            Self::Unknown => dim(format!("{} unknown", sign::WAITING)),
+            Self::Different => strong("!=") + dim(" all differ"),
+            Self::Unknown => dim("?  unknown"),
         }
     }
 }

@@ -159,7 +159,7 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
             plain(format!("since {}, by {who}{size}", day(from)))
         }
         VersionPhase::Revoked if secrets::is_sealed(view, &secret.id, version.number) => {
-            warning("still stored by Docker")
+            warning("still kept by Docker")
         }
         // Docker does not record when a version has ended.
         _ if keys::is_docker_swarm(view) => dim(format!("created {}", day(from))),
@@ -245,10 +245,10 @@ fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'st
     let holders = held.filter(|it| secrets::is_in_memory(it)).map(|it| format::with_hostnames(view, &it.task_name));
     let is_sealed = secrets::is_sealed(view, secret_id, version.number);
     let sealed = match (is_sealed, keys::is_docker_swarm(view)) {
-        (true, true) if version.state() == VersionState::Revoked => "still stored by Docker",
-        (true, true) => "stored by Docker",
-        (true, false) => "stored on every manager, encrypted",
-        (false, _) => "deleted",
+        (true, true) if version.state() == VersionState::Revoked => "still kept by Docker",
+        (true, true) => "kept by Docker",
+        (true, false) => "kept on every manager, encrypted",
+        (false, _) => "erased on the managers",
     };
     vec![
         ("created", plain(format!("{}{}", time::date(version.created_at_ms), history::by(view, &version.created_by)))),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use wardroom_api::Word;
-use wardroom_api::v1::{Rotation, RotationPhase, Task, TaskState};
+use wardroom_api::v1::{HoldingState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
@@ -15,7 +15,7 @@ use crate::rows::lists::actions;
 use crate::rows::{Cell, Description, Destination, Fold, Row, Selection, Status, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Column, Text, bar, dim, plain, spark, strong, warning};
+use crate::widgets::{Column, Text, bad, bar, dim, good, line, plain, spark, strong, warning};
 
 pub static TASKS: Description =
     Description { select, details, open: Destination::service, ..Description::new(table_with_time_lines) };
@@ -115,6 +115,14 @@ fn time_line(model: &Model, task: &Task) -> Text {
     if end.is_none_or(|end| end >= period.start) {
         track.span(task.created_at_ms, end, status(model, task).tone);
     }
+    // It ran until its worker went down.
+    if let Some(node) = model.cluster.nodes.get(&task.node_id).filter(|node| members::is_down(node))
+        && task.state() == TaskState::Running
+        && node.state_since_ms > period.start
+    {
+        track.fill(task.created_at_ms..node.state_since_ms, sign::FULL, Tone::Good);
+        track.span(node.state_since_ms, end, Tone::Warning);
+    }
     let held = task.files.iter().filter_map(|file| secrets::holding(&model.cluster, task, file));
     for held in held.filter(|held| secrets::is_proof(held)) {
         track.mark(held.since_ms, sign::GOOD, Tone::Accent);
@@ -156,10 +164,12 @@ fn cells(model: &Model, task: &Task) -> Vec<Cell> {
     let verified = verified_files(model, task);
     let files = if task.files.is_empty() || !format::is_active(task) {
         Text::default()
+    } else if members::is_unreachable(view, task) {
+        dim("unknown")
     } else if verified == task.files.len() {
-        file_dots(model, task) + dim(format!(" {}", secrets::proved(view)))
+        dim(format!("{} ", secrets::proved(view))) + file_dots(model, task)
     } else {
-        file_dots(model, task) + plain(format!(" {verified} of {}", task.files.len()))
+        plain(format!("{verified} of {} ", task.files.len())) + file_dots(model, task)
     };
     let why = match format::task_problem(task) {
         Some(problem) => warning(problem),
@@ -185,8 +195,43 @@ pub fn last_hour(model: &Model, id: &str, event: Event) -> Cell {
     if total == 0 {
         return dim("-").into();
     }
-    let bars: Vec<Option<u32>> = minutes.chunks(5).map(sum).collect();
-    (plain(format!("{total:>3} ")) + spark(&bars, event.tone())).by_number(total)
+    let counts: Vec<Option<u32>> = minutes.chunks(5).map(sum).collect();
+    (event_bars(&counts, event) + plain(format!(" {total}"))).by_number(total)
+}
+
+/// A bar for each count, after a dot for each time before the first known one.
+pub fn event_bars(counts: &[Option<u32>], event: Event) -> Text {
+    let unknown = counts.iter().take_while(|count| count.is_none()).count();
+    line(sign::NOTHING.repeat(unknown)) + spark(&counts[unknown..], event.tone())
+}
+
+/// What the task's worker has reported about a file.
+pub fn file_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
+    let view = &model.cluster;
+    match secrets::holding(view, task, file) {
+        Some(held) if held.owed => bad(format!("{} to be erased", sign::BAD)),
+        Some(held) if held.state() == HoldingState::Failed => bad(format!("{} {}", sign::BAD, held.message)),
+        Some(held) if held.state() == HoldingState::Erased => dim(format!("{} erased", sign::NOTHING)),
+        Some(held) if secrets::is_proof(held) => {
+            let verified = format!("{} {}", secrets::proved(view), time::clock_or_day(model.now_ms, held.since_ms));
+            if members::is_unreachable(view, task) {
+                dim(format!("{} was {verified}", sign::WAITING))
+            } else {
+                good(sign::GOOD) + plain(format!(" {verified}"))
+            }
+        }
+        _ if format::is_active(task) => warning(sign::WAITING) + plain(format!(" {}", secrets::not_proved(view))),
+        _ => Text::default(),
+    }
+}
+
+/// Whether the task's program has read a file, if that is known.
+pub fn file_read(model: &Model, task: &Task, file: &SecretFile) -> Text {
+    match secrets::holding(&model.cluster, task, file).map(|held| (held.reading(), held.read_at_ms)) {
+        Some((Reading::Read, at_ms)) => dim(format!("read {}", time::clock_or_day(model.now_ms, at_ms))),
+        Some((Reading::Watched, _)) => dim("not read yet"),
+        _ => Text::default(),
+    }
 }
 
 pub fn rotation_state(rotation: &Rotation) -> Status {
