@@ -99,7 +99,9 @@ fn with_environments() -> ClusterView {
 fn values_are_only_called_equal_or_different_if_that_is_known() {
     looks("environments", &with_environments(), |play| _ = play.open(ScreenId::Environments));
     let mut play = showing(with_environments(), ScreenId::Environments);
-    for (variable, words) in [("KEY", "prod = test"), ("PORT", "unknown"), ("URL", "different"), ("USER", "missing")] {
+    for (variable, words) in
+        [("KEY", "prod = test"), ("PORT", "unknown"), ("URL", "!= all differ"), ("USER", "missing")]
+    {
         let row = line_with(&mut play, &format!(" {variable} "));
         assert!(row.contains(words), "{row}");
     }
@@ -122,7 +124,7 @@ fn with_source() -> ClusterView {
 fn a_source_is_drawn_with_its_secrets_and_their_tasks() {
     looks("sources", &with_source(), |play| _ = play.open(ScreenId::Sources));
     let way = line_with(&mut showing(with_source(), ScreenId::Sources), "kv/web#seed");
-    assert!(way.contains("session_seed v1 -->") && way.contains("*** api"), "{way}");
+    assert!(way.contains("->| session_seed v1") && way.contains("*** api"), "{way}");
 }
 
 fn with_monitoring() -> ClusterView {
@@ -218,7 +220,7 @@ fn a_finished_rotation_has_a_result_even_without_tasks() {
     view.rotations.get_mut("r-0").unwrap().services.clear();
     let mut play = showing(view, ScreenId::Tasks);
     play.down().enter().shows("no task used it then");
-    play.shows("finished within 9 s. The managers still store v1.");
+    play.shows("finished within 9 s. The managers still keep v1.");
 }
 
 #[test]
@@ -290,4 +292,23 @@ fn every_chart_fits_into_every_size() {
             play.command("join").screen();
         }
     }
+}
+
+#[test]
+fn each_of_a_few_tasks_has_a_lane_in_its_rotation() {
+    let mut play = showing(cluster(), ScreenId::Tasks);
+    play.enter();
+    let lane = line_with(&mut play, "api.1");
+    assert!(lane.contains("v3 ====") && lane.contains("has v4"), "{lane}");
+}
+
+#[test]
+fn without_a_receiver_or_a_backup_the_screens_say_what_to_do() {
+    let mut view = with_monitoring();
+    view.monitoring = Some(Monitoring::default());
+    let mut play = showing(view, ScreenId::Alerts);
+    play.shows("Where alerts can go");
+    play.shows("every manager answers");
+    play.open(ScreenId::Backups).shows("nothing to restore");
+    play.shows("n create");
 }

@@ -400,7 +400,7 @@ fn a_docker_swarm_has_the_versions_whose_keys_it_does_not_report() {
     let mut play = sized((120, 40), "");
     play.show(view);
     play.open(ScreenId::Secrets).enter().enter();
-    play.shows("stored on every manager");
+    play.shows("kept on every manager");
     play.back().last_row().enter();
-    play.shows("deleted");
+    play.shows("erased on the managers");
 }

@@ -64,7 +64,7 @@ fn version(model: &Model, secret: &Secret) -> Text {
     if secret.schedule_error.is_empty() {
         plain(name) + dim(format!("  {}", time::clock_or_day(model.now_ms, secrets::created_at_ms(secret))))
     } else {
-        warning(format!("{name} {} keeps its last value", sign::WARNING))
+        warning(format!("{} {name} keeps its last value", sign::WARNING))
     }
 }
 
