@@ -4,7 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use wardroom_api::v1::{Fault, FaultRequest, Kind, PlanAction, Role};
+use wardroom_api::v1::{Fault, FaultRequest, FaultResponse, Kind, PlanAction, Role};
 use wardroom_api::{CallError, SOCKET};
 use wardroom_report::Report;
 use wardroom_view::managers::Quorum;
@@ -30,7 +30,7 @@ pub struct FaultOption {
 /// Each fault is followed by what undoes it.
 pub const FAULTS: [FaultOption; 8] = [
     FaultOption { fault: Fault::Stop, word: "stop", effect: "stops" },
-    FaultOption { fault: Fault::Start, word: "start", effect: "runs again" },
+    FaultOption { fault: Fault::Start, word: "start", effect: "runs again without a fault" },
     FaultOption { fault: Fault::Freeze, word: "freeze", effect: "freezes: it does not answer" },
     FaultOption { fault: Fault::Thaw, word: "thaw", effect: "answers again" },
     FaultOption { fault: Fault::Cut, word: "cut", effect: "loses its network" },
@@ -45,8 +45,7 @@ pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report>
     if !session.approve(Ask::Never, plan(option, &command.node, session)).await? {
         return Ok(());
     }
-    let message = FaultRequest { node: command.node.clone(), fault: option.fault.into() };
-    let caused = session.client.call_within(FAULT_TIMEOUT, message).await.map_err(|error| {
+    let caused = cause(option.fault, &command.node, session).await.map_err(|error| {
         if !matches!(error, CallError::UnknownCall(_)) {
             return error.into();
         }
@@ -57,10 +56,24 @@ pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report>
     session.output.line(&caused.text)
 }
 
+/// `start` ends every fault, because nobody can see from outside why a node does not answer.
+async fn cause(fault: Fault, node: &str, session: &Session) -> Result<FaultResponse, CallError> {
+    let request = |fault: Fault| FaultRequest { node: node.to_owned(), fault: fault.into() };
+    let first = session.client.call_within(FAULT_TIMEOUT, request(fault)).await;
+    if fault == Fault::Start && matches!(first, Err(CallError::Precondition(_))) {
+        for remedy in [Fault::Thaw, Fault::Join, Fault::FreeDisk] {
+            if let Ok(ended) = session.client.call_within(FAULT_TIMEOUT, request(remedy)).await {
+                return Ok(ended);
+            }
+        }
+    }
+    first
+}
+
 async fn plan(option: &FaultOption, name: &str, session: &Session) -> Result<Plan, Report> {
     let ends_fault = matches!(option.fault, Fault::Start | Fault::Thaw | Fault::Join | Fault::FreeDisk);
-    let action = if ends_fault { PlanAction::Swap } else { PlanAction::Cut };
-    let mut plan = Plan::new(format!("A fault in {name}"), "do it", name).with_step(action, name, option.effect);
+    let (title, action) = if ends_fault { ("Recover", PlanAction::Swap) } else { ("Break", PlanAction::Cut) };
+    let mut plan = Plan::new(format!("{title} {name}"), "do it", name).with_step(action, name, option.effect);
     // The end of a fault must be possible while no manager answers.
     if ends_fault {
         return Ok(plan);

@@ -57,6 +57,7 @@ impl ShownPlan {
         }
         replace_node_ids(&mut plan.effects, view);
         shorten_versions(&mut plan);
+        name_scope_of_revocation(&mut plan, view);
         let versions = VersionChange::of(&plan, view);
         Self { plan, basis, left_out, versions }
     }
@@ -72,7 +73,8 @@ impl ShownPlan {
     pub fn text(&self, operation: &Operation, warnings: &[String], view: &ClusterView, now_ms: i64) -> PlanText {
         let Plan { effects, caution, rotated, is_checked, .. } = &self.plan;
         let mut warnings = warnings.to_vec();
-        if !effects.stays.is_empty() {
+        // A removed node is never accepted again, and the leader's plan says what that means for its files.
+        if !effects.stays.is_empty() && operation.command.path() != "node rm" {
             warnings.push(format!("the old value stays on {} until it answers", effects.stays.join(", ")));
         }
         warnings.extend(caution.clone());
@@ -181,6 +183,13 @@ fn shorten_versions(plan: &mut Plan) {
         if let Some((_, version)) = step.subject.strip_suffix(&end).and_then(|rest| rest.split_once(" (")) {
             step.subject = version.to_owned();
         }
+    }
+}
+
+/// Tells the revocation of a whole secret from that of one version, whose title ends with its number.
+fn name_scope_of_revocation(plan: &mut Plan, view: &ClusterView) {
+    if plan.title.strip_prefix("Revoke ").is_some_and(|name| view.secret_named(name).is_some()) {
+        plan.title.push_str(" with all its versions");
     }
 }
 

@@ -98,17 +98,6 @@ fn a_change_that_cannot_be_undone_asks_for_the_name() {
 }
 
 #[test]
-fn a_version_in_use_is_not_destroyed_by_mistake() {
-    let mut play = on(ScreenId::Secrets);
-    play.select("pay_tls_key").act("revoke");
-    play.shows("secret prune --keep 0 pay_tls_key");
-    play.keys("<tab><right><right>");
-    play.shows("v2, used by 1 service now");
-    play.keys("<right>");
-    play.shows("all of pay_tls_key, used by 1 service now");
-}
-
-#[test]
 fn an_outdated_plan_is_replaced_and_shown_again() {
     let mut play = on(ScreenId::Secrets);
     play.act("rotate").confirm();
@@ -423,10 +412,33 @@ fn a_manager_of_a_demo_is_stopped_on_demand() {
     is_demo(&mut play);
     play.open(ScreenId::Raft).keys("D");
     play.shows("wardroom demo fault stop mgr-2");
-    play.keys("<right><right>y");
+    play.keys("<right>y");
     assert_eq!(play.confirmed(), ["demo fault freeze mgr-2"]);
     play.succeed(Outcome::Done("mgr-2 has stopped; no write was accepted for 0.41 s".into()));
     play.shows("no write was accepted for 0.41 s");
+}
+
+#[test]
+fn the_faults_that_a_node_can_have_get_a_row_each() {
+    let mut play = sized((80, 24), "");
+    is_demo(&mut play);
+    play.open(ScreenId::Raft).keys("D");
+    play.shows("it hangs, and its connections stay open");
+    play.shows("its disk has no more room");
+    play.shows("ends any fault");
+    play.keys("<esc>6GD");
+    play.shows("it loses its network");
+    play.hides("its disk has no more room");
+}
+
+#[test]
+fn a_digit_leaves_a_page_whose_change_is_running() {
+    let mut play = on(ScreenId::Raft);
+    is_demo(&mut play);
+    play.keys("Dy");
+    assert_eq!(play.confirmed(), ["demo fault stop mgr-2"]);
+    play.keys("6");
+    assert_eq!((play.model.screen(), play.model.detached_jobs.len()), (&ScreenId::Nodes, 1));
 }
 
 #[test]

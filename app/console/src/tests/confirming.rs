@@ -6,7 +6,7 @@ use wardroom_commands::output::{Note, NoteLevel, Outcome, Transcript};
 
 use super::play::{Play, play, success};
 use super::slips::{shell, with_given};
-use super::steps::on;
+use super::steps::{on, on_sized};
 use crate::model::ScreenId;
 use crate::operations::catalog::operators;
 
@@ -163,4 +163,16 @@ fn the_removal_of_a_person_who_knows_values_leads_to_their_rotation() {
     // The command makes no plan if all values have to be rotated manually.
     play.ran(vec![Transcript::default()]).shows("rotate each of them manually");
     assert_eq!(play.keys("y").changes(), 1);
+}
+
+#[test]
+fn revoking_starts_with_the_whole_secret_and_offers_its_versions() {
+    let mut play = on_sized((120, 40), ScreenId::Secrets);
+    play.select("pay_tls_key").act("revoke");
+    play.shows("wardroom secret revoke pay_tls_key");
+    play.shows("Type pay_tls_key to confirm");
+    play.shows("(*) all of pay_tls_key, used by 1 service now");
+    play.shows("( ) v2, used by 1 service now");
+    play.keys("<tab><right>");
+    play.shows("secret prune --keep 0 pay_tls_key");
 }

@@ -17,6 +17,7 @@ use super::{Origin, Page, PageError, Selected, Subject};
 pub mod cluster;
 pub mod edit_config;
 pub mod edit_service;
+mod fault;
 pub mod from_files;
 pub mod grant_secret;
 pub mod leak;
@@ -193,12 +194,27 @@ impl OperationId {
 
     /// The page for the selected objects.
     pub fn page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
-        let mut page = self.build(selected)?;
+        Ok(self.about(selected, self.build(selected)?))
+    }
+
+    /// The same page as the keys of a lesson in format 1 expect it.
+    pub fn former_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
+        let page = match self {
+            Self::CauseFault => fault::former_page(selected.view, selected.without_marks()?.node),
+            Self::RevokeSecret if selected.marked.is_none() && selected.version.is_none() => {
+                revoke::old_versions_page(selected.view, selected.secret()?)
+            }
+            _ => self.build(selected)?,
+        };
+        Ok(self.about(selected, page))
+    }
+
+    fn about(self, selected: &Selected<'_>, mut page: Page) -> Page {
         page.origin = Some(Origin::Key(self));
         if self == Self::GrantSecret || !self.needs_no_row() {
             page.subjects = Subject::selected(selected);
         }
-        Ok(page)
+        page
     }
 
     fn build(self, selected: &Selected<'_>) -> Result<Page, PageError> {
@@ -233,7 +249,7 @@ impl OperationId {
             Self::EditLabels => nodes::labels_page(selected.without_marks()?.node()?),
             Self::RemoveNode => nodes::remove_page(&unambiguous_nodes(selected)?),
             Self::StepDown => nodes::step_down_page(view, selected.manager),
-            Self::CauseFault => nodes::fault_page(view, selected.without_marks()?.node),
+            Self::CauseFault => fault::page(view, selected.without_marks()?.node),
             Self::RotateUnlockKey => Page::of_line(words(["swarm", "unlock-key", "--rotate"])),
             Self::ToggleAutolock => {
                 Page::of_line(words(["swarm", "update", &format!("--autolock={}", !keys::autolock(view))]))

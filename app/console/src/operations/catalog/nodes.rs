@@ -1,13 +1,11 @@
-//! Has the pages that change or remove nodes, hand leadership over, and cause faults in a demo.
+//! Has the pages that change or remove nodes, and hand leadership over.
 
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::{Availability, Node as Machine, Role};
 use wardroom_api::{ClusterView, Word};
 use wardroom_commands::advice::quoted;
-use wardroom_commands::nouns::demo::FAULTS;
 use wardroom_view::managers::managers;
-use wardroom_view::members;
 
 use crate::input::LineInput;
 use crate::operations::Page;
@@ -92,23 +90,6 @@ pub fn step_down_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
     let mut form = Form::default();
     let next = form.add(choice("Next leader", options).choose(&selected.map(reference)));
     Page::new(form, move |form| words(["swarm", "step-down", next.chosen(form).as_deref().unwrap_or_default()]))
-}
-
-/// Without a selected node, offers to bring one back that is down, or else to stop the leader.
-pub fn fault_page(view: &ClusterView, selected: Option<&Machine>) -> Page {
-    let is_gone = |node: &&Machine| members::is_silent(view, node);
-    let leader = || view.nodes.get(&view.leader()?.node_id);
-    let node = selected.or_else(|| view.nodes.values().find(is_gone)).or_else(leader);
-    let default = if node.as_ref().is_some_and(is_gone) { "start" } else { "stop" };
-    let mut names: Vec<&str> = view.nodes.values().map(node_reference).collect();
-    names.sort_unstable();
-    let mut form = Form::default();
-    let fault = form.add(choice("What happens", FAULTS.map(|option| (option.word, option.effect))).choose(&default));
-    let names = choice("Node", names.into_iter().map(|name| (name.to_owned(), name)));
-    let name = form.add(names.choose(&node.map_or("", node_reference).to_owned()));
-    Page::new(form, move |form| {
-        words(["demo", "fault", fault.chosen(form), name.chosen_if_any(form).map_or("", String::as_str)])
-    })
 }
 
 pub fn remove_page(nodes: &Targets<'_, Machine>) -> Page {

@@ -44,10 +44,19 @@ pub fn is_gone(view: &ClusterView, secret: &Secret, version: u32) -> bool {
 
 /// `version` is the selected version; 0 for none.
 pub fn version_page(view: &ClusterView, secret: &Secret, version: u32) -> Page {
-    let name = secret.name.clone();
     if is_gone(view, secret, version) {
-        return Page::of_line(words(["secret", "revoke", &format!("{name}@{version}")]));
+        return Page::of_line(words(["secret", "revoke", &format!("{}@{version}", secret.name)]));
     }
+    scope_page(view, secret, &if version == 0 { Scope::WholeSecret } else { Scope::Version(version) })
+}
+
+/// The same page, which starts with the old versions if there are any.
+pub fn old_versions_page(view: &ClusterView, secret: &Secret) -> Page {
+    scope_page(view, secret, &Scope::OldVersions)
+}
+
+fn scope_page(view: &ClusterView, secret: &Secret, first: &Scope) -> Page {
+    let name = secret.name.clone();
     let users = view.services_granted(&secret.id).count();
     let used = if users == 0 { String::new() } else { format!(", used by {} now", count(users, "service")) };
     let numbers = secret.versions.iter().rev().map(|version| version.number);
@@ -62,11 +71,7 @@ pub fn version_page(view: &ClusterView, secret: &Secret, version: u32) -> Page {
         options.push((Scope::Version(secret.current), format!("v{}{used}", secret.current)));
     }
     options.push((Scope::WholeSecret, format!("all of {name}{used}")));
-    // Of these, the last that is offered is chosen: the selected version, else the least harmful choice.
-    let scope = choice("Revoke", options)
-        .choose(&Scope::WholeSecret)
-        .choose(&Scope::OldVersions)
-        .choose(&Scope::Version(version));
+    let scope = choice("Revoke", options).choose(&Scope::WholeSecret).choose(first);
     let mut form = Form::default();
     let scope = form.add(scope);
     let shred = shred_field(view).map(|field| form.add(field.only_without(&scope, &Scope::OldVersions)));

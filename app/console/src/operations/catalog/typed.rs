@@ -7,7 +7,7 @@ use wardroom_api::v1::Role;
 use super::monitoring::{alerts, backups};
 use super::secrets::OldValue;
 use super::{
-    cluster, from_files, grant_secret, leak, nodes, open_copies, operators, policy, revoke, rollback, secrets,
+    cluster, fault, from_files, grant_secret, leak, nodes, open_copies, operators, policy, revoke, rollback, secrets,
     services, sources,
 };
 use crate::operations::selected::Targets;
@@ -98,7 +98,7 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
 
         ["backup", "create"] => cluster::backup_page(view, None),
         ["backup", "create", file] if !file.starts_with('-') => cluster::backup_page(view, Some(file)),
-        ["demo", "fault"] => nodes::fault_page(view, selected.node),
+        ["demo", "fault"] => fault::page(view, selected.node),
         _ => return Ok(None),
     }))
 }

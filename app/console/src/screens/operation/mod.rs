@@ -1,31 +1,31 @@
 //! Draws the page of a change: its form, plan and command line.
 
+mod choice;
 mod plan;
 mod versions;
 
 use ratatui::layout::Rect;
 use wardroom_commands::advice::Advice;
 
+use self::choice::{Options, Room};
 use super::Canvas;
 use crate::effect::PathFacts;
 use crate::keymap::{self, Action};
-use crate::model::size::WIDE;
 use crate::model::{Model, OperationPage};
 use crate::operations::ShownPlan;
 use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong, toned, warning, wrap};
+use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong, toned, wrap};
 
-const TYPE_A_NAME: &str = "; or type a name   ";
-/// The most options that are shown behind the chosen one.
-const OTHER_OPTIONS: usize = 6;
+/// The rows that the options of a choice leave to the plan, if it has the focus and if not.
+const PLAN_ROWS_WHILE_CHOOSING: u16 = 8;
+const PLAN_ROWS: u16 = 18;
 /// The most command lines that are shown for a change to several objects.
 const SHELL_LINES: usize = 3;
 /// The least width of the field for the name that confirms a change.
 const NAME_FIELD: u16 = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
-    let area = Rect { width: area.width.min(WIDE), ..area };
     let title = match &page.plan {
         Some(shown) if page.operation.is_ok() => shown.plan.title.clone(),
         _ => page.page.title().to_owned(),
@@ -36,17 +36,16 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let inner = canvas.section(area, title, context, true);
     let width = usize::from(inner.width.saturating_sub(2));
     let shell = shell(page, &model.options.advice, width);
-    let visible = page.page.form.visible();
     let asks_for_name = page.needs_name() && !page.is_refused();
     let name = page.plan.as_ref().map(ShownPlan::name).filter(|name| asks_for_name && !name.is_empty());
     let prompt = name.map(|name| wrap(&format!("Type {name} to confirm"), width)).unwrap_or_default();
     let prompt_height =
         if prompt.is_empty() { 0 } else { extent(prompt.len()) + 1 + u16::from(!fits_beside(&prompt, width)) };
-    let fields = extent(visible.len());
     let shell_height = extent(shell.len()) + 2 + prompt_height;
-    let y = self::fields(canvas, inner, model, page, &visible);
-    // The form has a fixed height. The plan gets the remaining rows, and scrolls.
-    let room = inner.height.saturating_sub(fields).saturating_sub(shell_height);
+    let plan_bottom = inner.bottom().saturating_sub(shell_height);
+    let y = fields(canvas, inner, plan_bottom, model, page);
+    // The plan gets the rows that the form leaves, and scrolls.
+    let room = plan_bottom.saturating_sub(y);
     let spacing = u16::from(room > 5);
     let middle = below(inner, y + spacing - inner.y);
     let height = middle.height.saturating_sub(shell_height + spacing).max(2).min(middle.height);
@@ -108,9 +107,10 @@ fn shell(page: &OperationPage, advice: &Advice, width: usize) -> Vec<Text> {
     shown.chain(more).collect()
 }
 
-/// Draws the form. Returns the row below it.
-fn fields(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage, visible: &[usize]) -> u16 {
+/// Draws the form, which shares the rows above `plan_bottom` with the plan. Returns the row below it.
+fn fields(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {
     let form = &page.page.form;
+    let visible = form.visible();
     let labels = visible.iter().map(|at| form.fields[*at].label.len()).max().unwrap_or(0).max(8);
     let x = area.x + 1 + extent(labels) + 3;
     let width = area.right().saturating_sub(x + 1);
@@ -122,11 +122,26 @@ fn fields(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPa
         let field = &form.fields[*at];
         let focused = form.focus == place;
         canvas.text((area.x + 1, y), width, if focused { strong(field.label) } else { plain(field.label) });
+        let plan_rows = if focused { PLAN_ROWS_WHILE_CHOOSING } else { PLAN_ROWS };
+        let spare = plan_bottom.saturating_sub(y + extent(visible.len() - place - 1) + plan_rows);
+        let rows = match &field.input {
+            Input::Choice { options, chosen } => {
+                let options = Options { field, names: options, chosen: *chosen, is_focused: focused };
+                options.rows(Room { width: width.into(), rows: spare.into() })
+            }
+            _ => vec![hint(model, page, field, focused)],
+        };
         if focused {
-            canvas.select(Rect { y, height: 1, ..area });
+            let row = match field.input {
+                Input::Choice { chosen, .. } if rows.len() > 1 => extent(chosen),
+                _ => 0,
+            };
+            canvas.select(Rect { y: y + row, height: 1, ..area });
         }
-        input(canvas, (x, y), width, field, hint(model, page, field, focused), focused);
-        y += 1;
+        for row in rows {
+            input(canvas, (x, y), width, field, row, focused);
+            y += 1;
+        }
     }
     if let Some((level, text)) = &page.note {
         y = canvas.paragraph(below(area, y - area.y), text, level.tone()).y;
@@ -200,46 +215,20 @@ fn hint(model: &Model, page: &OperationPage, field: &Field, focused: bool) -> Te
     }
 }
 
-fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, hint: Text, focused: bool) {
+/// Draws one row of a field. `text` stands beside typed input, and in place of any other.
+fn input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, text: Text, focused: bool) {
     match &field.input {
         Input::Line(line) | Input::Number(line) => {
             let room = if field.hint.is_empty() { width } else { width * 2 / 3 };
             let end = canvas.input((x, y), room, line, focused);
-            canvas.text((end + 2, y), (x + width).saturating_sub(end + 2), hint);
+            canvas.text((end + 2, y), (x + width).saturating_sub(end + 2), text);
         }
         Input::Switch(on) => {
             let mark = if *on { accent("[x] ") } else { dim("[ ] ") };
             canvas.text((x, y), width, mark + plain(&field.hint));
         }
-        Input::Hidden(_) => {
-            canvas.text((x, y), width, hint);
-        }
-        Input::Choice { options, .. } if field.search.has_failed() => {
-            let some: Vec<&str> = options.iter().take(OTHER_OPTIONS).map(String::as_str).collect();
-            canvas.text((x, y), width, warning("no such option") + dim(format!("   {}", some.join(", "))));
-        }
-        Input::Choice { options, chosen } => {
-            let option = |(at, text): (usize, &String)| {
-                if at == *chosen {
-                    accent(format!("({}) ", sign::GOOD)) + plain(text)
-                } else {
-                    dim(format!("( ) {text}"))
-                }
-            };
-            let all = options.iter().enumerate().map(option).reduce(|all, one| all + "   ".into() + one);
-            let all = all.unwrap_or_default();
-            if all.width() <= usize::from(width) {
-                canvas.text((x, y), width, all);
-                return;
-            }
-            let text = options.get(*chosen).map_or("", String::as_str);
-            let place = format!("  {} of {}", chosen + 1, options.len());
-            let others = options.iter().skip(chosen + 1).filter(|it| it.to_lowercase().contains(field.search.text()));
-            let others: Vec<&str> = others.take(OTHER_OPTIONS).map(String::as_str).collect();
-            let shown = key("< ") + plain(text) + key(" >") + dim(place);
-            let has_room = shown.width() + TYPE_A_NAME.len() <= usize::from(width);
-            let help = if focused && has_room { format!("{TYPE_A_NAME}{}", others.join(", ")) } else { String::new() };
-            canvas.text((x, y), width, shown + dim(help));
+        Input::Hidden(_) | Input::Choice { .. } => {
+            canvas.text((x, y), width, text);
         }
     }
 }

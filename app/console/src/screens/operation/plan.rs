@@ -38,7 +38,7 @@ pub fn what_happens(page: &OperationPage, width: usize, height: usize) -> (Text,
     if let Some(change) = page.plan.as_ref().and_then(|shown| shown.versions.as_ref()) {
         parts.push(versions::lines(change, width));
     }
-    parts.extend(step_groups(steps, width));
+    parts.extend(step_groups(steps, loss_heading(page), width));
     parts.push(page.operation.iter().flat_map(|operation| &operation.details).chain(&page.printed).cloned().collect());
     let verdict = mark(text.level) + plain(format!(" {}", text.verdict));
     let scrolls = parts.iter().map(Vec::len).sum::<usize>() > height;
@@ -74,8 +74,17 @@ const SCROLL_NOTE: usize = 16;
 
 pub const TITLE: &str = "What will happen";
 
+/// The heading of the objects that lose something. Not every such loss stops them.
+fn loss_heading(page: &OperationPage) -> &'static str {
+    match page.operation.as_ref().map(|operation| operation.command.noun) {
+        Ok("demo") => "BREAKS",
+        Ok("secret" | "config" | "node") => "AFFECTS",
+        _ => Group::of(PlanAction::Cut).heading,
+    }
+}
+
 /// Groups the steps by what happens, with the most harmful first and what stays last.
-fn step_groups(mut steps: Vec<&PlanLine>, width: usize) -> Vec<Vec<Text>> {
+fn step_groups(mut steps: Vec<&PlanLine>, loss_heading: &str, width: usize) -> Vec<Vec<Text>> {
     steps.sort_by_key(|step| Group::of(step.action).rank);
     let widest = |widths: &mut dyn Iterator<Item = usize>| match widths.max() {
         None | Some(0) => 0,
@@ -89,7 +98,11 @@ fn step_groups(mut steps: Vec<&PlanLine>, width: usize) -> Vec<Vec<Text>> {
     for group in steps.chunk_by(|a, b| Group::of(a.action).rank == Group::of(b.action).rank) {
         let mut lines = Vec::new();
         for step in group {
-            let heading = if lines.is_empty() { Group::of(step.action).heading } else { "" };
+            let heading = match step.action {
+                _ if !lines.is_empty() => "",
+                PlanAction::Cut => loss_heading,
+                action => Group::of(action).heading,
+            };
             let mut head = toned(heading, Tone::Heading).padded(headings) + subject(step);
             if subject(step).width() > SUBJECT {
                 lines.push(std::mem::take(&mut head));

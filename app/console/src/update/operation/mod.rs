@@ -15,18 +15,21 @@ pub use result::ran;
 
 use crate::effect::{Effect, Ticket};
 use crate::input::{Code, Key};
-use crate::keymap::Action;
+use crate::keymap::{self, Action, Context};
+use crate::lesson::file::Format;
 use crate::model::operation::LastKey;
 use crate::model::operation::{DetachedJob, OperationPage};
 use crate::model::{Dirty, Level, Model};
 use crate::operations::ConsoleChange;
 use crate::operations::{Operation, OperationId, Page};
 use crate::rows::selection;
+use crate::update::navigation;
 
 /// Opens the page of an operation for the selected or marked rows.
 pub fn open_selected(model: &mut Model, id: OperationId) {
     let supported = id.check_supported(&model.cluster, model.is_demo);
-    match supported.and_then(|()| id.page(&selection::all(model))) {
+    let page = if presses_former_keys(model) { OperationId::former_page } else { OperationId::page };
+    match supported.and_then(|()| page(id, &selection::all(model))) {
         Ok(page) if id == OperationId::PauseOrResumeRotation => match Operation::of_lines(page.lines()) {
             Ok(operation) => run_unconfirmed(model, operation),
             Err(error) => model.show_message(Level::Warn, error.to_string()),
@@ -34,6 +37,11 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
         Ok(page) => open(model, page),
         Err(error) => model.show_message(Level::Info, error.to_string()),
     }
+}
+
+/// Whether a lesson in format 1 is about to press the keys for the page.
+fn presses_former_keys(model: &Model) -> bool {
+    model.coach.as_ref().is_some_and(|coach| coach.lesson.format == Format::First && !coach.typing.is_empty())
 }
 
 pub fn open(model: &mut Model, page: Page) {
@@ -52,6 +60,10 @@ pub fn open(model: &mut Model, page: Page) {
 /// A character confirms only if no field takes text, and the key before it was no character that went nowhere. Nor does
 /// it right after the focus has come to the choice above a value, where people begin to type one.
 pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
+    if let Some(tab) = screen_behind_sent_page(model, key) {
+        leave(model);
+        return navigation::tab(model, tab);
+    }
     let Some(page) = &mut model.operation else { return };
     let is_character = key.typed().is_some();
     let is_edited_text = matches!(page.page.console_change, Some(ConsoleChange::Edited(_) | ConsoleChange::Config(_)));
@@ -98,6 +110,16 @@ pub fn key(model: &mut Model, action: Option<Action>, key: Key) {
         page.last_key = LastKey::MovedFocus;
     }
     plan::refresh(model);
+}
+
+/// The screen of a digit that is pressed while the change runs. Input that a failure would need again keeps the page.
+fn screen_behind_sent_page(model: &Model, key: Key) -> Option<usize> {
+    let page = model.operation.as_ref().filter(|page| page.sent.is_some())?;
+    let has_input = page.page.form.has_typed_input() || page.page.console_change.is_some();
+    match keymap::binding(&model.options.keys, Context::List(model.focused()), key)?.action {
+        Action::Tab(tab) if !has_input => Some(tab),
+        _ => None,
+    }
 }
 
 /// Drops a character that no field takes, and all that follow it until another key is pressed.
