@@ -87,7 +87,7 @@ fn the_picture_in_the_readme_matches_the_console() {
     });
     let environment = [("WARDROOM_HOST", demo.host()), ("COLORTERM", "truecolor".to_owned())];
     let environment = environment.each_ref().map(|(name, value)| (*name, value.as_str()));
-    let terminal = Terminal::open(&binary(), &[], &environment, 36, 110);
+    let terminal = Terminal::open(&binary(), &[], &environment, 37, 116);
     let mut recording = Recording { terminal, frames: Vec::new() };
     recording.terminal.shows("3 of 3 managers");
     // After a key, the selection of a demo stays where it is.

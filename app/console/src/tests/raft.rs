@@ -65,6 +65,16 @@ fn logs_have_their_look() {
 }
 
 #[test]
+fn leader_has_every_committed_entry_even_if_its_status_is_older() {
+    let mut view = cluster();
+    let leader = status(&mut view, "mgr-2");
+    (leader.last_index, leader.committed) = (18_840, 18_840);
+    let mut play = showing((120, 40), view);
+    assert!(cells(&mut play, "mgr-2").contains("18,842"), "{}", play.screen());
+    play.shows("term 41, stored on mgr-1 and mgr-2");
+}
+
+#[test]
 fn left_and_right_move_the_entry_and_up_and_down_the_manager() {
     let mut play = showing((120, 40), cluster());
     play.shows("Entry 18,842");
@@ -90,7 +100,7 @@ fn the_selection_follows_new_entries_until_it_is_moved() {
     };
     append(&mut play);
     play.shows("Entry 18,843");
-    play.shows("no audit record describes this entry");
+    play.shows("internal state, such as the status of a task");
     play.keys("<left>");
     append(&mut play);
     play.shows("Entry 18,842");

@@ -100,17 +100,20 @@ fn draw_tasks(canvas: &mut Canvas<'_>, room: Rect, scene: &Scene<'_>, node: &Nod
     }
 }
 
-/// As much as fits: the files of all tasks, only those of the lit tasks, or one line for each task.
+/// As much as fits: a line for every file, only for those of the selected secret, or one line for each task.
 fn lines(scene: &Scene<'_>, node: &Node, tasks: &[ShownTask<'_>], room: Rect, selected: Option<usize>) -> Vec<Line> {
     let height = usize::from(room.height);
     let one_line = |(at, task)| task_in_one_line(scene, node, task, at, room.width);
     if room.width >= FOR_FILES && tasks.len() < height {
-        for opens_all in [true, false] {
+        for has_all_files in [true, false] {
             let mut lines = Vec::new();
             for (at, task) in tasks.iter().enumerate() {
                 let has_room = task_of(scene, task).is_none_or(|task| task.files.len() < height);
-                if has_room && (opens_all || task.is_lit) {
-                    lines.extend(task_with_files(scene, node, task, at, room.width));
+                if has_room && has_all_files {
+                    lines.extend(task_with_lit_files(scene, node, task, at, room.width));
+                    lines.extend(other_file_lines(scene, task, room.width));
+                } else if task.is_lit {
+                    lines.extend(task_with_lit_files(scene, node, task, at, room.width));
                 } else {
                     lines.push(one_line((at, task)));
                 }
@@ -231,16 +234,20 @@ fn fading(name: &str, progress: Progress) -> String {
     sign::NOTHING.repeat(gone) + &name.chars().skip(gone).collect::<String>()
 }
 
-fn task_with_files(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Vec<Line> {
+fn task_with_lit_files(scene: &Scene<'_>, node: &Node, task: &ShownTask<'_>, at: usize, width: u16) -> Vec<Line> {
     let lit = lit_files(scene, node, task);
     let right = task_state(scene, task).or_else(|| lit.first().map(file_word)).unwrap_or_default();
     let mut lines = vec![Line { left: task_name(scene, node, task), right, tint: None, task: Some(at) }];
     lines.extend(lit.iter().map(|file| file_line(scene, file, true, width)));
-    let is_other = |file: &&File<'_>| lit.first().is_none_or(|lit| lit.holding.secret_id != file.holding.secret_id);
-    let all = task_of(scene, task).map(|task| files::of_task(&scene.model.cluster, task)).unwrap_or_default();
-    let others = all.iter().filter(is_other).filter(|file| file.is_in_memory() || erasing(scene, file).is_some());
-    lines.extend(others.map(|file| file_line(scene, file, false, width)));
     lines
+}
+
+fn other_file_lines(scene: &Scene<'_>, task: &ShownTask<'_>, width: u16) -> Vec<Line> {
+    let Some(task) = task_of(scene, task) else { return Vec::new() };
+    let is_lit = |file: &File<'_>| scene.spread.as_ref().is_some_and(|it| it.secret.id == file.holding.secret_id);
+    let mut files = files::of_task(&scene.model.cluster, task);
+    files.retain(|file| !is_lit(file) && (file.is_in_memory() || erasing(scene, file).is_some()));
+    files.iter().map(|file| file_line(scene, file, false, width)).collect()
 }
 
 fn file_line(scene: &Scene<'_>, file: &File<'_>, is_lit: bool, width: u16) -> Line {

@@ -15,6 +15,8 @@ use crate::widgets::{Text, bad, below, dim, extent, plain, strong, toned, warnin
 /// A term gets at least these columns, so that a short one can be seen beside one of many days.
 const TERM_MIN: u16 = 3;
 const CAUSES_MAX: u16 = 4;
+/// The width of the title, behind which the times may stand.
+const NAME_MIN: u16 = 7;
 const NAME_MAX: u16 = 22;
 
 /// The lines that the section can use. Without room, they are the title, the managers and one cause.
@@ -28,7 +30,7 @@ pub fn height(model: &Model, managers: u16, is_roomy: bool) -> u16 {
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>) {
     let widest = logs.all.iter().map(|log| plain(&log.manager.node.hostname).width()).max().unwrap_or(0);
-    let names = extent(widest).min(NAME_MAX) + 2;
+    let names = extent(widest).clamp(NAME_MIN, NAME_MAX) + 2;
     let mut all = history::leader_terms(&model.cluster);
     // The last status of an idle leader may be much older than its failure.
     if let Some(until_ms) = all.last_mut().and_then(|last| last.until_ms.as_mut()) {
@@ -39,11 +41,16 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>)
         let inner = canvas.section(area, "Leaders", Text::default(), false);
         return canvas.lines(inner, [dim("no election is known yet")]);
     };
-    let since = time::clock_or_day(model.now_ms, timeline.terms[0].from_ms);
-    let mut rest = canvas.section(area, "Leaders", dim(format!("since {since}")), false);
     let managers = extent(logs.all.len());
-    // The latest cause matters most, then the lines, their times, and the air around them.
-    let spare = rest.height.saturating_sub(managers + 1);
+    // The latest cause matters most, then the lines, a line for their times, and the air around them.
+    let spare = area.height.saturating_sub(managers + 2);
+    let are_times_in_title = area.height == managers + 2;
+    let since = time::clock_or_day(model.now_ms, timeline.terms[0].from_ms);
+    let note = if are_times_in_title { Text::default() } else { dim(format!("since {since}")) };
+    let mut rest = canvas.section(area, "Leaders", note, false);
+    if are_times_in_title {
+        timeline.draw_times(canvas, area.y);
+    }
     if rest.height > managers {
         rest = below(rest, u16::from(spare > 2));
         for (y, log) in (rest.y..).zip(&logs.all) {
@@ -148,13 +155,13 @@ impl<'a> Timeline<'a> {
 
     /// Writes the time of each election below it, from the newest one, unless the next time is in the way.
     fn draw_times(&self, canvas: &mut Canvas<'_>, y: u16) {
-        let mut taken = canvas.right((self.edges[0], y), self.end() - self.edges[0], dim("now"));
+        let mut taken = canvas.right((self.edges[0], y), self.end() - self.edges[0], dim(" now"));
         for (term, x) in self.terms.iter().zip(&self.edges).rev() {
             let time = time::clock_or_day(self.now_ms, term.from_ms);
             let width = extent(time.len());
-            if x + width < taken {
-                canvas.text((*x, y), width, dim(time));
-                taken = *x;
+            if x + width <= taken {
+                canvas.text((x - 1, y), width + 2, dim(format!(" {time} ")));
+                taken = x - 1;
             }
         }
     }

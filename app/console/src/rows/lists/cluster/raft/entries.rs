@@ -55,7 +55,7 @@ pub fn without_record(model: &Model, logs: &Logs<'_>, index: u64) -> Text {
     } else if is_too_old {
         dim("older than the audit records that the console has loaded")
     } else {
-        dim("no audit record describes this entry")
+        dim("internal state, such as the status of a task")
     }
 }
 

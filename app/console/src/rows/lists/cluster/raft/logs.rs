@@ -20,7 +20,7 @@ pub enum Slot {
 /// The log of one manager. That of an unreachable one is from its last status.
 pub struct Log<'a> {
     pub manager: Manager<'a>,
-    /// Up to this index, the leader knows that the log is equal to its own.
+    /// Up to this index, the log is known to be equal to the leader's.
     matched: u64,
 }
 
@@ -37,6 +37,8 @@ pub struct Logs<'a> {
     pub all: Vec<Log<'a>>,
     /// The status of the leader, or else of the manager whose log is the most up to date.
     reference: Option<&'a ManagerStatus>,
+    /// The leader's last index, which may be after the one in its status. 0 without a leader.
+    leader_has: u64,
     pub committed: u64,
     /// The highest index that any manager has. 0 on a Docker Swarm, which does not report its log.
     pub newest: u64,
@@ -50,18 +52,27 @@ impl<'a> Logs<'a> {
             let follower = followers.find(|follower| follower.node_id == manager.node.id);
             Log { manager, matched: follower.map_or(0, |follower| follower.matched) }
         };
-        let all: Vec<Log<'a>> = managers(view).into_iter().map(log).collect();
-        let statuses = || all.iter().filter_map(|log| log.manager.status);
+        let mut all: Vec<Log<'a>> = managers(view).into_iter().map(log).collect();
+        let known: Vec<&ManagerStatus> = all.iter().filter_map(|log| log.manager.status).collect();
+        let statuses = || known.iter().copied();
         let most_recent = statuses().max_by_key(|status| (term_in(status, status.last_index), status.last_index));
         let newest = all.iter().filter_map(Log::last_index).max().unwrap_or(0);
         // Statuses are sent only a few times a second. A change that the console has received is committed too.
         let committed = statuses().map(|status| status.committed).fold(view.index, u64::max).min(newest);
-        Self { reference: leader.or(most_recent), committed, newest, all }
+        let leader_has = leader.map_or(0, |leader| last_index_of_leader(leader, &known, committed));
+        for log in all.iter_mut().filter(|log| leader.is_some_and(|leader| leader.node_id == log.manager.node.id)) {
+            log.matched = leader_has;
+        }
+        Self { reference: leader.or(most_recent), leader_has, committed, newest, all }
     }
 
     /// The term of an entry in the leader's log.
     pub fn term(&self, index: u64) -> Option<u64> {
-        term_in(self.reference?, index)
+        let reference = self.reference?;
+        if index > reference.last_index && index <= self.leader_has {
+            return Some(reference.term);
+        }
+        term_in(reference, index)
     }
 
     /// The term of an entry in one manager's log.
@@ -121,6 +132,16 @@ impl<'a> Logs<'a> {
         self.reference
             .is_some_and(|status| index > status.first_index && status.terms.iter().any(|start| start.index == index))
     }
+}
+
+/// Statuses arrive at different times, so the leader's may be older than a follower's. But a leader has every committed
+/// entry and every entry of its own term, unless a later term has begun.
+fn last_index_of_leader(leader: &ManagerStatus, statuses: &[&ManagerStatus], committed: u64) -> u64 {
+    if statuses.iter().any(|status| status.term > leader.term) {
+        return leader.last_index;
+    }
+    let of_its_term = statuses.iter().filter(|status| term_in(status, status.last_index) == Some(leader.term));
+    of_its_term.map(|status| status.last_index).fold(committed.max(leader.last_index), u64::max)
 }
 
 /// `None` if the manager does not have the entry, or does not report its term.

@@ -169,7 +169,7 @@ fn manager_facts(model: &Model, manager: &Manager<'_>) -> Facts<'static> {
     }
     if let Some(found) = keys::of_manager(view, &node.id).filter(|_| !keys::is_docker_swarm(view)) {
         let since = time::clock_or_day(model.now_ms, found.dek_since_ms());
-        facts.push(("disk key", plain(format!("number {} since {since}", found.dek_epoch()))));
+        facts.push(("disk key", plain(format!("generation {} since {since}", found.dek_epoch()))));
     }
     facts
 }
