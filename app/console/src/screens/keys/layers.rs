@@ -6,6 +6,7 @@ use wardroom_api::v1::Secret;
 use wardroom_spec::config_name::shown;
 use wardroom_view::{format, keys};
 
+use super::gap_below_title;
 use crate::model::geometry::NO_ROW;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::layers::{self, Alert, Layer};
@@ -51,7 +52,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let is_focused = list::is_focused(model, ListId::Keys);
     let title = "What protects a value";
     let note = choice(model, usize::from(area.width).saturating_sub(title.len() + 6));
-    let inner = canvas.section(area, title, note, is_focused);
+    let inner = below(canvas.section(area, title, note, is_focused), gap_below_title(area));
     let picture = Picture::of(model);
     let height = inner.height.min(HEIGHT_PER_BOX * extent(picture.nested.len()) + 2);
     let boxes = Rect { height, ..inner }.inner(Margin::new(1, 0));

@@ -36,14 +36,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if area.width < SIDE_BY_SIDE || area.height < UPPER_MIN + TRUSTED_MIN + CHANGES_MIN {
         return focused_part(canvas, area, model);
     }
-    let [upper, trusted, changes] = stack(
-        area,
-        [
-            Height::new(UPPER_MIN, if area.height < ROOMY { UPPER_MIN } else { UPPER_MAX }),
-            Height::new(TRUSTED_MIN, trusted::height(model)),
-            Height::new(CHANGES_MIN, changes_height(model, area)),
-        ],
-    );
+    let [upper, trusted, changes] = parts(area, model);
     let [left, right] = split(upper);
     layers::draw(canvas, left, model);
     if stolen::has_room_to_explain(right) {
@@ -56,6 +49,23 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     }
     trusted::draw(canvas, trusted, model);
     draw_changes(canvas, changes, model);
+}
+
+/// The areas of the upper part, of the certificates and of the key changes.
+fn parts(area: Rect, model: &Model) -> [Rect; 3] {
+    let changes = changes_height(model, area);
+    if area.height < ROOMY && changes == 0 {
+        // Empty lines below the first titles and above the next one are worth two certificates.
+        let upper = Rect { height: UPPER_MIN + 1, ..area };
+        return [upper, below(area, upper.height + 1), Rect::default()];
+    }
+    let upper = Height::new(UPPER_MIN, if area.height < ROOMY { UPPER_MIN } else { UPPER_MAX });
+    stack(area, [upper, Height::new(TRUSTED_MIN, trusted::height(model)), Height::new(CHANGES_MIN, changes)])
+}
+
+/// The empty lines below a title of the upper part.
+fn gap_below_title(area: Rect) -> u16 {
+    u16::from(area.height > UPPER_MIN)
 }
 
 fn focused_part(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {

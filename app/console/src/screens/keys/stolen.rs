@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 
+use super::gap_below_title;
 use crate::model::key_facts::Theft;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::keys::stolen;
@@ -9,12 +10,13 @@ use crate::screens::Canvas;
 use crate::screens::parts::list;
 use crate::widgets::{Text, below, dim, extent, key, plain, wrap};
 
+const TITLE: &str = "If this is stolen";
 /// The width of the list without its bars and nouns.
 pub const WIDTH_MIN: u16 = 35;
 /// Most explanations fit into this height, so that the list keeps its own while the selection moves.
-const EXPLANATION_HEIGHT: u16 = 8;
+const EXPLANATION_HEIGHT: u16 = 7;
 /// A title, the headings and a few rows.
-const LIST_MIN: u16 = 8;
+const LIST_MIN: u16 = 9;
 
 pub fn has_room_to_explain(area: Rect) -> bool {
     area.height > LIST_MIN + EXPLANATION_HEIGHT
@@ -27,13 +29,15 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if has_room_to_explain(area) {
         reserved = reserved.max(EXPLANATION_HEIGHT) + 1;
     }
-    let height = area.height.saturating_sub(reserved).max(area.height / 2).min(list::height(model, ListId::Stolen));
-    draw_list(canvas, Rect { height, ..area }, model);
+    let gap = gap_below_title(area);
+    let wanted = list::height(model, ListId::Stolen).saturating_add(gap);
+    let height = area.height.saturating_sub(reserved).max(area.height / 2).min(wanted);
+    list::draw_spaced(canvas, Rect { height, ..area }, model, ListId::Stolen, TITLE, Text::default(), gap);
     explain(canvas, below(area, height + u16::from(has_room_to_explain(area))), model);
 }
 
 pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    list::draw(canvas, area, model, ListId::Stolen, "If this is stolen", Text::default());
+    list::draw_spaced(canvas, area, model, ListId::Stolen, TITLE, Text::default(), gap_below_title(area));
 }
 
 pub fn explain(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {

@@ -60,10 +60,15 @@ pub fn condition(list: &List, columns: &[Column]) -> Text {
 /// Draws a section with the visible rows. With an empty title, the lists of the digit are the title. A title without
 /// room for a row would say nothing.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text) {
+    draw_spaced(canvas, area, model, id, title, note, 0);
+}
+
+/// The same with `gap` empty lines below the title.
+pub fn draw_spaced(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, title: &str, note: Text, gap: u16) {
     let Some(list) = model.list(id).filter(|_| area.height > 1) else { return };
     let table = lists::table(model, id);
     let condition = condition(list, &table.columns);
-    let head = u16::from(table.is_headed());
+    let head = gap + u16::from(table.is_headed());
     // Headings without a row would say nothing either.
     if area.height <= 1 + head && !list.keys.is_empty() {
         return;
@@ -88,7 +93,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId, titl
     } else {
         canvas.section(area, title, note, focused)
     };
-    draw_body(canvas, inner, model, id, &table);
+    draw_body(canvas, below(inner, gap), model, id, &table);
 }
 
 /// Draws the headings of the columns, and the visible rows.
@@ -257,7 +262,7 @@ fn branch(list: &List, tree: &Tree<'_>, at: usize) -> Option<Text> {
     Some(line(if parent_of(at + 1) == Some(parent) { sign::BRANCH } else { sign::LAST_BRANCH }))
 }
 
-/// Describes the folded rows: `12 ended tasks, the last 12:04:11: enter shows them`.
+/// Describes the folded rows: `12 ended tasks (latest 12:04:11): enter shows them`.
 fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> String {
     let Fold { noun, is_past } = table.fold;
     // Only what has ended is missing in the list, not what runs well.
@@ -266,10 +271,12 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
     let count = format::count(folded.count, noun);
     let since = match folded.newest_ms {
         0 => String::new(),
-        at_ms => format!(", the last {}", time::clock_or_day(model.now_ms, at_ms)),
+        at_ms if folded.count == 1 => format!(" ({})", time::clock_or_day(model.now_ms, at_ms)),
+        at_ms => format!(" (latest {})", time::clock_or_day(model.now_ms, at_ms)),
     };
     let verb = if list.unfolded { "hides" } else { "shows" };
-    format!("{nothing}{spacing}{count}{since}: enter {verb} them")
+    let pronoun = if folded.count == 1 { "it" } else { "them" };
+    format!("{nothing}{spacing}{count}{since}: enter {verb} {pronoun}")
 }
 
 /// Draws the first rows of a table that takes no keys, as far as they fit into half of the area. Returns the area

@@ -269,7 +269,10 @@ fn unlock_key_details(model: &Model) -> Details {
     let mut facts = vec![("autolock", plain(autolock))];
     if let Some(cluster_keys) = keys::of_cluster(&model.cluster) {
         facts.extend([
-            ("number", plain(keys::unlock_epoch(&model.cluster).to_string())),
+            (
+                "generation",
+                plain(format!("{}; each rotation of this key adds one", keys::unlock_epoch(&model.cluster))),
+            ),
             ("created", when(model, cluster_keys.unlock_key_since_ms)),
             ("confirmed", when(model, cluster_keys.unlock_key_kept_at_ms)),
         ]);

@@ -81,7 +81,8 @@ fn count(opens: Opens, all: usize) -> Option<usize> {
         Opens::Nothing => Some(0),
         Opens::Unknown => None,
         Opens::Exactly(count) | Opens::UpTo(count) => Some(count),
-        Opens::Backup(count) => count,
+        // A backup that is not on record may be from today.
+        Opens::Backup(count) => count.or(Some(all)),
         Opens::Everything => Some(all),
     }
 }
