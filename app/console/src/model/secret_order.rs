@@ -85,6 +85,12 @@ impl SecretOrder {
         self.beginning_with(CONFIG).next().is_some()
     }
 
+    /// The names of the configs follow each other, so they need not be visited.
+    pub fn config_count(&self) -> usize {
+        let from = self.entries.partition_point(|entry| natural_order(entry.text.first(), CONFIG).is_lt());
+        self.entries[from..].partition_point(|entry| entry.text.first().starts_with(CONFIG))
+    }
+
     fn collect_held(&mut self) {
         let held = self.iter().filter(|(_, entry)| entry.is_held).map(|(id, _)| id.clone()).collect();
         self.held = Rc::new(held);

@@ -15,6 +15,7 @@ use super::parts::layout::columns;
 use super::parts::{list, tabs};
 use crate::model::size::{WIDE, WIDEST};
 use crate::model::{List, ListId, Model};
+use crate::operations::catalog::edit_config::is_config;
 use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::{is_complete, selected_pair};
 use crate::rows::lists::services::service::grants_table;
@@ -39,7 +40,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let is_roomy = area.height >= ROOMY_FROM;
     let inner = below(inner, u16::from(is_roomy));
     // The height does not depend on the tree, so that the matrix stays in place while the selection moves.
-    let top = Rect { height: (inner.height.saturating_mul(3) / 5).max(inner.height.min(5)), ..inner };
+    let top = Rect { height: (inner.height.saturating_mul(5) / 8).max(inner.height.min(5)), ..inner };
     let reserved = if area.width >= WIDE { PANEL_MIN } else { 0 };
     let matrix = Matrix::new(canvas, columns(top, top.width - reserved)[0], model, services, secrets, is_roomy);
     matrix.draw(canvas);
@@ -78,13 +79,11 @@ fn draw_related(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model, secret: 
 }
 
 fn summary(model: &Model, services: &List, secrets: &List) -> Text {
-    let all = format::count(model.cluster.secret_count(), "secret");
     if is_complete(model, secrets) {
-        let granted = format::number(secrets.keys.partition_point(|id| is_granted(model, id)));
-        let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
-        let grants = format::count(specs.map(|spec| spec.grants.len()).sum::<usize>(), "grant");
-        return dim(format!("{granted} of {all} granted, in {grants}"));
+        return dim(granted_summary(model, secrets));
     }
+    let all = format::count(model.cluster.secret_count(), "secret");
+    let all = if model.secrets.has_configs() { format!("{all} and configs") } else { all };
     match [services, secrets].map(|list| list.filter.text()).concat().as_str() {
         "" => dim(format!("{} of {all}", secrets.count())) + list::condition(secrets, &[]),
         text => warning(format!(
@@ -94,6 +93,18 @@ fn summary(model: &Model, services: &List, secrets: &List) -> Text {
             format::count(services.total, "service")
         )),
     }
+}
+
+/// `6 of 11 secrets and 1 config granted, in 9 grants`
+fn granted_summary(model: &Model, secrets: &List) -> String {
+    let view = &model.cluster;
+    let granted = &secrets.keys[..secrets.keys.partition_point(|id| is_granted(model, id))];
+    let configs = granted.iter().filter(|id| view.secrets.get(*id).is_some_and(is_config)).count();
+    let all = format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret");
+    let and_configs = if configs == 0 { String::new() } else { format!(" and {}", format::count(configs, "config")) };
+    let specs = view.services.values().filter_map(|service| service.spec.as_ref());
+    let grants = format::count(specs.map(|spec| spec.grants.len()).sum::<usize>(), "grant");
+    format!("{} of {all}{and_configs} granted, in {grants}", format::number(granted.len() - configs))
 }
 
 fn why_empty(model: &Model, services: &List, secrets: &List) -> &'static str {
