@@ -1,13 +1,14 @@
-//! Draws the findings, and below them what is due.
+//! Draws the findings, what to do about the selected one, and what is due.
 
 use ratatui::layout::Rect;
-use wardroom_view::attention::Checked;
+use wardroom_view::attention::{Checked, Severity};
 use wardroom_view::format;
 
 use super::Canvas;
 use super::parts::layout::{Height, stack};
-use super::parts::list;
+use super::parts::{details, list};
 use crate::model::{ListId, Model};
+use crate::rows::lists::monitoring::checks;
 use crate::rows::lists::secrets::due;
 use crate::theme::sign;
 use crate::widgets::{Text, dim, extent, good};
@@ -15,24 +16,35 @@ use crate::widgets::{Text, dim, extent, good};
 /// The lines that are left for the selected row, from this height on.
 const SELECTED: u16 = 6;
 const HIGH: u16 = 26;
+/// A lower screen has only the two lists.
+const REMEDY_FROM: u16 = 14;
 
 pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     if area.height >= HIGH {
         area.height -= SELECTED;
     }
-    let heights =
-        [ListId::Checks, ListId::Due].map(|id| Height::new(area.height / 2, list::height_within(model, id, area)));
-    let [findings, dates] = stack(area, heights);
+    let selected = model.selected(ListId::Checks).filter(|_| area.height >= REMEDY_FROM);
+    let remedy = selected.and_then(|key| checks::details(model, key));
+    let lines = remedy.as_ref().map_or(0, |it| extent(it.lines(area.width.saturating_sub(2).into()).len()) + 1);
+    let of_list = |id| Height::new(area.height / 3, list::height_within(model, id, area));
+    let parts = [of_list(ListId::Checks), Height::new(area.height / 3, lines), of_list(ListId::Due)];
+    let [findings, what_to_do, dates] = stack(area, parts);
     list::draw(canvas, findings, model, ListId::Checks, "", verdict(model));
+    if let Some(remedy) = remedy {
+        details::draw(canvas, what_to_do, &remedy);
+    }
     list::draw(canvas, dates, model, ListId::Due, "What is due", due::left_out(model));
 }
 
 fn verdict(model: &Model) -> Text {
     let checklist = &model.gathered.checklist;
-    // The findings come first, so this does not visit them all.
-    match checklist.partition_point(|line| line.finding().is_some()) {
-        0 => good(format!("{} all checks have passed", sign::GOOD)),
-        findings => dim(format::count(findings, "finding")),
+    let found = &checklist[..checklist.partition_point(|line| line.finding().is_some())];
+    let advice = found.iter().filter_map(Checked::finding).filter(|it| it.severity == Severity::Advice).count();
+    let findings = format::count(found.len() - advice, "finding");
+    match advice {
+        _ if found.is_empty() => good(format!("{} all checks have passed", sign::GOOD)),
+        0 => dim(findings),
+        _ => dim(format!("{findings}, {}", format::count(advice, "recommendation"))),
     }
 }
 

@@ -48,7 +48,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 /// Draws the facts about the row, then the secret, service or node that it belongs to.
 fn selected_row(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
-    if let Some(details) = selection::details(model) {
+    // Health has these facts directly below its findings.
+    if let Some(details) = selection::details(model).filter(|_| model.focused() != ListId::Checks) {
         area = details::draw(canvas, area, &details);
     }
     if area.height < HEIGHT_MIN {

@@ -16,7 +16,7 @@ pub static CHECKS: Description = Description {
     tabs: &[Tab::new(1, "Health", ScreenId::Checks).aliases(&["checks", "check"])],
     gather,
     select: |model, row| row.set_finding(&model.cluster, of_key(model, row.key).and_then(Checked::finding)),
-    details,
+    details: |model, row| details(model, row.key),
     open: Destination::finding,
     actions: &[actions::OPEN, actions::FIX, actions::MUTE],
     ..Description::new(table)
@@ -68,8 +68,8 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         .folded(Fold { noun: "passed check", is_past: false })
 }
 
-fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
-    Some(match of_key(model, row.key)? {
+pub fn details(model: &Model, key: &str) -> Option<Details> {
+    Some(match of_key(model, key)? {
         Checked::Met(check) => Details::new("Passed", vec![("check", plain(check.goal()))])
             .with_technical(vec![("name", dim(check.name()))]),
         // The list has the whole sentence already.

@@ -7,6 +7,7 @@ use wardroom_view::format;
 use wardroom_view::time::{self, DAY};
 
 use crate::input::char_key;
+use crate::model::size::WIDE;
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, fix_command};
@@ -128,6 +129,8 @@ fn tone(model: &Model, due: &Due) -> Tone {
 
 pub fn table<'a>(model: &'a Model) -> Table<'a> {
     let time_line = TimeLine::of(model);
+    // Cut to a few letters, it would say nothing. The details have it.
+    let has_what = model.size.width >= WIDE;
     let rows = || {
         let row = |due: &'a Due| Row::new(&due.key, &due.name).problem(is_soon(model, due.at_ms, due.renewal));
         model.gathered.calendar.items.iter().map(row).collect()
@@ -136,12 +139,15 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         let due = of_key(model, key)?;
         let tone = tone(model, due);
         let text_tone = if tone == Tone::Good { Tone::Plain } else { tone };
-        Some(cells![
+        let mut cells = cells![
             plain(&due.name),
             time_line.bar(due, tone).by_time(due.at_ms),
             toned(time::relative(model.now_ms, due.at_ms), text_tone).by_time(due.at_ms),
-            dim(&due.what),
-        ])
+        ];
+        if has_what {
+            cells.push(dim(short_what(due)).into());
+        }
+        Some(cells)
     };
     let heading = |key: &str| {
         let heading = match of_key(model, key)?.renewal {
@@ -150,9 +156,14 @@ pub fn table<'a>(model: &'a Model) -> Table<'a> {
         };
         Some(heading.to_owned())
     };
-    let columns =
-        [Column::new("NAME"), Column::new(time_line.axis()), Column::new("WHEN"), Column::new("WHAT").optional(1)];
+    let mut columns = vec![Column::new("NAME"), Column::new(time_line.axis()), Column::new("WHEN")];
+    columns.extend(has_what.then(|| Column::new("WHAT").optional(1)));
     Table::new(columns, rows, cells).grouped(heading).or_empty("nothing has an expiry date")
+}
+
+/// The time line and the heading already say when a certificate is renewed.
+fn short_what(due: &Due) -> &str {
+    due.what.strip_suffix(" before it expires").unwrap_or(&due.what)
 }
 
 /// Says which secrets the list leaves out.
