@@ -5,19 +5,24 @@ use wardroom_api::Word;
 use wardroom_api::v1::{Port, Service, ServiceSpec};
 use wardroom_view::{format, service_status, time};
 
+use super::charts::axis;
 use super::parts::layout::{Height, gone, stack, subject};
 use super::parts::list::{self, height};
-use super::{Canvas, logs};
+use super::{Canvas, logs, tasks};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
+use crate::rows::Table;
 use crate::rows::details::Details;
 use crate::rows::lists;
-use crate::rows::lists::services::service::{grants_table, program, status_text};
+use crate::rows::lists::services::service::{grants_table, image, status_text, tasks_table};
+use crate::rows::lists::services::tasks::{TIME_LINE, recent_period, time_line_width};
 use crate::theme::Tone;
 use crate::widgets::{SafeText, Text, below, dim, plain};
 
 /// A longer command is a script, which the editor shows better.
 const PROGRAM_WIDTH: usize = 50;
+/// With this many lines for the settings, the last hour gets a chart of its own below them.
+const CHART_FROM: u16 = 12;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let Some(service) = model.cluster.services.get(id) else { return gone(canvas, area, "service") };
@@ -28,22 +33,37 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let parts =
         stack(area, [Height::new(5, wanted[0]), Height::new(last_lines.min(5), last_lines), Height::new(4, wanted[1])]);
     list::draw(canvas, parts[0], model, ListId::ServiceTasks, "Tasks", Text::default());
+    axis::over_heading(canvas, parts[0], ListId::ServiceTasks, &recent_period(model));
     logs::last_lines(canvas, parts[1], model);
     list::draw(canvas, parts[2], model, ListId::ServiceGrants, "Its secrets", Text::default());
     settings(canvas, below(area, parts[2].bottom() + 1 - area.y), model, service);
 }
 
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
-    let id = service.id.clone();
-
-    let tasks = lists::services::tasks::table(model, move |task| task.service_id == id);
-    let area = list::draw_static(canvas, area, format::service_name(service), facts(model, service), &tasks);
+    let table = tasks_table(model, &service.id, area.width);
+    let area = draw_tasks(canvas, area, model, service, &table);
     let height = logs::last_lines_height(model);
     logs::last_lines(canvas, Rect { height: height.min(area.height), ..area }, model);
     let area = if height > 0 { below(area, height + 1) } else { area };
     let secrets = grants_table(model, &service.id);
     let area = list::draw_static(canvas, area, "Its secrets", Text::default(), &secrets);
     settings(canvas, area, model, service);
+    let rest = below(canvas.unused(area), 1);
+    let first = table.rows().into_iter().find(|row| !row.is_old).and_then(|row| model.cluster.tasks.get(&*row.key));
+    if let Some(task) = first.filter(|task| task.files.len() < usize::from(rest.height) && rest.height > 1) {
+        tasks::draw_preview(canvas, rest, model, task);
+    }
+}
+
+/// Draws the active tasks, with the axis of their time lines. Returns the area below.
+fn draw_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service, table: &Table<'_>) -> Rect {
+    let rest = list::draw_static(canvas, area, format::service_name(service), facts(model, service), table);
+    let headings = Rect { height: 1, ..below(area, 1) };
+    if let Some(heading) = canvas.find(headings, TIME_LINE).first() {
+        let width = time_line_width(area.width);
+        axis::draw(canvas, heading.x..heading.x + width, heading.y, &recent_period(model));
+    }
+    rest
 }
 
 fn facts(model: &Model, service: &Service) -> Text {
@@ -64,27 +84,29 @@ fn draw_failure(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Se
     below(area, rest.y + 1 - area.y)
 }
 
-/// Draws the main settings in words. The editor and the details have all of them.
+/// Draws the main settings in words, and below them the last hour. The editor and the details have all settings.
 fn settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
     let Some(spec) = service.spec.as_ref().filter(|_| area.height > 1) else { return };
     let run = spec.run.clone().unwrap_or_default();
     // The values of variables may be confidential.
     let variables: Vec<&str> = run.env.iter().filter_map(|variable| variable.split('=').next()).collect();
+    let program = image(service).map_or_else(|| spec.command().join(" "), str::to_owned);
+    let has_chart = area.height >= CHART_FROM;
     let facts = vec![
-        (
-            "runs",
-            plain(SafeText::from(program(service)).cut(PROGRAM_WIDTH)) + dim(format!("  ({})", spec.executor().word())),
-        ),
+        ("runs", plain(SafeText::from(program).cut(PROGRAM_WIDTH)) + dim(format!("  ({})", spec.executor().word()))),
         ("tasks", plain(placement(spec))),
         ("ports", plain(run.ports.iter().map(port).collect::<Vec<_>>().join(", "))),
         ("user", plain(&run.user)),
         ("variables", plain(variables.join(", "))),
-        ("last hour", last_hour(model, service)),
+        ("last hour", if has_chart { Text::default() } else { last_hour(model, service) }),
     ];
     let details = Details::new("Settings", facts);
     let note = if model.read_only() { Text::default() } else { dim("e edits all of them") };
     let inner = canvas.section(area, &details.title, note, false);
     canvas.lines(inner, details.lines(inner.width.saturating_sub(2).into()));
+    if has_chart {
+        tasks::activity(canvas, below(canvas.unused(area), 1), model, &service.id);
+    }
 }
 
 fn placement(spec: &ServiceSpec) -> String {

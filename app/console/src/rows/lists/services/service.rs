@@ -10,10 +10,12 @@ use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, grants, members, rotations, secrets, time};
 
 use crate::input::{char_key, ctrl};
+use crate::model::size::{WIDE, WIDEST, left_width};
 use crate::model::{ListId, Model, ScreenId, Tab, group_key, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
+use crate::rows::lists::secrets::readers;
 use crate::rows::lists::services::{stacks, tasks};
 use crate::rows::{Cell, Description, Destination, Row, Status, Table, cells};
 use crate::theme::{Tone, sign};
@@ -60,7 +62,10 @@ pub static TASKS: Description = Description {
         actions::GRANT_A_SECRET,
         actions::ROLL_BACK_SERVICE,
     ],
-    ..Description::new(|model| tasks::table(model, |task| task.service_id == model.screen().object_id()))
+    ..Description::new(|model| {
+        let width = if model.size.width < WIDEST { model.size.width } else { left_width(model.size.width) };
+        tasks_table(model, model.screen().object_id(), width)
+    })
 };
 
 pub static GRANTS: Description = Description {
@@ -88,6 +93,12 @@ pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action
 
 /// Up to this number, each task is one dot. More tasks are shown as a bar.
 const DOTS: usize = 10;
+
+/// The tasks of a service, with their time lines if those leave room for the causes of failures.
+pub fn tasks_table<'a>(model: &'a Model, service_id: &'a str, width: u16) -> Table<'a> {
+    let is_own = move |task: &Task| task.service_id == service_id;
+    if width >= WIDE { tasks::table_with_time_lines(model, is_own, width) } else { tasks::table(model, is_own) }
+}
 
 /// The heading of the files that tasks see.
 pub fn files_heading<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> &'static str {
@@ -178,7 +189,6 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("STACK").optional(3),
         Column::new("KIND").optional(4),
         Column::new("AGE").right_aligned().optional(2),
-        Column::new("RUNS").optional(5),
     ];
     let heading = |key: &str| {
         let is_apart = !model.gathered.stacks.is_empty() && group(model, view.services.get(key)?).is_none();
@@ -251,19 +261,14 @@ fn service_cells(model: &Model, tasks: &TasksByService<'_>, service: &Service) -
         rotating(model, &service.id, &verdict).unwrap_or_else(|| status_text(&verdict)),
         if secrets.is_empty() { dim("-") } else { plain(secrets.join(", ")) },
         stacks::of_service(service).map_or_else(|| dim("-"), plain),
-        dim(spec.executor().word()),
+        dim(format!("{} {}", spec.executor().word(), image(service).unwrap_or_default()).trim_end()),
         dim(time::age(model.now_ms, service.created_at_ms)).by_age(service.created_at_ms),
-        dim(program(service)),
     ])
 }
 
-/// The image of a service, or else its command.
-pub fn program(service: &Service) -> String {
-    let Some(spec) = &service.spec else { return String::new() };
-    match &spec.run {
-        Some(run) if !run.image.is_empty() => format::image_name(&run.image).to_owned(),
-        _ => spec.command().join(" "),
-    }
+pub fn image(service: &Service) -> Option<&str> {
+    let run = service.spec.as_ref()?.run.as_ref()?;
+    (!run.image.is_empty()).then(|| format::image_name(&run.image))
 }
 
 /// A stack has the state of a service that has failed, else of one that changes, else of any.
@@ -360,6 +365,6 @@ fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Cell> {
         plain(&grant.target),
         memory.by_number(proven),
         plain(on_rotation(grant)),
-        dim(format!("{}, {}:{}", format::mode(grant.mode), grant.uid, grant.gid)),
+        dim(readers::permissions(grant)),
     ]
 }

@@ -17,8 +17,12 @@ use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, Track, dots};
 use crate::widgets::{Column, Text, bar, dim, plain, spark, strong, warning};
 
-pub static TASKS: Description =
-    Description { select, details, open: Destination::service, ..Description::new(table_with_time_lines) };
+pub static TASKS: Description = Description {
+    select,
+    details,
+    open: Destination::service,
+    ..Description::new(|model| table_with_time_lines(model, |_| true, model.size.width))
+};
 
 pub static ROTATIONS: Description = Description {
     select: |model, row| {
@@ -36,6 +40,7 @@ const FILE_DOTS: usize = 6;
 /// The least width of a task's time line, and the room that the other columns need.
 const TIME_LINE_MIN: u16 = 20;
 const BESIDE_TIME_LINE: u16 = 72;
+pub const TIME_LINE: &str = "TIME LINE";
 /// The place of the time line among the columns.
 const TIME_LINE_COLUMN: usize = 4;
 
@@ -57,15 +62,16 @@ pub fn table<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a) -> Table
     table_of(model, wanted, columns(), |task| cells(model, task))
 }
 
-fn table_with_time_lines(model: &Model) -> Table<'_> {
+/// The same with time lines that fill a table of this width.
+pub fn table_with_time_lines<'a>(model: &'a Model, wanted: impl Fn(&Task) -> bool + 'a, width: u16) -> Table<'a> {
     let mut columns = columns();
-    columns.insert(TIME_LINE_COLUMN, Column::new("TIME LINE").optional(2).time_line());
-    let cells = |task: &Task| {
+    columns.insert(TIME_LINE_COLUMN, Column::new(TIME_LINE).optional(2).time_line());
+    let cells = move |task: &Task| {
         let mut cells = cells(model, task);
-        cells.insert(TIME_LINE_COLUMN, time_line(model, task).by_time(task.created_at_ms));
+        cells.insert(TIME_LINE_COLUMN, time_line(model, task, width).by_time(task.created_at_ms));
         cells
     };
-    table_of(model, |_| true, columns, cells)
+    table_of(model, wanted, columns, cells)
 }
 
 fn columns() -> Vec<Column> {
@@ -106,12 +112,15 @@ pub fn recent_period(model: &Model) -> Range<i64> {
     start..model.now_ms.max(start + 1)
 }
 
+pub fn time_line_width(table_width: u16) -> u16 {
+    table_width.saturating_sub(BESIDE_TIME_LINE).max(TIME_LINE_MIN)
+}
+
 /// The life of a task, with the arrival of its files and the failures in its slot.
-fn time_line(model: &Model, task: &Task) -> Text {
+fn time_line(model: &Model, task: &Task, table_width: u16) -> Text {
     let period = recent_period(model);
     let end = if format::is_active(task) { None } else { Some(task.state_since_ms) };
-    let width = usize::from(model.size.width.saturating_sub(BESIDE_TIME_LINE).max(TIME_LINE_MIN));
-    let mut track = Track::new(period.clone(), width);
+    let mut track = Track::new(period.clone(), time_line_width(table_width).into());
     if end.is_none_or(|end| end >= period.start) {
         track.span(task.created_at_ms, end, status(model, task).tone);
     }
