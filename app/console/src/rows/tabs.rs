@@ -35,7 +35,8 @@ impl ScreenId {
     /// The index of its digit in the tab bar.
     pub fn tab(&self) -> usize {
         let listed = match self {
-            Self::Secret(_) | Self::Leak { .. } | Self::Rotation(_) => &Self::Secrets,
+            Self::Secret(_) | Self::Leak { .. } => &Self::Secrets,
+            Self::Rotation(_) => &Self::Tasks,
             Self::Service(_) | Self::Why { .. } | Self::Logs { .. } => &Self::Services,
             Self::Node(_) => &Self::Nodes,
             other => other,

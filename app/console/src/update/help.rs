@@ -3,6 +3,7 @@
 use crate::keymap::{self, Action, Binding, Offer};
 use crate::model::overlay::TextPage;
 use crate::model::{Model, Overlay};
+use crate::rows::details::wrapped;
 use crate::widgets::{Text, key as key_text, plain, strong};
 
 /// A section of the help.
@@ -77,7 +78,9 @@ const WORDS: [(&str, &str); 4] = [
 ];
 
 /// The space between two columns.
-const GAP: usize = 3;
+const GAP: usize = 2;
+/// The least width of a column.
+const COLUMN_MIN: usize = 56;
 
 /// Keys or a word, and what they mean.
 struct Entry {
@@ -105,40 +108,61 @@ impl Entry {
 pub fn open(model: &mut Model) {
     let offers = keymap::offers(model, keymap::context(model));
     let width = usize::from(model.size.width.saturating_sub(2));
-    let mut lines = Vec::new();
+    let mut sections = Vec::new();
     for wanted in [Group::Change, Group::Look, Group::Find, Group::Move] {
         let of_group = offers.iter().filter(|offer| group(offer.binding) == Some(wanted));
         let mut entries: Vec<Entry> = of_group.map(Entry::of_offer).collect();
         if wanted == Group::Move {
             entries.insert(0, Entry::new(("1 to 9", "the screens on line 2")));
         }
-        lines.extend(section(wanted.title(), &entries, width));
+        sections.push((wanted.title(), entries));
     }
-    lines.extend(section("Commands", &COMMANDS.map(Entry::new), width));
-    lines.extend(section("Words", &WORDS.map(Entry::new), width));
+    sections.push(("Commands", COMMANDS.map(Entry::new).into()));
+    sections.push(("Words", WORDS.map(Entry::new).into()));
+    sections.retain(|(_, entries)| !entries.is_empty());
+    let grid = Grid::new(width, sections.iter().flat_map(|(_, entries)| entries));
+    let mut lines = Vec::new();
+    for (title, entries) in &sections {
+        lines.push(strong(*title));
+        lines.extend(grid.lines(entries));
+        lines.push(Text::default());
+    }
     lines.pop();
     model.overlay = Some(Overlay::Page(TextPage::new("Keys that work here", lines)));
 }
 
-/// The title, the entries in as many columns as fit, and an empty line.
-fn section(title: &str, entries: &[Entry], width: usize) -> Vec<Text> {
-    if entries.is_empty() {
-        return Vec::new();
-    }
-    let fits = |lines: &Vec<Text>| lines.iter().all(|line| line.width() <= width);
-    let lines = (2..=4).rev().map(|count| in_columns(entries, count)).find(fits);
-    [vec![strong(title)], lines.unwrap_or_else(|| in_columns(entries, 1)), vec![Text::default()]].concat()
+/// The columns that all sections share.
+struct Grid {
+    columns: usize,
+    column_width: usize,
+    /// With the space before the meaning.
+    term_width: usize,
 }
 
-fn in_columns(entries: &[Entry], count: usize) -> Vec<Text> {
-    let mut lines = vec![Text::default(); entries.len().div_ceil(count)];
-    let mut start = 0;
-    for column in entries.chunks(lines.len()) {
-        let widest = column.iter().map(|entry| entry.term.len()).max().unwrap_or(0);
-        for (line, Entry { term, meaning }) in lines.iter_mut().zip(column) {
-            *line = std::mem::take(line).padded(start) + key_text(format!("{term:<widest$}  ")) + meaning.clone();
-        }
-        start = lines.iter().map(Text::width).max().unwrap_or(0) + GAP;
+impl Grid {
+    fn new<'a>(width: usize, entries: impl Iterator<Item = &'a Entry>) -> Self {
+        let columns = (width / COLUMN_MIN).max(1);
+        let widest = entries.map(|entry| entry.term.len()).max().unwrap_or(0);
+        Self { columns, column_width: (width + GAP) / columns, term_width: widest + GAP }
     }
-    lines
+
+    /// Fills the columns from the top, one after the other.
+    fn lines(&self, entries: &[Entry]) -> Vec<Text> {
+        let mut lines = Vec::new();
+        for (at, column) in entries.chunks(entries.len().div_ceil(self.columns)).enumerate() {
+            let texts: Vec<Text> = column.iter().flat_map(|entry| self.entry_lines(entry)).collect();
+            lines.resize(lines.len().max(texts.len()), Text::default());
+            for (line, text) in lines.iter_mut().zip(texts) {
+                *line = std::mem::take(line).padded(at * self.column_width) + text;
+            }
+        }
+        lines
+    }
+
+    fn entry_lines(&self, entry: &Entry) -> Vec<Text> {
+        let room = self.column_width.saturating_sub(self.term_width + GAP).max(1);
+        let mut term = key_text(&entry.term);
+        let parts = wrapped(&entry.meaning, room).into_iter();
+        parts.map(|part| std::mem::take(&mut term).padded(self.term_width) + part).collect()
+    }
 }
