@@ -24,11 +24,10 @@ pub struct Gathered {
     pub calendar: Calendar,
     /// The secrets that each team owns, by its name.
     pub secrets_of_team: BTreeMap<String, OwnedSecrets>,
-    /// The same for people whom no team limits.
-    pub all_secrets: OwnedSecrets,
     pub audit: AuditIndex,
-    /// The audit records of the current view, by the start of their hour.
-    pub audit_hours: BTreeMap<i64, AuditHour>,
+    /// The audit records of the current view, by the start of their bar in the chart.
+    pub audit_counts: BTreeMap<i64, AuditCount>,
+    pub audit_step: AuditStep,
     pub exposure: Option<Exposure>,
     /// The id of the secret that has leaked, unless it was removed.
     pub leaked_id: Option<String>,
@@ -53,8 +52,51 @@ pub struct OwnedSecrets {
     pub unread_names: Vec<String>,
 }
 
+/// The time that one bar of the audit chart stands for.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct AuditHour {
+pub enum AuditStep {
+    TenSeconds,
+    Minute,
+    FiveMinutes,
+    #[default]
+    Hour,
+}
+
+impl AuditStep {
+    /// A narrow chart has room for so many bars.
+    const BARS: i64 = 24;
+
+    /// The shortest step with which a history of this length fits.
+    pub fn for_history(length_ms: i64) -> Self {
+        let short = [Self::TenSeconds, Self::Minute, Self::FiveMinutes];
+        short.into_iter().find(|step| length_ms < Self::BARS * step.ms()).unwrap_or(Self::Hour)
+    }
+
+    pub fn ms(self) -> i64 {
+        match self {
+            Self::TenSeconds => 10_000,
+            Self::Minute => 60_000,
+            Self::FiveMinutes => 300_000,
+            Self::Hour => 3_600_000,
+        }
+    }
+
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::TenSeconds => "10 seconds",
+            Self::Minute => "minute",
+            Self::FiveMinutes => "5 minutes",
+            Self::Hour => "hour",
+        }
+    }
+
+    pub fn start_of(self, at_ms: i64) -> i64 {
+        at_ms - at_ms.rem_euclid(self.ms())
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AuditCount {
     pub records: usize,
     /// Whether a call was refused or has failed.
     pub has_problem: bool,

@@ -1,4 +1,4 @@
-//! Draws the audit records by day, newest first, below a chart of their number in each hour.
+//! Draws the audit records by day, newest first, below a chart of their number over time.
 
 use ratatui::layout::Rect;
 use wardroom_view::format;
@@ -6,19 +6,19 @@ use wardroom_view::time;
 
 use super::Canvas;
 use super::parts::list;
-use crate::model::gathered::AuditHour;
+use crate::model::gathered::{AuditCount, AuditStep};
 use crate::model::records::OlderRecords;
 use crate::model::size::WIDEST;
 use crate::model::{AuditView, ListId, Model, ScreenId};
-use crate::rows::lists::monitoring::audit::{self, HOUR_MS, Search, start_of_hour};
+use crate::rows::lists::monitoring::audit::{self, Search};
 use crate::theme::{Tone, sign};
 use crate::widgets::{Text, accent, bad, below, dim, extent, good, line, strong, toned, warning};
 
 /// The lines that are left for the selected record on a high screen.
 const SELECTED: u16 = 9;
-/// The columns of one hour in the chart: its bar and a gap.
-const HOUR_WIDTH: u16 = 3;
-const HOURS_PER_LABEL: i64 = 3;
+/// The columns of one bar of the chart, with its gap.
+const BAR_WIDTH: u16 = 3;
+const BARS_PER_LABEL: i64 = 3;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(records) = model.list(ListId::Audit) else { return };
@@ -32,7 +32,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let views_end = views(canvas, inner, model);
     let height = (area.height / 9).min(5);
     if height > 0 {
-        let chart = Chart::of(model, inner.width.saturating_sub(2) / HOUR_WIDTH);
+        let chart = Chart::of(model, inner.width.saturating_sub(2) / BAR_WIDTH);
         let room = inner.right().saturating_sub(views_end + 1);
         if chart.legend().width() <= usize::from(room) {
             canvas.right((views_end, inner.y), room, chart.legend());
@@ -92,8 +92,9 @@ fn views(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16 {
     x
 }
 
-/// The hours that the chart shows, oldest first.
+/// The bars that the chart shows, oldest first.
 struct Chart {
+    step: AuditStep,
     bars: Vec<Bar>,
     selected_ms: Option<i64>,
     /// The number of records of the highest bar.
@@ -102,37 +103,38 @@ struct Chart {
 
 struct Bar {
     start_ms: i64,
-    /// `None` for an hour whose records the console does not have.
-    hour: Option<AuditHour>,
+    /// `None` for a time whose records the console does not have.
+    count: Option<AuditCount>,
 }
 
 impl Chart {
     /// It ends now, or so many pages earlier that it has the selected record.
-    fn of(model: &Model, hours: u16) -> Self {
-        let hours = i64::from(hours.max(1));
+    fn of(model: &Model, length: u16) -> Self {
+        let step = model.gathered.audit_step;
+        let length = i64::from(length.max(1));
         let selected = model.selected(ListId::Audit).and_then(|key| model.record_of(key));
-        let selected_ms = selected.map(|record| start_of_hour(record.at_ms));
-        let now_ms = start_of_hour(model.now_ms).max(selected_ms.unwrap_or(0));
-        let page_ms = hours * HOUR_MS;
+        let selected_ms = selected.map(|record| step.start_of(record.at_ms));
+        let now_ms = step.start_of(model.now_ms).max(selected_ms.unwrap_or(0));
+        let page_ms = length * step.ms();
         let last_ms = now_ms - (now_ms - selected_ms.unwrap_or(now_ms)) / page_ms * page_ms;
         let known_from_ms = match model.records().next() {
-            Some(oldest) if oldest.sequence > 1 => start_of_hour(oldest.at_ms),
+            Some(oldest) if oldest.sequence > 1 => step.start_of(oldest.at_ms),
             _ => i64::MIN,
         };
-        let bar = |hours_before: i64| {
-            let start_ms = last_ms - hours_before * HOUR_MS;
-            let hour = model.gathered.audit_hours.get(&start_ms).copied();
-            Bar { start_ms, hour: if start_ms < known_from_ms { hour } else { Some(hour.unwrap_or_default()) } }
+        let bar = |steps_before: i64| {
+            let start_ms = last_ms - steps_before * step.ms();
+            let count = model.gathered.audit_counts.get(&start_ms).copied();
+            Bar { start_ms, count: if start_ms < known_from_ms { count } else { Some(count.unwrap_or_default()) } }
         };
-        let bars: Vec<Bar> = (0..hours).rev().map(bar).collect();
-        let most = bars.iter().filter_map(|bar| bar.hour).map(|hour| hour.records).max().unwrap_or(0);
-        Self { bars, selected_ms, most }
+        let bars: Vec<Bar> = (0..length).rev().map(bar).collect();
+        let most = bars.iter().filter_map(|bar| bar.count).map(|count| count.records).max().unwrap_or(0);
+        Self { step, bars, selected_ms, most }
     }
 
     fn legend(&self) -> Text {
         match self.most {
-            0 => dim("no record in these hours"),
-            most => dim(format!("records per hour, up to {}", format::number(most))),
+            0 => dim("no record in this period"),
+            most => dim(format!("records per {}, up to {}", self.step.words(), format::number(most))),
         }
     }
 
@@ -140,13 +142,17 @@ impl Chart {
     fn draw(&self, canvas: &mut Canvas<'_>, area: Rect) {
         let right = area.right().saturating_sub(1);
         for (at, bar) in self.bars.iter().enumerate() {
-            let x = area.x + 1 + extent(at) * HOUR_WIDTH;
-            self.draw_bar(canvas, Rect { x, width: HOUR_WIDTH - 1, ..area }, bar);
-            if bar.start_ms / HOUR_MS % HOURS_PER_LABEL != 0 {
+            let x = area.x + 1 + extent(at) * BAR_WIDTH;
+            self.draw_bar(canvas, Rect { x, width: BAR_WIDTH - 1, ..area }, bar);
+            if bar.start_ms / self.step.ms() % BARS_PER_LABEL != 0 {
                 continue;
             }
             let is_midnight = time::midnight(bar.start_ms) == bar.start_ms;
-            let label = if is_midnight { strong(time::day(bar.start_ms)) } else { dim(time::minute(bar.start_ms)) };
+            let label = match self.step {
+                _ if is_midnight => strong(time::day(bar.start_ms)),
+                AuditStep::TenSeconds => dim(time::clock(bar.start_ms)),
+                _ => dim(time::minute(bar.start_ms)),
+            };
             if x + extent(label.width()) <= right {
                 canvas.text((x, area.bottom()), right - x, label);
             }
@@ -154,19 +160,19 @@ impl Chart {
     }
 
     fn draw_bar(&self, canvas: &mut Canvas<'_>, area: Rect, bar: &Bar) {
-        let Some(hour) = bar.hour else { return };
+        let Some(count) = bar.count else { return };
         let level = |eighths: usize| sign::LEVELS[eighths.min(8) - 1].to_string().repeat(area.width.into());
-        if hour.records == 0 {
+        if count.records == 0 {
             canvas.text((area.x, area.bottom() - 1), area.width, line(level(1)));
             return;
         }
-        let tone = match hour {
+        let tone = match count {
             _ if self.selected_ms == Some(bar.start_ms) => Tone::Accent,
-            AuditHour { has_problem: true, .. } => Tone::Warning,
+            AuditCount { has_problem: true, .. } => Tone::Warning,
             _ => Tone::Dim,
         };
-        // One eighth is the line of an hour without a record.
-        let eighths = (hour.records * 8 * usize::from(area.height)).div_ceil(self.most).max(2);
+        // One eighth is the line of a time without a record.
+        let eighths = (count.records * 8 * usize::from(area.height)).div_ceil(self.most).max(2);
         for (y, below) in (area.y..area.bottom()).rev().zip((0..eighths).step_by(8)) {
             canvas.text((area.x, y), area.width, toned(level(eighths - below), tone));
         }

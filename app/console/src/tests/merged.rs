@@ -113,9 +113,9 @@ fn the_keys_act_on_the_selected_team_or_on_its_member() {
 }
 
 #[test]
-fn an_admin_has_a_tree_and_the_hash_is_only_in_the_details() {
+fn an_admin_reads_everything_and_the_hash_is_only_in_the_details() {
     let mut play = showing(cluster());
-    play.open(ScreenId::People).select("jo").shows("- session_seed");
+    play.open(ScreenId::People).select("jo").shows("read and change: 6 secrets and 4 services");
     play.hides("7710aa");
     play.act("details").shows("7710aa");
 }
@@ -149,6 +149,15 @@ fn other_audit_records_are_a_filter_that_keeps_the_search() {
     play.keys("<tab>").shows("* refused");
     play.back().back();
     assert_eq!(*play.model.screen(), ScreenId::Secrets);
+}
+
+#[test]
+fn a_short_history_has_a_bar_for_each_minute() {
+    let mut view = cluster();
+    for record in view.audit.values_mut() {
+        record.at_ms = NOW - 10 * MINUTE;
+    }
+    showing(view).keys("7").shows("records per minute");
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::rows::lists::monitoring::{audit, checks};
 use crate::rows::lists::secrets::due::is_soon;
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, dim, plain, warning};
+use crate::widgets::{Column, Text, dim, good, plain, warning};
 
 pub static PEOPLE: Description = Description {
     tabs: &[Tab::new(9, "People", ScreenId::People).noun("operator").not_on_docker_swarm()],
@@ -166,10 +166,14 @@ pub fn table(model: &Model) -> Table<'_> {
     table.grouped(heading).with_tree("TEAM", |key| Some(view.operators.get(key)?.team.clone()))
 }
 
+/// `11 secrets and 6 services`
+fn everything(model: &Model) -> String {
+    let secrets = model.cluster.secret_count().saturating_sub(model.secrets.config_count());
+    format!("{} and {}", format::count(secrets, "secret"), format::count(model.cluster.services.len(), "service"))
+}
+
 /// What the role allows, and what it does not.
 fn rights(model: &Model, operator: &Operator) -> (String, &'static str) {
-    let secrets = format::count(model.cluster.secret_count(), "secret");
-    let services = format::count(model.cluster.services.len(), "service");
     let team = &operator.team;
     match operator.role() {
         OperatorRole::Runner if !team.is_empty() => (
@@ -189,7 +193,7 @@ fn rights(model: &Model, operator: &Operator) -> (String, &'static str) {
             "see or change anything else",
         ),
         OperatorRole::Operator => (
-            format!("change {secrets} and {services}, and so read any value through a service"),
+            format!("change {}, and so read any value through a service", everything(model)),
             "change nodes, keys, people or sources, or make a backup",
         ),
         OperatorRole::Admin => ("change everything, and read any value through a service or a backup".to_owned(), ""),
@@ -208,7 +212,12 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let claims = operator.identity.iter().flat_map(|identity| &identity.claims);
     let mut facts = vec![("can", plain(can))];
     if matches!(operator.role(), OperatorRole::Operator | OperatorRole::Admin) {
-        facts.extend(labelled("access", teams::tree(model, access::team_of(&model.cluster, operator))));
+        match access::team_of(&model.cluster, operator) {
+            Some(team) => facts.extend(labelled("access", teams::tree(model, team))),
+            None => {
+                facts.push(("access", good(sign::GOOD) + plain(format!(" read and change: {}", everything(model)))));
+            }
+        }
     }
     facts.extend([
         ("cannot", plain(cannot)),

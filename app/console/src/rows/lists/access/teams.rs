@@ -50,12 +50,10 @@ const UNREAD_LISTED: usize = 5;
 
 pub fn gather(model: &Model, gathered: &mut Gathered) {
     let view = &model.cluster;
-    let read_by = |team| services(view, team).into_iter().flat_map(access::granted).collect::<BTreeSet<&str>>();
-    let read_by_any = read_by(None);
+    let read_by = |team| access::services(view, team).into_iter().flat_map(access::granted).collect::<BTreeSet<&str>>();
     let read_by_team: BTreeMap<&str, BTreeSet<&str>> =
-        access::teams(view).iter().map(|team| (team.name.as_str(), read_by(Some(team)))).collect();
+        access::teams(view).iter().map(|team| (team.name.as_str(), read_by(team))).collect();
     for secret in view.secrets.values().filter(|secret| !is_config(secret)) {
-        count(&mut gathered.all_secrets, &secret.name, read_by_any.contains(secret.id.as_str()));
         if let Some(team) = access::owner(view, &secret.name) {
             let is_read = read_by_team[team.name.as_str()].contains(secret.id.as_str());
             count(gathered.secrets_of_team.entry(team.name.clone()).or_default(), &secret.name, is_read);
@@ -71,16 +69,6 @@ fn count(owned: &mut OwnedSecrets, name: &str, is_read: bool) {
             owned.unread_names.push(name.to_owned());
         }
     }
-}
-
-/// The services of a team, or all. Sorted by name.
-fn services<'a>(view: &'a ClusterView, team: Option<&Team>) -> Vec<&'a Service> {
-    if let Some(team) = team {
-        return access::services(view, team);
-    }
-    let mut all: Vec<&Service> = view.services.values().collect();
-    all.sort_by_key(|service| Natural(format::service_name(service)));
-    all
 }
 
 pub fn of_key<'a>(model: &'a Model, key: &str) -> Option<&'a Team> {
@@ -102,7 +90,7 @@ fn details(model: &Model, team: &Team) -> Details {
         ("patterns", plain(team.patterns.join(" "))),
         ("members", or_none(access::members(view, team), "none yet")),
     ];
-    facts.extend(labelled("access", tree(model, Some(team))));
+    facts.extend(labelled("access", tree(model, team)));
     facts.push(("own nodes", or_none(access::nodes(view, team), "none: members run only plain containers")));
     Details::new(format!("Team {}", team.name), facts)
 }
@@ -119,12 +107,11 @@ enum Leaf<'a> {
     Count(usize),
 }
 
-/// Each service of the team with its secrets, then the team's secrets that none of them reads. Without a team, the same
-/// for the whole cluster.
-pub fn tree(model: &Model, team: Option<&Team>) -> Vec<Text> {
+/// Each service of the team with its secrets, then the team's secrets that none of them reads.
+pub fn tree(model: &Model, team: &Team) -> Vec<Text> {
     // The other facts need the rest of the screen.
     let lines_max = usize::from(model.size.height / 3).max(4);
-    let services = services(&model.cluster, team);
+    let services = access::services(&model.cluster, team);
     let mut branches = Vec::new();
     let mut room = lines_max;
     for service in &services {
@@ -159,11 +146,8 @@ fn service_branch<'a>(view: &'a ClusterView, service: &'a Service, room: usize) 
     Branch { root: format::service_name(service), leaves }
 }
 
-fn unread_branch<'a>(model: &'a Model, team: Option<&Team>) -> Option<Branch<'a>> {
-    let owned = match team {
-        Some(team) => model.gathered.secrets_of_team.get(&team.name)?,
-        None => &model.gathered.all_secrets,
-    };
+fn unread_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
+    let owned = model.gathered.secrets_of_team.get(&team.name)?;
     let leaves = match owned.unread_count {
         0 => return None,
         1..=UNREAD_LISTED => {
@@ -176,7 +160,7 @@ fn unread_branch<'a>(model: &'a Model, team: Option<&Team>) -> Option<Branch<'a>
     Some(Branch { root: "no service", leaves })
 }
 
-fn branch_lines(branches: &[Branch<'_>], team: Option<&Team>) -> Vec<Text> {
+fn branch_lines(branches: &[Branch<'_>], team: &Team) -> Vec<Text> {
     let root_width = branches.iter().map(|branch| branch.root.len()).max().unwrap_or(0);
     let width_of = |leaf: &Leaf<'_>| if let Leaf::Secret(name) = leaf { name.len() } else { 0 };
     let name_width = branches.iter().flat_map(|branch| &branch.leaves).map(width_of).max().unwrap_or(0);
@@ -204,8 +188,8 @@ fn branch_lines(branches: &[Branch<'_>], team: Option<&Team>) -> Vec<Text> {
     lines
 }
 
-fn rights(team: Option<&Team>, secret: &str) -> Text {
-    if team.is_none_or(|team| owns(&team.patterns, secret)) {
+fn rights(team: &Team, secret: &str) -> Text {
+    if owns(&team.patterns, secret) {
         good(sign::GOOD) + dim(" read and change")
     } else {
         warning(sign::GOOD) + plain(" read") + dim(", shared by an admin")

@@ -8,7 +8,7 @@ use wardroom_view::history::{self, index};
 use wardroom_view::{format, time};
 
 use crate::input::{Code, char_key, key};
-use crate::model::gathered::Gathered;
+use crate::model::gathered::{AuditStep, Gathered};
 use crate::model::size::WIDE;
 use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab, group_key};
 use crate::rows::binding::{Action, Binding};
@@ -25,7 +25,7 @@ pub static AUDIT: Description = Description {
     ],
     gather: |model, gathered| {
         gather(model, gathered);
-        gather_hours(model, gathered);
+        gather_counts(model, gathered);
     },
     follows_records: true,
     needs_older_records: true,
@@ -48,7 +48,6 @@ pub static AUDIT: Description = Description {
     ..Description::new(table)
 };
 
-pub const HOUR_MS: i64 = 3_600_000;
 /// So many records of one actor and action are a burst, if none is later than `BURST_GAP_MS` after the one before.
 const BURST_MIN: usize = 4;
 const BURST_GAP_MS: i64 = 60_000;
@@ -59,16 +58,14 @@ pub fn gather(model: &Model, gathered: &mut Gathered) {
     gathered.audit = index::AuditIndex::of(model.records());
 }
 
-fn gather_hours(model: &Model, gathered: &mut Gathered) {
+fn gather_counts(model: &Model, gathered: &mut Gathered) {
+    let first_ms = model.records().next().map_or(0, |oldest| oldest.at_ms);
+    gathered.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(first_ms));
     for record in model.records().filter(|record| is_in_view(model, record)) {
-        let hour = gathered.audit_hours.entry(start_of_hour(record.at_ms)).or_default();
-        hour.records += 1;
-        hour.has_problem |= record.outcome != "ok";
+        let count = gathered.audit_counts.entry(gathered.audit_step.start_of(record.at_ms)).or_default();
+        count.records += 1;
+        count.has_problem |= record.outcome != "ok";
     }
-}
-
-pub fn start_of_hour(at_ms: i64) -> i64 {
-    at_ms - at_ms.rem_euclid(HOUR_MS)
 }
 
 fn is_in_view(model: &Model, record: &AuditRecord) -> bool {
