@@ -61,8 +61,8 @@ async fn cause(fault: Fault, node: &str, session: &Session) -> Result<FaultRespo
     let request = |fault: Fault| FaultRequest { node: node.to_owned(), fault: fault.into() };
     let first = session.client.call_within(FAULT_TIMEOUT, request(fault)).await;
     if fault == Fault::Start && matches!(first, Err(CallError::Precondition(_))) {
-        for remedy in [Fault::Thaw, Fault::Join, Fault::FreeDisk] {
-            if let Ok(ended) = session.client.call_within(FAULT_TIMEOUT, request(remedy)).await {
+        for ending in [Fault::Thaw, Fault::Join, Fault::FreeDisk] {
+            if let Ok(ended) = session.client.call_within(FAULT_TIMEOUT, request(ending)).await {
                 return Ok(ended);
             }
         }

@@ -122,7 +122,11 @@ fn label(model: &Model, context: Context, typing: bool, binding: &'static Bindin
         (Context::Change, Action::Run) if page.is_some_and(|page| page.page.passphrase_problem().is_some()) => "",
         (Context::Change, Action::Run) if page.is_some_and(|page| page.taken_path().is_some()) => "",
         (Context::Change, Action::Run) if page.is_some_and(|page| page.lacks_value()) => "",
-        (Context::Change, Action::Copy) if page.is_some_and(|page| !page.has_command_line()) => "",
+        (Context::Change, Action::Copy)
+            if page.is_some_and(|page| !page.has_command_line() || page.page.form.claims('c')) =>
+        {
+            ""
+        }
         (Context::Change, Action::Run) => verb.unwrap_or_default(),
         (Context::Line, Action::Accept) => searches.unwrap_or(binding.word),
         (Context::Line, Action::Next) if searches.is_some() => "",

@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_view::format;
+use wardroom_view::keys;
 use wardroom_view::time;
 
 use super::Canvas;
@@ -58,6 +59,9 @@ fn chain(model: &Model) -> Text {
     match (&model.older_records, older.map_or(0, |read| read.earlier)) {
         (OlderRecords::Failed(cause), _) => warning(format!("only the newest {}: {cause}", format::number(known))),
         _ if !model.has_all_records() => dim(format!("{} read, the older ones follow", format::count(known, "record"))),
+        _ if keys::is_docker_swarm(&model.cluster) => {
+            dim(format!("{}; Docker's admins can change them", format::count(known, "record")))
+        }
         (_, 0) => good(sign::GOOD) + dim(format!(" {}, chained without a gap", format::count(known, "record"))),
         (_, earlier) => {
             let chained = format::count(known - earlier, "chained record");

@@ -96,7 +96,13 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
     let entered = scene.entered_worker().filter(|_| !drawn.has_cards);
     match entered.and_then(|id| scene.model.cluster.nodes.get(id)) {
         Some(node) => {
-            card::draw(canvas, Rect { x: side.x + 1, width: side.width - 2, ..side }, scene, node, card::FileLines::All);
+            card::draw(
+                canvas,
+                Rect { x: side.x + 1, width: side.width - 2, ..side },
+                scene,
+                node,
+                card::FileLines::All,
+            );
         }
         None => secrets::draw(canvas, side, scene),
     }

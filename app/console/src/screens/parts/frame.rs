@@ -83,7 +83,9 @@ fn facts(model: &Model, wide: bool) -> Vec<Text> {
     let mark = if ready == all { good(sign::GOOD) } else { bad(sign::BAD) };
     let workers = mark + plain(count(ready, all, "worker"));
     // Only a leader hears from the workers.
-    let mut facts = vec![managers, if model.old_since_ms().is_some() { workers.dimmed() } else { workers }];
+    let workers = if model.old_since_ms().is_some() { workers.dimmed() } else { workers };
+    // In a small cluster the managers run all tasks.
+    let mut facts = if all == 0 { vec![managers] } else { vec![managers, workers] };
     let problems = |severity| model.problems.iter().filter(|it| it.severity == severity).count();
     let failures = problems(Severity::Failure);
     let warnings = problems(Severity::Warning);

@@ -12,6 +12,7 @@ use crate::rows::lists::secrets::search;
 use crate::rows::{Fold, Row, Table, Tree};
 use crate::screens::Canvas;
 use crate::theme::sign;
+use crate::widgets::text::hint;
 use crate::widgets::{Column, Text, below, dim, extent, key, line, strong, table, warning};
 
 /// The height that the whole list needs, with its title and headings.
@@ -110,7 +111,7 @@ pub fn draw_body(canvas: &mut Canvas<'_>, inner: Rect, model: &Model, id: ListId
         } else {
             table.empty
         };
-        return canvas.lines(inner, [dim(text)]);
+        return canvas.lines(inner, [hint(text)]);
     }
     let head = u16::from(table.is_headed()).min(inner.height);
     let height = inner.height - head;
@@ -305,7 +306,7 @@ pub fn draw_rows(
     let height = wanted.min((area.height / 2).max(8)).min(area.height);
     let inner = canvas.section(Rect { height, ..area }, title, note, false);
     if rows.is_empty() {
-        canvas.lines(inner, [dim(table.empty)]);
+        canvas.lines(inner, [hint(table.empty)]);
     } else {
         let shown = usize::from(inner.height.saturating_sub(headed));
         let cells: Vec<Vec<Text>> = rows.iter().take(shown).map(|key| table.cells(key)).collect();

@@ -37,10 +37,19 @@ pub static MANAGERS: Description = Description {
 };
 
 // The list of entries begins with the newest one, which is drawn at the right. So the directions are swapped.
-const OLDER_ENTRY: Binding =
-    Binding::new("left", &[key(Code::Left)], Action::Right).bar("older entry").help("the previous entry of the log");
-const NEWER_ENTRY: Binding =
-    Binding::new("right", &[key(Code::Right)], Action::Left).bar("newer").help("the next entry of the log");
+const OLDER_ENTRY: Binding = Binding::new("left", &[key(Code::Left)], Action::Right)
+    .bar("older entry")
+    .help("the previous entry of the log")
+    .only_if(has_log);
+const NEWER_ENTRY: Binding = Binding::new("right", &[key(Code::Right)], Action::Left)
+    .bar("newer")
+    .help("the next entry of the log")
+    .only_if(has_log);
+
+/// A Docker Swarm does not report its log.
+fn has_log(model: &Model, _: &Selection<'_>) -> bool {
+    !keys::is_docker_swarm(&model.cluster)
+}
 
 pub fn name(manager: &Manager<'_>) -> Text {
     let name = &manager.node.hostname;
