@@ -393,8 +393,8 @@ impl Model {
         *self.screen() == ScreenId::Cluster && !self.options.no_motion
     }
 
-    /// Whether the console has a later status of that manager. After a reconnection, the next manager passes on the last
-    /// status that it has heard, which lacks what a cut-off leader has added to its log.
+    /// Whether the console has a later status of that manager. After a reconnection, the next manager passes on the
+    /// last status that it has heard, which lacks what a cut-off leader has added to its log.
     pub fn has_later_status(&self, status: &ManagerStatus) -> bool {
         self.cluster.managers.get(&status.node_id).is_some_and(|known| {
             known.term == status.term && known.at_ms > status.at_ms && known.last_index > status.last_index

@@ -130,9 +130,9 @@ fn the_page_of_a_removed_secret_does_not_move_on_to_the_next_row() {
 #[test]
 fn the_plan_of_a_rotation_draws_the_versions_before_and_after() {
     let mut play = on(ScreenId::Secrets);
-    play.select("pay_tls_key").act("rotate").shows("NOW         - v2");
-    play.shows("AFTERWARDS  o v2 destroyed    - v3");
-    play.keys("<tab><tab> ").shows("AFTERWARDS  - v2 kept    - v3");
+    play.select("pay_tls_key").act("rotate").shows("NOW         # v2");
+    play.shows("AFTERWARDS  o v2 destroyed    # v3");
+    play.keys("<tab><tab> ").shows("AFTERWARDS  # v2 kept    # v3");
 }
 
 #[test]
