@@ -127,6 +127,7 @@ async fn rotate(name: &str, known: &[KnownValue], automatic: &[String], session:
         let action = if value.next().is_some() { PlanAction::Swap } else { PlanAction::Keep };
         plan.step(action, &value.secret.name, value.remedy());
     }
+    plan.warn(format!("the values that {name} knows are kept for a rollback, until you prune them"));
     plan.listing = Some(table(name, known).into());
     if !session.approve_plan(Ask::Always, plan).await? {
         return batch::each(automatic, session, async |session, secret| {
