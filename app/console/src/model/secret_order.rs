@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
+use wardroom_spec::compose::NAMESPACE;
 use wardroom_spec::config_name::CONFIG;
 use wardroom_view::order::natural_order;
 use wardroom_view::secrets::{SecretState, created_at_ms};
@@ -34,6 +35,9 @@ pub struct Entry {
     pub is_config: bool,
     pub state: SecretState,
     pub at_ms: i64,
+    /// Since when the current value exists, also as an earlier version. `None` if there is none.
+    pub value_since_ms: Option<i64>,
+    pub stack: Option<Box<str>>,
 }
 
 impl Entry {
@@ -46,7 +50,17 @@ impl Entry {
         }
         let is_held = states.files(&secret.id).sum() > 0;
         let is_config = secret.name.starts_with(CONFIG);
-        Self { text, is_held, is_config, state: states.state(secret, now_ms), at_ms: created_at_ms(secret) }
+        let first =
+            secret.current_version().map(|current| secret.version(current.first_with_value()).unwrap_or(current));
+        Self {
+            text,
+            is_held,
+            is_config,
+            state: states.state(secret, now_ms),
+            at_ms: created_at_ms(secret),
+            value_since_ms: first.map(|version| version.created_at_ms),
+            stack: secret.labels.get(NAMESPACE).map(|stack| stack.as_str().into()),
+        }
     }
 }
 

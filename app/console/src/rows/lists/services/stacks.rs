@@ -48,9 +48,9 @@ pub fn gather(model: &Model, gathered: &mut Gathered) {
         let Some(stack) = of_service(service) else { continue };
         gathered.stacks.entry(stack.to_owned()).or_default().services.push(service.id.clone());
     }
-    for secret in model.cluster.secrets.values() {
-        let Some(stack) = secret.labels.get(NAMESPACE) else { continue };
-        gathered.stacks.entry(stack.clone()).or_default().secrets.push(secret.id.clone());
+    for (id, entry) in model.secrets.iter() {
+        let Some(stack) = &entry.stack else { continue };
+        gathered.stacks.entry(stack.to_string()).or_default().secrets.push(id.clone());
     }
 }
 

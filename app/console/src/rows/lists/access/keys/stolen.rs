@@ -33,9 +33,9 @@ fn gather(model: &Model, gathered: &mut Gathered) {
     let backup = theft::newest_backup(view);
     let mut secrets = usize::try_from(view.left_out.current).unwrap_or(0);
     let mut in_backup = 0;
-    for secret in view.secrets.values().filter(|secret| theft::is_worth_stealing(secret)) {
+    for since_ms in model.secrets.iter().filter(|(_, entry)| !entry.is_config).filter_map(|(_, it)| it.value_since_ms) {
         secrets += 1;
-        in_backup += usize::from(backup.is_some_and(|backup| theft::is_in_backup(secret, backup)));
+        in_backup += usize::from(backup.is_some_and(|backup| since_ms <= backup.at_ms));
     }
     gathered.keys.secrets = secrets;
     gathered.keys.thefts = theft::all(model, backup.and(Some(in_backup)));

@@ -82,12 +82,6 @@ pub fn newest_backup(view: &ClusterView) -> Option<&BackupRecord> {
     view.monitoring.as_ref()?.backups.iter().max_by_key(|backup| backup.at_ms)
 }
 
-/// Whether the current value existed when the backup was made. A rollback makes an earlier value current again.
-pub fn is_in_backup(secret: &Secret, backup: &BackupRecord) -> bool {
-    let Some(current) = secret.current_version() else { return false };
-    secret.version(current.first_with_value()).unwrap_or(current).created_at_ms <= backup.at_ms
-}
-
 /// All thefts that are possible on this kind of cluster.
 pub fn all(model: &Model, secrets_in_backup: Option<usize>) -> Vec<Theft> {
     let view = &model.cluster;
