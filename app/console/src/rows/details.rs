@@ -60,12 +60,27 @@ fn with_text(facts: Facts<'_>) -> Vec<(String, Text)> {
 
 /// Breaks a text that is too wide between its words. All its lines then have its first tone.
 pub fn wrapped(text: &Text, width: usize) -> Vec<Text> {
-    match text.0.first() {
-        Some((_, tone)) if text.width() > width => {
-            wrap(&text.string(), width).into_iter().map(|part| toned(part, *tone)).collect()
-        }
-        _ => vec![text.clone()],
+    if text.width() <= width {
+        return vec![text.clone()];
     }
+    // Each word keeps the tone in which it begins.
+    let mut tones = Vec::new();
+    let mut is_in_word = false;
+    for (part, tone) in &text.0 {
+        for character in part.as_str().chars() {
+            if !is_in_word && !character.is_whitespace() {
+                tones.push(*tone);
+            }
+            is_in_word = !character.is_whitespace();
+        }
+    }
+    let mut tones = tones.into_iter();
+    let mut lines = Vec::new();
+    for line in wrap(&text.string(), width) {
+        let words = line.split_inclusive(' ').zip(&mut tones);
+        lines.push(words.fold(Text::default(), |line, (word, tone)| line + toned(word, tone)));
+    }
+    lines
 }
 
 /// The command, behind the key that opens its page.

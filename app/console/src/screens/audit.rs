@@ -19,7 +19,7 @@ use crate::widgets::{Text, accent, bad, below, dim, extent, good, line, strong, 
 const SELECTED: u16 = 9;
 /// The columns of one bar of the chart, with its gap.
 const BAR_WIDTH: u16 = 3;
-const BARS_PER_LABEL: i64 = 3;
+const BARS_PER_LABEL: i64 = 6;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(records) = model.list(ListId::Audit) else { return };

@@ -11,8 +11,9 @@ use super::parts::list::{self, height};
 use super::{Canvas, tasks};
 use crate::model::{ListId, Model};
 use crate::rows::details::{Details, when};
-use crate::rows::lists;
 use crate::rows::lists::cluster::nodes::{files_table, status_text};
+use crate::rows::lists::cluster::raft;
+use crate::rows::{lists, selection};
 use crate::theme::{Tint, Tone};
 use crate::widgets::{Border, Text, below, dim, key, plain, strong, warning};
 
@@ -33,17 +34,22 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &N
 
 /// What neither the list nor the card shows.
 fn summary(model: &Model, node: &Node) -> Details {
-    let since = dim(format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms)));
+    // This time is that of the node's session, and says nothing about a manager's place in Raft.
+    let has_time = node.runs_tasks && !model.cluster.lost_managers.contains_key(&node.id);
+    let since = if has_time {
+        format!(" since {}", time::clock_or_day(model.now_ms, node.state_since_ms))
+    } else {
+        String::new()
+    };
     let mut facts = vec![
-        ("state", status_text(model, node) + since),
+        ("state", status_text(model, node) + dim(since)),
         ("why", warning(model.cluster.lost_managers.get(&node.id).map_or("", String::as_str))),
         ("joined", when(model, node.created_at_ms)),
-        ("id", plain(&node.id)),
     ];
     if !keys::is_docker_swarm(&model.cluster) {
         facts.push(("certificate", plain(format!("expires {}", time::date(node.certificate_not_after_ms)))));
         if let Some(found) = keys::of_manager(&model.cluster, &node.id) {
-            facts.push(("disk key", plain(format!("number {}", found.dek_epoch()))));
+            facts.push(("disk key", plain(format!("generation {}", found.dek_epoch()))));
         }
     }
     Details::new(&node.hostname, facts)
@@ -55,6 +61,9 @@ pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let program = if keys::is_docker_swarm(&model.cluster) { "Docker" } else { "wardroom" };
     let facts = status_text(model, node) + dim(format!("   {role}, {program} {}", node.version));
     let area = subject(canvas, area, "Nodes", &node.hostname, facts);
+    if !node.runs_tasks && model.list(ListId::NodeFiles).is_none_or(|files| files.keys.is_empty()) {
+        return draw_manager(canvas, area, model, node);
+    }
     let parts = stack(
         area,
         [
@@ -65,6 +74,16 @@ pub fn draw_one(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     list::draw(canvas, parts[0], model, ListId::NodeFiles, "In its memory", Text::default());
     list::draw(canvas, parts[1], model, ListId::NodeTasks, "Its tasks", Text::default());
     tasks::activity(canvas, below(area, parts[1].bottom() + 1 - area.y), model, id);
+}
+
+/// Draws a node that runs no tasks: its log, its disk and its keys, beside those of the other managers.
+fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
+    let facts = raft::manager_details(model, &selection::of(model)).unwrap_or_else(|| summary(model, node));
+    let area = details::draw(canvas, area, &facts);
+    let tolerance = raft::fault_tolerance(&model.cluster);
+    let area = list::draw_static(canvas, area, "All managers", tolerance, &raft::managers_table(model));
+    let text = "This node runs no tasks. A manager stores every secret, encrypted; 3 shows the keys, and 2 its log.";
+    canvas.paragraph(area, text, Tone::Dim);
 }
 
 /// Draws what to do on a new machine, and the machines that have joined meanwhile.

@@ -1,9 +1,11 @@
 //! Draws one secret: versions, readers, rotation and history.
 
+use std::collections::BTreeSet;
+
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, Secret};
 use wardroom_spec::config_name::shown;
-use wardroom_view::copies::{Copies, Erasure};
+use wardroom_view::copies::{self, Copies, Erasure};
 use wardroom_view::{format, rotations, secrets, time};
 
 use super::Canvas;
@@ -101,10 +103,15 @@ fn facts(model: &Model, secret: &Secret) -> Text {
 }
 
 fn in_memory(model: &Model, secret: &Secret) -> Text {
-    match model.states.files(&secret.id).sum() {
-        0 => Text::default(),
-        files => dim(format!("{} in memory", format::count(files, "file"))),
+    let files = model.states.files(&secret.id);
+    if files.owed > 0 {
+        // These belong to tasks that have ended, so no row shows them.
+        let left = model.states.pending_erasures(&model.cluster, &secret.id);
+        let workers: BTreeSet<String> = left.map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
+        let workers = copies::list(&Vec::from_iter(workers));
+        return bad(format!("{} {} to erase on {workers}", sign::BAD, format::count(files.owed, "file")));
     }
+    if files.sum() == 0 { Text::default() } else { dim(format!("{} in memory", format::count(files.sum(), "file"))) }
 }
 
 /// Draws the newest versions on their time line. Returns the area below.

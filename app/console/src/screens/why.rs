@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
-use wardroom_view::format;
 use wardroom_view::why::{Link, Step, StepResult};
+use wardroom_view::{copies, format};
 
 use super::Canvas;
 use super::logs;
@@ -54,12 +54,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn copies_to_erase(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let ScreenId::Why { pairs, .. } = model.screen() else { return area };
     let secrets: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();
-    let files: usize = secrets.into_iter().map(|id| model.states.files(id).owed).sum();
-    if files == 0 {
+    let left: Vec<_> = secrets.into_iter().flat_map(|id| model.states.pending_erasures(&model.cluster, id)).collect();
+    if left.is_empty() {
         return area;
     }
-    let text = format!("{} {} still to be erased", sign::BAD, format::count(files, "old file"));
-    canvas.lines(area, [bad(text) + dim(": no worker has confirmed that yet")]);
+    let text = format!("{} {} still to be erased", sign::BAD, format::count(left.len(), "old file"));
+    canvas.lines(area, [bad(text) + dim(format!(": {}", copies::list(&copies::places(&model.cluster, left))))]);
     below(area, 2)
 }
 

@@ -125,6 +125,12 @@ fn only_the_workers_with_the_selected_secret_are_lit() {
 }
 
 #[test]
+fn a_file_on_an_unreachable_worker_is_not_drawn_as_verified() {
+    let mut play = showing((120, 40), with_workers(4));
+    play.select("session_seed").shows("session_seed      ***?");
+}
+
+#[test]
 fn a_worker_without_a_granted_task_says_so() {
     let mut view = with_workers(3);
     view.nodes.get_mut("id-wrk-3").unwrap().state = NodeState::Ready.into();
@@ -164,7 +170,7 @@ fn the_first_finding_is_fixed_with_one_key_from_the_secrets() {
     let mut play = showing((80, 24), view);
     play.act("copy");
     assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == "db_password"));
-    play.act("fix").shows("Rotate pay_webhook_sig to v2");
+    play.keys("f").shows("Rotate pay_webhook_sig to v2");
 }
 
 #[test]

@@ -47,7 +47,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// Draws where the way to a restored cluster breaks, and the steps that complete it.
 fn without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let view = &model.cluster;
-    let contents = [format::count(view.secret_count(), "secret"), format::count(view.services.len(), "service")];
+    let contents = [
+        format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret"),
+        format::count(view.services.len(), "service"),
+    ];
     let missing = Border::Broken(Tone::Warning);
     let stations = [
         Station::listing("this cluster", contents.map(plain).into()),

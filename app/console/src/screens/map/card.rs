@@ -24,10 +24,11 @@ const FRAME_LINES: u16 = 3;
 const HEIGHT_MIN: u16 = 7;
 
 /// The files that get a line of their own, if they fit.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FileLines {
-    All,
+    None,
     Lit,
+    All,
 }
 
 /// One line inside the box.
@@ -43,6 +44,20 @@ struct Line {
 pub fn wanted_height(scene: &Scene<'_>, node: &Node) -> u16 {
     let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
     extent(lines_with_files(scene, &tasks)).saturating_add(FRAME_LINES).max(HEIGHT_MIN)
+}
+
+/// The most detail that fits into a card of this height.
+pub fn fitting_files(scene: &Scene<'_>, node: &Node, height: u16) -> FileLines {
+    let tasks = tasks_on(scene.model, &node.id, scene.spread.as_ref());
+    let lit = scene.spread.as_ref().map_or(0, |spread| spread.on(&node.id).len());
+    let room = usize::from(height.saturating_sub(FRAME_LINES));
+    if lines_with_files(scene, &tasks) <= room {
+        FileLines::All
+    } else if tasks.len() + lit <= room {
+        FileLines::Lit
+    } else {
+        FileLines::None
+    }
 }
 
 fn lines_with_files(scene: &Scene<'_>, tasks: &[ShownTask<'_>]) -> usize {
@@ -125,7 +140,7 @@ fn lines(
 ) -> Vec<Line> {
     let height = usize::from(room.height);
     let one_line = |(at, task)| task_in_one_line(scene, node, task, at, room.width);
-    if room.width >= FOR_FILES && tasks.len() < height {
+    if files != FileLines::None && room.width >= FOR_FILES && tasks.len() < height {
         for files in [files, FileLines::Lit] {
             let mut lines = Vec::new();
             for (at, task) in tasks.iter().enumerate() {
@@ -219,6 +234,7 @@ fn file_word(file: &File<'_>) -> Text {
     match (file.state, file.holding.reading()) {
         (FileState::MustBeErased, _) => bad("must erase it"),
         (FileState::Failed, _) => bad("failed"),
+        (FileState::Unknown, _) => warning("unknown"),
         (FileState::Arriving, _) => accent("receiving"),
         (FileState::Old, _) => warning("old version"),
         (FileState::Erased, _) => good("erased"),

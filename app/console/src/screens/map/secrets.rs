@@ -106,6 +106,7 @@ fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: us
         files.into_iter().partition(|it| it.state == FileState::MustBeErased);
     let tasks: BTreeSet<&str> = files.iter().map(|file| file.holding.task_id.as_str()).collect();
     let state = match FileState::of_all(&files) {
+        Some(FileState::Unknown) => FileState::Unknown.symbol() + plain(" partly unknown"),
         Some(state) => state.symbol() + plain(format!(" in {}", format::count(tasks.len(), "task"))),
         None if !left.is_empty() => bad(format!("{} {} to erase", sign::BAD, format::number(left.len()))),
         None if version.state() == VersionState::Failed => bad(sign::BAD) + " failed".into(),

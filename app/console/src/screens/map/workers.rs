@@ -74,7 +74,7 @@ fn draw_side_by_side(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, wor
     let wanted = workers.iter().map(|node| card::wanted_height(scene, node)).max().unwrap_or(0);
     let height = wanted.saturating_add(1).min(area.height);
     // All cards look alike.
-    let files = if wanted <= height { FileLines::All } else { FileLines::Lit };
+    let files = workers.iter().map(|node| card::fitting_files(scene, node, height)).min().unwrap_or(FileLines::All);
     let mut inlets = Vec::new();
     for (at, node) in (0..count).zip(workers) {
         let area = Rect::new(left + at * (width + gap), area.y, width, height);

@@ -27,7 +27,9 @@ pub fn of_demo(model: &Model) -> Option<&'static str> {
         ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! shows only the variables that are missing somewhere",
         ScreenId::Sources => "Try: t tests the source now",
-        ScreenId::Services | ScreenId::Service(_) => "Try: l shows what the programs write when they get a new value",
+        ScreenId::Services | ScreenId::Service(_) => {
+            "Try: l on web shows what its programs write when they get a new value"
+        }
         ScreenId::Nodes => "Try: D cuts a worker off; then revoke a secret that it has",
         ScreenId::Checks => "Try: z mutes a finding, with a reason and an expiry date",
         ScreenId::Audit(_) => "Try: press / and type who=ben",

@@ -16,6 +16,8 @@ use crate::widgets::{Text, toned};
 pub enum FileState {
     MustBeErased,
     Failed,
+    /// Its worker is down, so nobody knows what has become of it.
+    Unknown,
     Arriving,
     Verified,
     /// It still has the version that a rotation is replacing.
@@ -27,6 +29,13 @@ impl FileState {
     fn of(view: &ClusterView, holding: &Holding) -> Self {
         match holding.state() {
             HoldingState::Erased if !holding.owed => Self::Erased,
+            _ if view.nodes.get(&holding.node_id).is_some_and(members::is_down) => {
+                if holding.owed {
+                    Self::MustBeErased
+                } else {
+                    Self::Unknown
+                }
+            }
             _ if is_being_replaced(view, holding) => Self::Old,
             _ if holding.owed => Self::MustBeErased,
             HoldingState::Failed => Self::Failed,
@@ -38,6 +47,7 @@ impl FileState {
     pub fn symbol(self) -> Text {
         match self {
             Self::MustBeErased | Self::Failed => toned(sign::BAD, Tone::Bad),
+            Self::Unknown => toned("?", Tone::Warning),
             Self::Arriving => toned(sign::UNDER_WAY, Tone::Accent),
             Self::Verified => toned(sign::GOOD, Tone::Good),
             Self::Old => toned(sign::WAITING, Tone::Warning),
@@ -50,24 +60,23 @@ impl FileState {
             Self::MustBeErased | Self::Failed => Some(Tint::Bad),
             Self::Arriving => Some(Tint::Accent),
             Self::Verified => Some(Tint::Good),
-            Self::Old => Some(Tint::Warning),
+            Self::Old | Self::Unknown => Some(Tint::Warning),
             Self::Erased => None,
         }
     }
 
     /// The state that stands for several files: the one that is furthest from done.
     pub fn of_all(files: &[File<'_>]) -> Option<Self> {
-        let by_urgency = [Self::MustBeErased, Self::Failed, Self::Arriving, Self::Old, Self::Verified, Self::Erased];
+        let by_urgency =
+            [Self::MustBeErased, Self::Failed, Self::Unknown, Self::Arriving, Self::Old, Self::Verified, Self::Erased];
         by_urgency.into_iter().find(|state| files.iter().any(|file| file.state == *state))
     }
 }
 
-/// A revoked version does not wait for the next one, and neither does a file that an unreachable worker should erase.
+/// A revoked version has to go at once, and does not wait for the next one.
 fn is_being_replaced(view: &ClusterView, holding: &Holding) -> bool {
     let Some(rotation) = view.rotation_of_secret(&holding.secret_id) else { return false };
-    let is_stranded = holding.owed && view.nodes.get(&holding.node_id).is_some_and(members::is_down);
     rotations::is_running(rotation)
-        && !is_stranded
         && rotation.phase() != RotationPhase::RollingBack
         && rotation.from == holding.version
         && secrets::is_sealed(view, &holding.secret_id, holding.version)

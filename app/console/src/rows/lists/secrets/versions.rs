@@ -242,7 +242,7 @@ fn selected<'a>(row: &Selection<'a>) -> Option<(&'a Secret, &'a Version)> {
 fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'static> {
     let view = &model.cluster;
     let held = view.holdings_of_secret(secret_id).filter(|it| it.version == version.number);
-    let holders = held.filter(|it| secrets::is_in_memory(it)).map(|it| format::with_hostnames(view, &it.task_name));
+    let holders = copies::places(view, held.filter(|it| secrets::is_in_memory(it)));
     let is_sealed = secrets::is_sealed(view, secret_id, version.number);
     let sealed = match (is_sealed, keys::is_docker_swarm(view)) {
         (true, true) if version.state() == VersionState::Revoked => "still kept by Docker",
@@ -262,6 +262,6 @@ fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'st
             }),
         ),
         ("valid for", plain(version.certificate_names.join(", "))),
-        ("in memory", plain(holders.collect::<Vec<_>>().join(", "))),
+        ("in memory", plain(holders.join(", "))),
     ]
 }

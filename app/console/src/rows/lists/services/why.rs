@@ -72,13 +72,18 @@ fn chain(model: &Model, pair: usize, why: &Why, task: Option<&TaskChain>) -> Cha
     let id = task.map_or_else(|| "/".to_owned(), |task| format!("{}/{}", task.task_id, task.target));
     // A grant is followed by its version.
     let of_service = task.map_or(&why.links[..], |task| &why.links[task.grant..task.grant + 2]);
+    let with_hostnames = |link: &Link| {
+        let mut link = link.clone();
+        link.text = format::with_hostnames(&model.cluster, &link.text);
+        link
+    };
     Chain {
         key: format!("{pair}/{id}"),
         pair,
         service: why.service.clone(),
         secret: why.secret.clone(),
         name: task.map_or_else(|| why.service.clone(), |task| format::with_hostnames(&model.cluster, &task.task)),
-        links: of_service.iter().chain(task.into_iter().flat_map(|task| &task.links)).cloned().collect(),
+        links: of_service.iter().chain(task.into_iter().flat_map(|task| &task.links)).map(with_hostnames).collect(),
     }
 }
 
