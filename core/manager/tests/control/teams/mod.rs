@@ -140,9 +140,13 @@ async fn a_member_keeps_a_shared_secret_but_cannot_bring_it_back() {
     create(&mut admin, container("shop_api", &["smtp"])).await.unwrap();
     let update = v1::UpdateServiceRequest { reference: "shop_api".into(), ..Default::default() };
     let spec = with(container("shop_api", &["smtp"]), |run| run.image = "app:2".into());
+    // The two are connected to different managers, and an update is based on what its manager has applied.
+    view(&mut ben).await;
     ben.update_service(v1::UpdateServiceRequest { spec: Some(spec), ..update.clone() }).await.unwrap();
     assert_denied(create(&mut ben, container("shop_other", &["smtp"])).await, "let shop_other read secret smtp");
+    view(&mut admin).await;
     admin.update_service(v1::UpdateServiceRequest { remove: vec!["smtp".into()], ..update }).await.unwrap();
+    view(&mut ben).await;
     let rollback = v1::RollbackServiceRequest { reference: "shop_api".into(), ..Default::default() };
     assert_denied(ben.rollback_service(rollback).await, "let shop_api read secret smtp");
     fleet.stop().await;
