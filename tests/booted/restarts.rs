@@ -77,6 +77,8 @@ pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
     crash(m1);
     assert_ne!(unit(), before, "a task with a lease is not adopted");
     m1.wait_until("wardroom secret update --lease 0 app_password");
+    // While the unit starts, it asks for the daemon, and systemd would cancel the stop.
+    m1.wait_until("systemctl is-active app");
 
     for machine in [m1, w1] {
         machine.ok("systemctl stop wardroom");
