@@ -56,7 +56,7 @@ words!(
     NodeState: "ready" = Ready, "down" = Down, "disconnected" = Down, "unknown" = Unknown;
     OperatorRole: "viewer" = Viewer, "operator" = Operator, "admin" = Admin, "runner" = Runner;
     LocalState: "inactive" = Inactive, "pending" = Pending, "active" = Active, "locked" = Locked, "error" = Error;
-    Executor: "container" = Container, "process" = Process, "files" = Files;
+    Executor: "container" = Container, "process" = Process, "files" = Files, "swarm" = Swarm;
     OnChange: "auto" = Auto, "swap" = Swap, "restart" = Restart, "signal" = Signal;
     VersionState: "current" = Current, "superseded" = Superseded, "revoked" = Revoked, "destroyed" = Destroyed,
         "failed" = Failed;

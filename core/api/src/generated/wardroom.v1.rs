@@ -980,6 +980,9 @@ pub struct RunSpec {
     /// of a container
     #[prost(message, optional, boxed, tag = "21")]
     pub options: ::core::option::Option<::prost::alloc::boxed::Box<ContainerOptions>>,
+    /// with EXECUTOR_SWARM: also sync secrets that exist in the Docker Swarm already
+    #[prost(bool, tag = "22")]
+    pub take_over: bool,
 }
 /// Further options of a container, with the engine's names and units. Unset fields leave the engine's default.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1480,7 +1483,7 @@ pub struct RotationProgress {
     pub settled: u32,
 }
 /// The last report of a worker about one version in one task. The worker is identified by its certificate.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Holding {
     #[prost(string, tag = "1")]
     pub node_id: ::prost::alloc::string::String,
@@ -1526,7 +1529,7 @@ pub struct Holding {
     pub copy: ::core::option::Option<OpenCopy>,
 }
 /// A copy of a value whose erasure no worker will confirm. Its record outlives the task, the node and the secret.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OpenCopy {
     #[prost(string, tag = "1")]
     pub hostname: ::prost::alloc::string::String,
@@ -1536,6 +1539,50 @@ pub struct OpenCopy {
     /// the paths that `wardroom render` has written, if the copy is one of those
     #[prost(string, tag = "3")]
     pub rendered_files: ::prost::alloc::string::String,
+    /// set if the copy is in a Docker Swarm
+    #[prost(message, optional, tag = "4")]
+    pub swarm: ::core::option::Option<SwarmCopy>,
+}
+/// A value that a service of the swarm executor has put into a Docker Swarm, as Docker reports it. Nothing verifies it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SwarmCopy {
+    /// the name of that service, which may have been removed
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// empty until its task has reported the copy
+    #[prost(string, tag = "2")]
+    pub swarm_id: ::prost::alloc::string::String,
+    /// of the secrets and configs in Docker's store that contain the value
+    #[prost(string, repeated, tag = "3")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Docker's ids of those, and of removed ones
+    #[prost(string, repeated, tag = "4")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "5")]
+    pub services: ::prost::alloc::vec::Vec<SwarmService>,
+    /// the Swarm's nodes that had a container with the value when they stopped responding
+    #[prost(string, repeated, tag = "6")]
+    pub unreachable: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "7")]
+    pub revoked: bool,
+}
+/// A service of a Docker Swarm whose spec or containers have a value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SwarmService {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// its containers with the value, on nodes that respond
+    #[prost(uint32, tag = "2")]
+    pub tasks: u32,
+    /// the first few of their nodes
+    #[prost(string, repeated, tag = "3")]
+    pub hostnames: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// when it was last found with an earlier version, and moved forward; 0: never
+    #[prost(int64, tag = "4")]
+    pub reverted_at_ms: i64,
+    /// why its containers still have a revoked value
+    #[prost(string, tag = "5")]
+    pub problem: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRecord {
@@ -1866,6 +1913,7 @@ pub enum Executor {
     Process = 1,
     Files = 2,
     Container = 3,
+    Swarm = 4,
 }
 impl Executor {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1878,6 +1926,7 @@ impl Executor {
             Self::Process => "EXECUTOR_PROCESS",
             Self::Files => "EXECUTOR_FILES",
             Self::Container => "EXECUTOR_CONTAINER",
+            Self::Swarm => "EXECUTOR_SWARM",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1887,6 +1936,7 @@ impl Executor {
             "EXECUTOR_PROCESS" => Some(Self::Process),
             "EXECUTOR_FILES" => Some(Self::Files),
             "EXECUTOR_CONTAINER" => Some(Self::Container),
+            "EXECUTOR_SWARM" => Some(Self::Swarm),
             _ => None,
         }
     }
@@ -8515,6 +8565,21 @@ pub struct TaskAssignment {
     pub registry_login: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, repeated, tag = "13")]
     pub withdrawn: ::prost::alloc::vec::Vec<ReplacedFile>,
+    /// With the swarm executor: the copies that are on record for its service, without their names and services.
+    #[prost(message, repeated, tag = "14")]
+    pub swarm_values: ::prost::alloc::vec::Vec<SwarmValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SwarmValue {
+    #[prost(string, tag = "1")]
+    pub secret_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+    #[prost(message, optional, tag = "3")]
+    pub copy: ::core::option::Option<SwarmCopy>,
+    /// in an assignment: the managers no longer store the value
+    #[prost(bool, tag = "4")]
+    pub destroyed: bool,
 }
 /// A file that was replaced. The worker erases it even if a program has it open.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8558,7 +8623,7 @@ pub struct ReadReceipt {
     #[prost(uint64, tag = "6")]
     pub age_ms: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskReport {
     #[prost(string, tag = "1")]
     pub task_id: ::prost::alloc::string::String,
@@ -8576,6 +8641,19 @@ pub struct TaskReport {
     pub secrets_dir: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub health: ::prost::alloc::string::String,
+    /// with the swarm executor, once it has read the Swarm
+    #[prost(message, optional, tag = "9")]
+    pub swarm: ::core::option::Option<SwarmReport>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SwarmReport {
+    #[prost(string, tag = "1")]
+    pub swarm_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub values: ::prost::alloc::vec::Vec<SwarmValue>,
+    /// the task is not writing to the Swarm, so a value that is not listed is not there
+    #[prost(bool, tag = "3")]
+    pub is_complete: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Receipt {

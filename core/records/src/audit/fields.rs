@@ -54,6 +54,15 @@ pub struct Receipt<'a> {
     pub note: &'a str,
 }
 
+/// Stands for the hostname of a copy in a Docker Swarm. The task of such a receipt is one of the Swarm's services, or
+/// [`Receipt::SWARM_STORE`].
+pub const DOCKER_SWARM: &str = "Docker Swarm";
+
+impl Receipt<'_> {
+    /// No service has such a name.
+    pub const SWARM_STORE: &'static str = "(store)";
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReceiptKind {
     Delivery,

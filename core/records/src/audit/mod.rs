@@ -7,7 +7,7 @@ mod fields;
 #[cfg(test)]
 mod tests;
 
-pub use fields::{DeniedCall, Receipt, ReceiptKind, ServiceChange, Unlock, Versions, transitions};
+pub use fields::{DOCKER_SWARM, DeniedCall, Receipt, ReceiptKind, ServiceChange, Unlock, Versions, transitions};
 
 /// What an audit record says. A `note` is for people only.
 #[derive(Clone, Debug, PartialEq, Eq)]

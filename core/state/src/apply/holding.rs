@@ -36,6 +36,7 @@ pub(super) fn assign(step: &mut Transaction<'_>, task: &TaskId, node: &NodeId, f
     for file in files {
         let key = key_of(task, node, file);
         open_copy::open_rendered(step, &key);
+        open_copy::swarm::expect(step, &key);
         match step.state.holdings().get(&key) {
             // The bytes and the path are the same. A new owner or mode needs no new proof.
             Some(holding) if holding.is_live() && !holding.owed => {}

@@ -152,6 +152,13 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
             report::apply(step, node, tasks, receipts, *inventory)?;
             report::take_reads(step, node, reads);
         }
+        Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms } => {
+            report::apply(step, node, tasks, receipts, *inventory)?;
+            report::take_reads(step, node, reads);
+            for report in swarms {
+                open_copy::swarm::take_report(step, node, report);
+            }
+        }
         Command::All(commands) => all(step, commands)?,
         Command::EraseOld { rotation } => step.set_erase_old(rotation, true),
         Command::SetNodeFacts { node, facts } => {

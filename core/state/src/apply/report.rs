@@ -8,7 +8,7 @@ use wardroom_records::audit::ReceiptKind;
 use super::audit::{Outcome, shorten};
 use super::holding::{add_insertion, cut_task, erase, erase_unconfirmed, is_needed};
 use super::transaction::Transaction;
-use super::{suspect_machine, version};
+use super::{open_copy, suspect_machine, version};
 use crate::command::{ReadReceipt, Receipt, TaskReport};
 use crate::model::holding::{Holding, HoldingKey, HoldingState, Reading};
 use crate::model::ids::{NodeId, TaskId};
@@ -241,6 +241,7 @@ fn is_change(task: &Task, state: TaskState) -> bool {
 fn ended(step: &mut Transaction<'_>, task: &TaskId) {
     erase_unconfirmed(step, task, "the task ended without it");
     cut_task(step, task);
+    open_copy::swarm::forget_if_rejected(step, task);
 }
 
 /// The text for the audit chain, with the worker's reason if it gave one.

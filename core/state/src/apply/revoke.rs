@@ -6,7 +6,7 @@ use wardroom_records::audit::{Event, Versions};
 use super::audit::counted;
 use super::rotation::end;
 use super::transaction::Transaction;
-use super::{check_unchanged, holding, manager_keys, version};
+use super::{check_unchanged, holding, manager_keys, open_copy, version};
 use crate::model::holding::HoldingKey;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
 use crate::model::keys::{OrderReason, version_list};
@@ -119,6 +119,7 @@ fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected
     let mut owing = 0;
     for key in &keys {
         owing += usize::from(holding::cut(step, key));
+        open_copy::swarm::revoke(step, key);
     }
     let now_ms = step.now_ms;
     step.edit(id, |secret| {

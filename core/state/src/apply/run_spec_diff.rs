@@ -10,6 +10,10 @@ pub(super) fn difference(old: &RunSpec, new: &RunSpec) -> Vec<String> {
     let mut details = Vec::new();
     if old.executor.is_container() && new.executor.is_container() {
         details.extend((old.executor != new.executor).then(|| "other container options".to_owned()));
+    } else if let (Executor::Swarm { take_over: before }, Executor::Swarm { take_over }) =
+        (&old.executor, &new.executor)
+    {
+        details.extend((before != take_over).then(|| format!("take-over {}", if *take_over { "on" } else { "off" })));
     } else if old.executor != new.executor {
         details.push(format!("{} -> {}", executor_name(&old.executor), executor_name(&new.executor)));
     }
@@ -44,6 +48,7 @@ fn executor_name(executor: &Executor) -> &'static str {
     match executor {
         Executor::Process => "process",
         Executor::Files => "files",
+        Executor::Swarm { .. } => "swarm",
         Executor::Container | Executor::ContainerWith(_) => "container",
     }
 }

@@ -39,6 +39,7 @@ impl Command {
         let is_large = |version: &NewVersion| version.size as usize >= SECRET_SIZE_LIMIT;
         let needs_4 = match self {
             Self::WriteOffMachines { .. }
+            | Self::ReportWithSwarms { .. }
             | Self::Monitoring(MonitoringChange::NoteDelivery { delivery: Delivery::Refused { .. }, .. }) => return 7,
             Self::CloseCopies { .. }
             | Self::SetIssuerCa { .. }
@@ -87,7 +88,9 @@ fn format_of(spec: &ServiceSpec) -> u8 {
         || spec.constraints.iter().any(Constraint::is_on_a_fact)
         || spec.run.hostname.contains(TEMPLATE)
         || spec.run.mounts.iter().any(|mount| mount.source.contains(TEMPLATE));
-    if !spec.constraints.iter().all(Constraint::is_plain) {
+    if spec.run.executor.is_swarm() {
+        7
+    } else if !spec.constraints.iter().all(Constraint::is_plain) {
         5
     } else if needs_4 {
         4

@@ -17,7 +17,7 @@ use crate::model::holding::{HoldingKey, HoldingState, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId, VersionId};
 use crate::model::keys::{ManagerKeys, SealedUnlockKey};
 use crate::model::node::{Availability, Certificate, Node, NodeState, Role};
-use crate::model::open_copy::{Closure, SecretValues};
+use crate::model::open_copy::{Closure, SecretValues, SwarmCopy};
 use crate::model::operator::Operator;
 use crate::model::rotation::{RotationCause, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::runner::Runner;
@@ -218,6 +218,26 @@ pub enum Command {
     ///
     /// Stops suspecting these machines of having the values, or any value.
     WriteOffMachines { nodes: Vec<NodeId>, values: Option<SecretValues>, reason: String },
+    /// A worker's report, with what its tasks of the swarm executor have found in their Docker Swarms.
+    ReportWithSwarms {
+        node: NodeId,
+        tasks: Vec<TaskReport>,
+        receipts: Vec<Receipt>,
+        reads: Vec<ReadReceipt>,
+        inventory: bool,
+        swarms: Vec<SwarmReport>,
+    },
+}
+
+/// The values that a task of the swarm executor has found in its Docker Swarm.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmReport {
+    pub task: TaskId,
+    pub swarm_id: String,
+    /// By secret and version.
+    pub copies: BTreeMap<(SecretId, u32), SwarmCopy>,
+    /// Whether the task is not writing to the Swarm, so that a value which is not listed is not there.
+    pub is_complete: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,8 +10,8 @@
 //!
 //! Format 6 added `Command::CloseCopies` and the commands after it, and [`crate::store::Format6`].
 //!
-//! Format 7 added `Command::WriteOffMachines`, `Delivery::Refused`, the holdings of values that templates insert, and
-//! [`crate::store::Format7`].
+//! Format 7 added `Command::WriteOffMachines` and the commands after it, `Delivery::Refused`, `Executor::Swarm`, the
+//! holdings of values that templates insert, and [`crate::store::Format7`].
 
 pub(crate) mod bytes;
 pub(crate) mod text;

@@ -39,6 +39,54 @@ pub enum Holder {
     Others {
         count: u64,
     },
+    /// Since format 7.
+    Swarm(SwarmCopy),
+}
+
+/// A value that a service of the swarm executor has put into a Docker Swarm, as Docker reports it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmCopy {
+    /// The name of that service. Another service of this name continues its work.
+    pub service: String,
+    /// Empty from the assignment of the value until the first report about it.
+    pub swarm_id: String,
+    /// The secrets and configs in Docker's store that contain the value.
+    pub names: Vec<String>,
+    /// Docker's ids of those, and of removed ones.
+    pub ids: Vec<String>,
+    pub services: Vec<SwarmService>,
+    /// The Swarm's nodes that had a container with the value when they stopped responding.
+    pub unreachable: Vec<String>,
+    /// Only a revoked value is taken away from the Swarm's services. A destroyed one stays while they use it.
+    pub revoked: bool,
+}
+
+/// A service of a Docker Swarm whose spec or containers have a value.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmService {
+    pub name: String,
+    /// Its containers with the value, on nodes that respond.
+    pub tasks: u32,
+    pub hostnames: Vec<String>,
+    /// When it was last found with an earlier version, and moved forward; 0: never.
+    pub reverted_at_ms: i64,
+    /// Why its containers still have a revoked value.
+    pub problem: String,
+}
+
+impl SwarmCopy {
+    /// Such as `the Docker Swarm (stored as db_v2, service shop_app)`.
+    fn place(&self) -> String {
+        let stored = self.names.iter().map(|name| format!("stored as {name}"));
+        let services = self.services.iter().map(|service| format!("service {}", service.name));
+        let nodes = self.unreachable.iter().map(|hostname| format!("unreachable node {hostname}"));
+        let parts: Vec<String> = stored.chain(services).chain(nodes).collect();
+        if parts.is_empty() {
+            "the Docker Swarm".to_owned()
+        } else {
+            format!("the Docker Swarm ({})", parts.join(", "))
+        }
+    }
 }
 
 /// A machine that may have a copy of every value that was created until some time. Since format 7.
@@ -102,7 +150,12 @@ impl OpenCopy {
             Holder::RenderedFiles { paths } => format!("{paths} on {hostname}"),
             Holder::Others { count: 1 } => "1 more place".to_owned(),
             Holder::Others { count } => format!("{count} more places"),
+            Holder::Swarm(copy) => copy.place(),
         }
+    }
+
+    pub fn swarm(&self) -> Option<&SwarmCopy> {
+        if let Holder::Swarm(copy) = &self.holder { Some(copy) } else { None }
     }
 }
 

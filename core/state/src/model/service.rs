@@ -122,9 +122,18 @@ pub enum Executor {
     /// A container with options that have no field here. The state only stores and compares them; workers decode them.
     /// Since format 4.
     ContainerWith(Vec<u8>),
+    /// Keeps the task's files in a Docker Swarm, as its secrets and configs. Since format 7.
+    Swarm {
+        /// Whether that includes those which exist in the Swarm already.
+        take_over: bool,
+    },
 }
 
 impl Executor {
+    pub fn is_swarm(&self) -> bool {
+        matches!(self, Self::Swarm { .. })
+    }
+
     pub fn is_container(&self) -> bool {
         matches!(self, Self::Container | Self::ContainerWith(_))
     }

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::model::holding::HoldingKey;
-use crate::model::ids::NodeId;
-use crate::model::open_copy::{OpenCopy, SecretValues, SuspectMachine};
+use crate::model::ids::{NodeId, SecretId};
+use crate::model::open_copy::{OpenCopy, SecretValues, SuspectMachine, SwarmCopy};
+use crate::model::service::Service;
+use crate::model::task::Task;
 use crate::store::State;
 
 impl State {
@@ -15,6 +17,30 @@ impl State {
     /// All open copies, by secret and version.
     pub fn open_copies(&self) -> impl Iterator<Item = (&HoldingKey, &OpenCopy)> {
         self.format6.open_copies.iter()
+    }
+
+    /// The open copies that are in Docker Swarms.
+    pub fn swarm_copies(&self) -> impl Iterator<Item = (&HoldingKey, &SwarmCopy)> {
+        self.open_copies().filter_map(|(key, copy)| Some((key, copy.swarm()?)))
+    }
+
+    pub fn swarm_copies_of<'a>(
+        &'a self,
+        secret: &'a SecretId,
+    ) -> impl Iterator<Item = (&'a HoldingKey, &'a SwarmCopy)> {
+        self.holdings_of_secret(secret).filter_map(|(key, _)| Some((key, self.open_copy(key)?.swarm()?)))
+    }
+
+    /// The service that looks after the copy, unless it was removed.
+    pub fn service_of_copy(&self, copy: &SwarmCopy) -> Option<&Service> {
+        let service = self.find_service(&copy.service).ok();
+        service.filter(|service| service.spec.name == copy.service && service.spec.run.executor.is_swarm())
+    }
+
+    /// Whether the task has the swarm executor.
+    pub fn syncs_swarm(&self, task: &Task) -> bool {
+        let run = self.services().get(&task.service).and_then(|service| service.run_of(task.generation));
+        run.is_some_and(|run| run.executor.is_swarm())
     }
 
     pub fn suspect_machines(&self) -> &BTreeMap<NodeId, SuspectMachine> {

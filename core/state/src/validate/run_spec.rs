@@ -49,10 +49,11 @@ fn executor(run: &RunSpec) -> Result<(), Refusal> {
         Executor::Process if run.command.is_empty() => {
             return Err(Refusal::CommandMissing { executor: "process".into() });
         }
-        Executor::Files if !run.command.is_empty() => return Err(Refusal::CommandUnwanted),
+        Executor::Files | Executor::Swarm { .. } if !run.command.is_empty() => return Err(Refusal::CommandUnwanted),
         Executor::Container | Executor::ContainerWith(_) => "container",
         Executor::Process => "process",
         Executor::Files => "files",
+        Executor::Swarm { .. } => "swarm",
     };
     // The files executor has an environment too, because templates read it, and `wardroom run` stores in it whose files
     // they are.
@@ -66,7 +67,7 @@ fn executor(run: &RunSpec) -> Result<(), Refusal> {
         ("init process", run.init),
         ("hostname", !run.hostname.is_empty()),
         ("container labels", !run.container_labels.is_empty()),
-        ("health check", run.executor == Executor::Files && run.health.is_some()),
+        ("health check", (run.executor == Executor::Files || run.executor.is_swarm()) && run.health.is_some()),
     ];
     for (part, is_given) in unwanted {
         require(!is_given || run.executor.is_container(), part, || {

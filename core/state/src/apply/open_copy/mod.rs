@@ -1,4 +1,7 @@
-//! Opens and closes the records of copies whose erasure no worker will confirm.
+//! Opens and closes the records of copies whose erasure no worker will confirm. Those in a Docker Swarm have
+//! their own rules, in `swarm`.
+
+pub(super) mod swarm;
 
 use wardroom_records::audit::{Event, Versions};
 
