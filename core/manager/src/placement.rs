@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::plural::plural;
 use wardroom_api::teams;
 use wardroom_state::State;
@@ -138,7 +139,37 @@ pub(crate) fn satisfies(state: &State, node: &Node, spec: &ServiceSpec) -> bool 
 /// A node of a team runs only that team's services.
 fn admits(state: &State, node: &Node, spec: &ServiceSpec) -> bool {
     let team = node.labels.get(teams::NODE_LABEL).and_then(|team| state.teams().patterns.get(team));
-    state.admits_service(&node.id, spec) && team.is_none_or(|patterns| teams::owns(patterns, &spec.name))
+    state.admits_service(&node.id, spec)
+        && team.is_none_or(|patterns| teams::owns(patterns, &spec.name))
+        && !waits_for_old_cluster(state, spec)
+}
+
+/// A restored cluster would put older values into a Docker Swarm that the old cluster may still sync.
+fn waits_for_old_cluster(state: &State, spec: &ServiceSpec) -> bool {
+    spec.run.executor.is_swarm() && state.outside_held_since_ms().is_some()
+}
+
+fn is_swarm_manager(state: &State, node: &NodeId) -> bool {
+    state.node_facts(node).contains_key(SWARM_MANAGER_FACT)
+}
+
+/// The nodes to which a service of the swarm executor is limited, even if they are down. Nodes report the role of their
+/// engine only when they connect. So if none is known to be a manager, the result is empty and each node gets a try.
+fn swarm_managers<'a>(state: &'a State, spec: &ServiceSpec) -> Vec<&'a Node> {
+    if !spec.run.executor.is_swarm() {
+        return Vec::new();
+    }
+    let fits = |node: &&Node| node.runs_tasks && is_swarm_manager(state, &node.id) && satisfies(state, node, spec);
+    state.nodes().values().filter(fits).collect()
+}
+
+/// When a task of a service of the swarm executor was last created on the node.
+fn last_try_ms(state: &State, service: &Service, node: &NodeId) -> Option<i64> {
+    if !service.spec.run.executor.is_swarm() {
+        return None;
+    }
+    let tasks = state.tasks_of(&service.id).filter(|task| task.node.as_ref() == Some(node));
+    tasks.map(|task| task.created_at_ms).max()
 }
 
 /// The ports of the node that a task publishes.
@@ -209,11 +240,19 @@ impl<'a> Placement<'a> {
                 networks.iter().map(|network| Use::Network(engine(self.state, node).to_owned(), network.clone()));
             uses.any(|used| self.count(&used) > 0)
         };
+        let managers = swarm_managers(self.state, &service.spec);
         let node = suitable_nodes(self.state, service)
+            .filter(|node| managers.is_empty() || is_swarm_manager(self.state, node))
             .filter(|node| !self.is_full(service, node) && self.taken_ports(service, node).next().is_none())
             .min_by_key(|node| {
                 let load = self.count(&Use::Node((*node).clone()));
-                (!has_related_tasks(node), self.of_service(service, node), load, *node)
+                (
+                    last_try_ms(self.state, service, node),
+                    !has_related_tasks(node),
+                    self.of_service(service, node),
+                    load,
+                    *node,
+                )
             })?;
         count(&mut self.placed, &uses(self.state, service, &service.spec.run, node, true));
         Some(node.clone())
@@ -222,6 +261,18 @@ impl<'a> Placement<'a> {
     /// Explains why no node accepts a task of `service`, with Docker's texts and the obstacles. Each node counts for
     /// the first reason against it.
     pub(crate) fn reason(&self, service: &Service) -> String {
+        if waits_for_old_cluster(self.state, &service.spec) {
+            let advice = "confirm that the old one is gone with `wardroom swarm update --old-cluster-gone`";
+            return format!("a restored cluster does not change a Docker Swarm; {advice}");
+        }
+        let managers = swarm_managers(self.state, &service.spec);
+        if let Some(node) = managers.first().filter(|_| !managers.iter().copied().any(takes_tasks)) {
+            return format!(
+                "no suitable node (the Docker Swarm's manager {} is {})",
+                node.hostname,
+                why_unavailable(node)
+            );
+        }
         let mut unavailable = Reason::default();
         let mut unfit = Reason::default();
         let mut full = Reason::default();

@@ -40,6 +40,10 @@ pub(crate) fn will_use(state: &State, task: &Task, target: &str) -> VersionInUse
 }
 
 fn uses_at(state: &State, task: &Task, target: &str, is_present: impl Fn(&HoldingKey) -> bool) -> VersionInUse {
+    if state.syncs_swarm(task) {
+        // It has no program. The Swarm's containers never change their version, and are known from the copies.
+        return VersionInUse::None;
+    }
     let versions = state.holdings_of_task(&task.id).filter(|(key, _)| key.target == target);
     let versions: Vec<(&HoldingKey, Option<Reading>)> = versions.map(|(key, _)| (key, state.reading(key))).collect();
     let reads = versions.iter().filter_map(|(key, reading)| match reading {
@@ -92,6 +96,24 @@ pub(crate) fn user_of_earlier<'a>(state: &'a State, secret: &SecretId) -> Option
             uses_old || Some(file.version) != current
         })
     })
+}
+
+/// A service of a Docker Swarm whose containers run with one of these versions, as far as that Swarm is still synced.
+pub(crate) fn user_in_swarm<'a>(
+    state: &'a State,
+    secret: &'a SecretId,
+    is_meant: impl Fn(u32) -> bool,
+) -> Option<&'a str> {
+    let copies = state.swarm_copies_of(secret);
+    let copies = copies.filter(|(key, copy)| is_meant(key.version) && state.service_of_copy(copy).is_some());
+    let user = copies.flat_map(|(_, copy)| &copy.services).find(|service| service.tasks > 0);
+    user.map(|service| service.name.as_str())
+}
+
+/// The same for every version but the current one.
+pub(crate) fn swarm_user_of_earlier<'a>(state: &'a State, secret: &'a SecretId) -> Option<&'a str> {
+    let current = state.secrets().get(secret)?.current;
+    user_in_swarm(state, secret, |version| Some(version) != current)
 }
 
 /// Whether the program uses a version whose rotation was rolled back.

@@ -34,6 +34,7 @@ pub(super) fn check(call: &Call, spec: ServiceSpec, before: Option<&ServiceSpec>
 /// taken away.
 pub(super) fn check_rollback(call: &Call, previous: &ServiceSpec, current: &ServiceSpec) -> Result<(), Failure> {
     let checked = call.replica.read(|state| {
+        check_swarm(&call.caller, previous, Some(current))?;
         let Some(member) = Member::of(state, &call.caller) else { return Ok(()) };
         if service_limits::limited(member, previous.clone(), Some(current))? == *previous {
             return Ok(());
@@ -71,6 +72,15 @@ fn may_change_config(state: &State, caller: &Caller, secret: &SecretId) -> Resul
     }
 }
 
+/// A service of the swarm executor can replace or remove any secret of a Docker Swarm, whoever owns it.
+fn check_swarm(caller: &Caller, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Denial> {
+    let is_admin = matches!(caller.identity, Identity::Local(_) | Identity::Operator(OperatorRole::Admin, _));
+    if is_admin || !std::iter::once(spec).chain(before).any(|spec| spec.run.executor.is_swarm()) {
+        return Ok(());
+    }
+    Err(authorize::not_an_admin(caller, "create or change a service of the swarm executor"))
+}
+
 fn is_limited(state: &State, caller: &Caller) -> bool {
     matches!(caller.identity, Identity::Operator(OperatorRole::Operator, _)) && !state.operators_on_managers()
 }
@@ -89,6 +99,7 @@ pub(super) fn limited(
     mut spec: ServiceSpec,
     before: Option<&ServiceSpec>,
 ) -> Result<ServiceSpec, Denial> {
+    check_swarm(caller, &spec, before)?;
     if let Some(member) = Member::of(state, caller) {
         // The nodes of a team are workers.
         return service_limits::limited(member, spec, before);

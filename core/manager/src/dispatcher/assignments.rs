@@ -89,6 +89,10 @@ fn assignment(state: &State, task: &Task) -> v1::TaskAssignment {
         service_labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
         slot: task.slot,
         withdrawn: withdrawn(state, task),
+        swarm_values: match spec {
+            Some(spec) if state.syncs_swarm(task) => wire::assigned_swarm_values(state, &spec.name),
+            _ => Vec::new(),
+        },
     }
 }
 

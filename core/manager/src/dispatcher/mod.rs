@@ -105,7 +105,10 @@ impl DispatcherHandler {
     /// Builds the command for a report. Read receipts are omitted while a manager does not support them. The worker
     /// sends them again in its next session.
     fn report_command(&self, node: NodeId, reported: Reported, inventory: bool) -> Command {
-        let Reported { tasks, receipts, reads } = reported;
+        let Reported { tasks, receipts, reads, swarms } = reported;
+        if !swarms.is_empty() && self.context.replica.read(State::format) >= 7 {
+            return Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms };
+        }
         if reads.is_empty() || !self.context.replica.read(State::has_format_4) {
             return Command::Report { node, tasks, receipts, inventory };
         }

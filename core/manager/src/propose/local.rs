@@ -69,6 +69,7 @@ fn may_use_last_space(room: Room, command: &Command, bytes: usize) -> bool {
         command,
         Command::Report { .. }
             | Command::ReportWithReads { .. }
+            | Command::ReportWithSwarms { .. }
             | Command::SetNodeState { .. }
             | Command::RecordKeys { .. }
             | Command::NoteAccess { .. }

@@ -15,6 +15,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::change_order::ChangeOrder;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
+use crate::reconcile::settled::is_at_rest;
 use crate::reconcile::slots::has_failed_value;
 use crate::stale_values::may_use_old_value;
 
@@ -111,9 +112,23 @@ fn roll_forward(
 fn why_waiting(rotation: &Rotation, turns: &[ChangeOrder<'_>]) -> String {
     let mut reasons = turns.iter().filter_map(|change_order| {
         let why = change_order.why_waiting(rotation).map(str::to_owned);
-        why.or_else(|| waits_for_readers(change_order, rotation)).or_else(|| waits_for_restart(change_order, rotation))
+        why.or_else(|| waits_for_readers(change_order, rotation))
+            .or_else(|| waits_for_restart(change_order, rotation))
+            .or_else(|| waits_for_swarm(change_order))
     });
     reasons.next().unwrap_or_default()
+}
+
+fn waits_for_swarm(change_order: &ChangeOrder<'_>) -> Option<String> {
+    let spec = &change_order.service.spec;
+    if !spec.run.executor.is_swarm() || is_filled(change_order) {
+        return None;
+    }
+    let name = &spec.name;
+    Some(match change_order.live().find(|task| task.status.state == TaskState::Running) {
+        Some(task) => format!("waits for the Docker Swarm: {}", reason(task)),
+        None => format!("waits for the Docker Swarm: service {name} has no running task"),
+    })
 }
 
 /// Explains a task that gets the new version only when it is replaced, which a paused update prevents.
@@ -207,8 +222,12 @@ fn is_moved(change_order: &ChangeOrder<'_>, rotation: &Rotation, version: u32) -
     change_order.unended().all(|task| given(task) && !lags_behind(change_order, task, rotation))
 }
 
-/// Whether no slot waits for its next task.
+/// Whether no slot waits for its next task. A Docker Swarm runs on without the task that syncs it, so that one is
+/// waited for even if its node is down.
 fn is_filled(change_order: &ChangeOrder<'_>) -> bool {
+    if change_order.service.spec.run.executor.is_swarm() {
+        return change_order.live().any(is_at_rest);
+    }
     change_order.slots().iter().all(|place| {
         let occupied = place.tasks.iter().any(|task| !task.status.state.is_final());
         occupied || change_order.restart(place) == Restart::Never

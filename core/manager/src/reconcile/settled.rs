@@ -1,6 +1,6 @@
 //! Decides when a task has stayed healthy for the whole monitoring time of its service.
 
-use wardroom_api::host_files::RELOADING;
+use wardroom_api::host_files::{RELOADING, SYNCING};
 use wardroom_state::State;
 use wardroom_state::model::holding::{Holding, HoldingKey, Reading};
 use wardroom_state::model::rotation::Rotation;
@@ -14,8 +14,14 @@ use crate::stale_values::{may_use_old_value, proven_since_ms};
 /// template that has lost one of its values does not count, because it would hold up every other change of the task.
 pub(crate) fn is_well(state: &State, task: &Task) -> bool {
     let mut files = task.files.iter();
-    let runs = task.is_live() && task.status.state == TaskState::Running && task.status.message != RELOADING;
-    runs && files.all(|file| proven_since_ms(state, task, file).is_some() || state.is_failed_template(task, file))
+    is_at_rest(task)
+        && files.all(|file| proven_since_ms(state, task, file).is_some() || state.is_failed_template(task, file))
+}
+
+/// Whether the task runs, and is not passing a change of its files on to programs or to a Docker Swarm.
+pub(crate) fn is_at_rest(task: &Task) -> bool {
+    let is_busy = task.status.message == RELOADING || task.status.message.starts_with(SYNCING);
+    task.is_live() && task.status.state == TaskState::Running && !is_busy
 }
 
 /// Whether the service has a health check.
@@ -68,6 +74,10 @@ impl ChangeOrder<'_> {
         }
         if self.runs_nothing() {
             return Some(0);
+        }
+        if state.syncs_swarm(task) {
+            // The task has watched the Swarm's services for their own monitor times.
+            return is_at_rest(task).then_some(0);
         }
         let monitor_ms = service.spec.update.monitor_ms;
         let settled = self.settled_at_ms(task, rotation.started_at_ms, monitor_ms)?;

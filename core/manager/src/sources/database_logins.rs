@@ -13,7 +13,7 @@ use wardroom_state::model::service::Executor;
 use wardroom_state::model::task::{SecretFile, Task};
 
 use crate::sources::requests;
-use crate::stale_values::{VersionInUse, proven_since_ms, user_of_earlier, uses};
+use crate::stale_values::{VersionInUse, proven_since_ms, swarm_user_of_earlier, user_of_earlier, uses};
 
 /// The newest version of each secret when this leader closed its previous login. Every rotation creates a newer
 /// version, even if it is rolled back. A new leader closes the login again, which changes nothing.
@@ -45,7 +45,8 @@ pub(crate) fn closable_at_ms(state: &State, closed: &Closed, secret: &Secret) ->
 
 /// From when on no program uses the previous login; `None` while a program does, or may do so without a known end.
 fn unused_at_ms(state: &State, secret: &SecretId) -> Option<i64> {
-    if state.running_rotation(secret).is_some() || user_of_earlier(state, secret).is_some() {
+    let is_used = user_of_earlier(state, secret).is_some() || swarm_user_of_earlier(state, secret).is_some();
+    if state.running_rotation(secret).is_some() || is_used {
         return None;
     }
     let ended = state.rotations_of(secret).map(|rotation| rotation.finished_at_ms).max();

@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::hooks::{SourceOperation, SourceReply};
 use crate::secret_values;
 use crate::sources::database_logins::{LINGER_HOURS, is_free, last_possible_user};
-use crate::stale_values::user_of_earlier;
+use crate::stale_values::{swarm_user_of_earlier, user_of_earlier};
 use crate::wire::error::Failure;
 
 /// How often a source is asked for new values, unless the schedule says otherwise.
@@ -210,9 +210,15 @@ fn check_previous_login_unused(state: &State, id: &SecretId, now_ms: i64) -> Res
              current one; restart the service, or wait",
             name(task)
         ),
-        (None, None) => {
-            "the secret's last rotation is still running or has just ended; try again in a few seconds".to_owned()
-        }
+        (None, None) => match swarm_user_of_earlier(state, id).filter(|_| state.running_rotation(id).is_none()) {
+            Some(service) => format!(
+                "service {service} of the Docker Swarm still runs with the previous login; `docker service ps \
+                 {service}` shows why its tasks are not replaced"
+            ),
+            None => {
+                "the secret's last rotation is still running or has just ended; try again in a few seconds".to_owned()
+            }
+        },
     };
     Err(Failure::precondition(why))
 }

@@ -89,6 +89,7 @@ pub(crate) fn executor(executor: &Executor) -> v1::Executor {
     match executor {
         Executor::Process => v1::Executor::Process,
         Executor::Files => v1::Executor::Files,
+        Executor::Swarm { .. } => v1::Executor::Swarm,
         Executor::Container | Executor::ContainerWith(_) => v1::Executor::Container,
     }
 }

@@ -18,6 +18,7 @@ mod requests;
 mod run_spec;
 mod secrets;
 mod services;
+mod swarm_copies;
 pub(crate) mod value_origin;
 
 pub(crate) use enums::{
@@ -33,3 +34,4 @@ pub(crate) use requests::{
 pub(crate) use run_spec::{controls_machine, own_networks, registry_login, run, way_out_of_container};
 pub(crate) use secrets::{holding, rotation, secret, secret_without_ends, template_driver, version_named};
 pub(crate) use services::{secret_file, service, task};
+pub(crate) use swarm_copies::assigned_swarm_values;

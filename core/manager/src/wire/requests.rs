@@ -1,7 +1,7 @@
 //! Converts requests of clients and workers into the state's types, and checks them.
 
 use wardroom_api::v1;
-use wardroom_state::command::{ReadReceipt, Receipt, TaskReport};
+use wardroom_state::command::{ReadReceipt, Receipt, SwarmReport, TaskReport};
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::holding::{HoldingState, Reading};
 use wardroom_state::model::ids::{SecretId, TaskId};
@@ -15,6 +15,7 @@ use crate::wire::enums::SameNames;
 use crate::wire::error::Failure;
 use crate::wire::limits;
 use crate::wire::run_spec::{requested_restart, requested_roll, requested_run};
+use crate::wire::swarm_copies::swarm_report;
 use crate::wire::version_named;
 
 const DEFAULT_MODE: u32 = 0o444;
@@ -166,18 +167,21 @@ fn granted_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, F
 }
 
 /// Converts a worker's report. Its size is limited, because it goes into the Raft log.
-pub(crate) fn report(report: v1::ReportRequest, now_ms: i64) -> Result<Reported, Failure> {
+pub(crate) fn report(mut report: v1::ReportRequest, now_ms: i64) -> Result<Reported, Failure> {
     limits::report(&report)?;
+    let swarms = report.tasks.iter_mut().filter_map(|task| Some(swarm_report(&task.task_id, task.swarm.take()?)));
+    let swarms = swarms.collect::<Result<_, _>>()?;
     let tasks: Result<_, _> = report.tasks.into_iter().map(task_report).collect();
     let receipts: Result<_, _> = report.receipts.into_iter().map(receipt).collect();
     let reads = report.reads.into_iter().map(|read| read_receipt(read, now_ms));
-    Ok(Reported { tasks: tasks?, receipts: receipts?, reads: reads.collect::<Result<_, _>>()? })
+    Ok(Reported { tasks: tasks?, receipts: receipts?, reads: reads.collect::<Result<_, _>>()?, swarms })
 }
 
 pub(crate) struct Reported {
     pub(crate) tasks: Vec<TaskReport>,
     pub(crate) receipts: Vec<Receipt>,
     pub(crate) reads: Vec<ReadReceipt>,
+    pub(crate) swarms: Vec<SwarmReport>,
 }
 
 /// Converts a read receipt. The time is computed from `now_ms`, because the worker sends only how long ago

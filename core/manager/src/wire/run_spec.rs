@@ -14,6 +14,9 @@ use crate::wire::error::Failure;
 pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
     let rest = rest(&run);
     let executor = match run.executor() {
+        other if run.take_over && other != v1::Executor::Swarm => {
+            return Err(Failure::invalid("only a service of the swarm executor can take over secrets; leave that out"));
+        }
         v1::Executor::Container if rest == v1::RunSpec::default() => Executor::Container,
         v1::Executor::Container => Executor::ContainerWith(rest.encode_to_vec()),
         _ if rest.options.as_ref().is_some_and(|options| options.job) => {
@@ -26,6 +29,7 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
             return Err(Failure::invalid(format!("only containers have {}; leave that out", set_options(&rest))));
         }
         v1::Executor::Files => Executor::Files,
+        v1::Executor::Swarm => Executor::Swarm { take_over: run.take_over },
         v1::Executor::Process | v1::Executor::Unspecified => Executor::Process,
     };
     Ok(copied!(run => RunSpec [
@@ -269,6 +273,7 @@ pub(crate) fn run(run: &RunSpec) -> v1::RunSpec {
         health: rest.health.or_else(|| run.health.as_ref().map(health)),
         reload: run.reload.as_ref().map(reload),
         options: rest.options,
+        take_over: run.executor == Executor::Swarm { take_over: true },
     })
 }
 

@@ -160,11 +160,12 @@ fn open_copy(state: &State, key: &HoldingKey) -> v1::OpenCopy {
     };
     let copy = state.open_copy(key).cloned().unwrap_or_else(of_task);
     let place = copy.place();
+    let swarm = copy.swarm().map(super::swarm_copies::swarm_copy);
     let rendered_files = match copy.holder {
         Holder::RenderedFiles { paths } => paths,
         _ => String::new(),
     };
-    v1::OpenCopy { hostname: copy.hostname, place, rendered_files }
+    v1::OpenCopy { hostname: copy.hostname, place, rendered_files, swarm }
 }
 
 pub(super) fn secret_name(state: &State, id: &SecretId) -> String {

@@ -8,6 +8,7 @@ mod nodes;
 mod open_copies;
 mod secrets;
 mod services;
+mod swarms;
 
 use std::collections::BTreeSet;
 

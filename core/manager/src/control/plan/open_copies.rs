@@ -6,7 +6,7 @@ use wardroom_api::v1::{CheckLevel, PlanAction, PlanCheck};
 use wardroom_state::State;
 use wardroom_state::model::holding::HoldingKey;
 use wardroom_state::model::ids::{NodeId, SecretId};
-use wardroom_state::model::open_copy::{OpenCopy, SecretValues};
+use wardroom_state::model::open_copy::SecretValues;
 use wardroom_state::model::task::Task;
 
 use super::{Health, Plan, check};
@@ -18,8 +18,12 @@ const PLACES_NAMED: usize = 3;
 pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> Option<PlanCheck> {
     let is_running = |key: &HoldingKey| state.tasks().get(&key.task).is_some_and(Task::is_live);
     let keys = state.holdings_of_secret(secret).map(|(key, _)| key);
-    let copies = keys.filter(|key| is_affected(key.version) && !is_running(key)).filter_map(|key| state.open_copy(key));
-    let mut places: BTreeSet<String> = copies.map(OpenCopy::place).collect();
+    let copies = keys.filter(|key| is_affected(key.version)).filter_map(|key| Some((key, state.open_copy(key)?)));
+    let lost = copies.filter(|(key, copy)| match copy.swarm() {
+        Some(copy) => state.service_of_copy(copy).is_none() || !copy.unreachable.is_empty(),
+        None => !is_running(key),
+    });
+    let mut places: BTreeSet<String> = lost.map(|(_, copy)| copy.place()).collect();
     let versions = state.secrets().get(secret).into_iter().flat_map(|secret| secret.versions.keys());
     for number in versions.filter(|number| is_affected(**number)) {
         let values = SecretValues { secret: secret.clone(), version: Some(*number) };

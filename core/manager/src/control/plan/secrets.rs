@@ -14,7 +14,7 @@ use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::{
-    Health, Holders, Plan, check, counted, hostnames, nodes_of, parts_of_secret, services, step, tasks,
+    Health, Holders, Plan, check, counted, hostnames, nodes_of, parts_of_secret, services, step, swarms, tasks,
 };
 use crate::sources::logins;
 use crate::wire::error::Failure;
@@ -83,6 +83,9 @@ fn grant_step(state: &State, service: &Service, grant: &Grant) -> v1::PlanStep {
             subject,
             format!("{} stays at version {version}, because it is pinned", grant.target),
         );
+    }
+    if service.spec.run.executor.is_swarm() {
+        return swarms::rotation_step(state, service, grant);
     }
     let running = tasks(state, service);
     let places = hostnames(state, &nodes_of(&running)).join(", ");
@@ -191,7 +194,8 @@ pub(crate) fn revocation(
         let has = |task: &&&Task| task.files.iter().any(|file| file.secret == secret.id && is_removed(file.version));
         let affected = holding.iter().filter(has).count();
         let subject = format!("service {}", service.spec.name);
-        let lose = lose(affected);
+        let is_swarm = service.spec.run.executor.is_swarm();
+        let lose = if is_swarm { "it is no longer synced".to_owned() } else { lose(affected) };
         if version.is_none() {
             plan.step(PlanAction::Cut, subject, format!("the grant is removed; {lose}"));
         } else if affected > 0 {
@@ -203,6 +207,9 @@ pub(crate) fn revocation(
             plan.step(PlanAction::Cut, subject, "its file is erased too, and no new task starts without the value");
         }
     }
+    let is_revoked = |number| version.is_none_or(|version| version == number);
+    let (in_swarms, unconfirmed) = swarms::revocation(state, &secret.id, is_revoked);
+    plan.0.steps.extend(in_swarms);
     let holders = Holders::of(state, &secret.id, is_removed);
     for hostname in &holders.connected {
         plan.step(PlanAction::Erase, hostname, "overwrites and removes the files, then confirms it");
@@ -222,7 +229,7 @@ pub(crate) fn revocation(
     }
 
     plan.0.checks.push(holders.check());
-    let is_revoked = |number| version.is_none_or(|version| version == number);
+    plan.0.checks.extend(unconfirmed);
     plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_revoked));
     plan.0.checks.extend(version.and_then(|number| stays_elsewhere(secret, number)));
     if version.is_some() && version == secret.current {

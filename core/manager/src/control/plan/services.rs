@@ -45,6 +45,10 @@ pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, healt
         plan.step(PlanAction::Keep, format!("secret {}", name(grant)), detail);
     }
     for grant in &leaving {
+        if service.spec.run.executor.is_swarm() {
+            plan.0.steps.push(super::swarms::release_step(&name(grant), grant));
+            continue;
+        }
         plan.step(
             PlanAction::Erase,
             format!("secret {}", name(grant)),
@@ -225,7 +229,7 @@ pub(super) fn reader_steps(
     spec: &ServiceSpec,
     targets: &[&str],
 ) -> Vec<v1::PlanStep> {
-    if targets.is_empty() || spec.one_off || spec.run.executor == Executor::Files {
+    if targets.is_empty() || spec.one_off || spec.run.executor == Executor::Files || spec.run.executor.is_swarm() {
         return Vec::new();
     }
     let mut replaced = Vec::new();

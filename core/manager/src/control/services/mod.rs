@@ -56,6 +56,13 @@ fn check_new_settings(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Resul
 
 /// Refuses a new signal for a service without a process.
 fn check_signals(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
+    let mut grants = spec.grants.iter().filter(|_| spec.run.executor.is_swarm());
+    if let Some(grant) = grants.find(|grant| matches!(grant.on_change, OnChange::Signal(_) | OnChange::Restart)) {
+        return Err(Failure::invalid(format!(
+            "Docker replaces the tasks of a Swarm's services when {} changes; leave out on-change",
+            grant.target
+        )));
+    }
     let is_lost = |spec: &ServiceSpec, grant: &Grant| {
         let is_signal = matches!(grant.on_change, OnChange::Signal(_));
         is_signal && spec.run.executor == Executor::Files && spec.grants.contains(grant)

@@ -4,6 +4,7 @@ mod reads;
 mod restart;
 mod rotation;
 mod steering;
+mod swarms;
 mod tasks;
 mod templates;
 mod time;

@@ -1,0 +1,145 @@
+//! Tests services of the swarm executor: where their task runs, what rotations wait for, and the records of copies.
+
+use wardroom_api::host_files::{SWARM_MANAGER_FACT, SYNCING};
+use wardroom_state::command::{Command, SwarmReport};
+use wardroom_state::model::holding::HoldingState;
+use wardroom_state::model::ids::{SecretId, ServiceId, TaskId};
+use wardroom_state::model::node::NodeState;
+use wardroom_state::model::open_copy::{SwarmCopy, SwarmService};
+use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
+use wardroom_state::model::service::{Executor, OnChange, RunSpec, ServiceSpec};
+use wardroom_state::model::task::TaskState;
+
+use crate::reconcile::cluster_fixture::{TestCluster, node_id};
+use crate::stale_values::swarm_user_of_earlier;
+use crate::wire::assigned_swarm_values;
+
+/// The service `sync` has `db`. Of two workers, `managers` have an engine that is a manager of the Swarm.
+fn created(managers: &[&str]) -> TestCluster {
+    let mut cluster = TestCluster::with_workers(2);
+    cluster.apply(Command::RaiseFormat { format: 7 });
+    for manager in managers {
+        let facts = [(SWARM_MANAGER_FACT.to_owned(), "true".to_owned())].into();
+        cluster.apply(Command::SetNodeFacts { node: node_id(manager), facts });
+    }
+    cluster.secret("db");
+    let run = RunSpec { executor: Executor::Swarm { take_over: false }, ..RunSpec::default() };
+    let grants = vec![TestCluster::grant("db", OnChange::Auto)];
+    let spec = ServiceSpec { name: "sync".into(), run, grants, ..ServiceSpec::default() };
+    cluster.apply(Command::CreateService { id: ServiceId::new("sync"), spec });
+    cluster.rounds();
+    cluster
+}
+
+/// The same, once the Swarm's service `app` runs with version 1.
+fn synced() -> (TestCluster, TaskId) {
+    let mut cluster = created(&["w2"]);
+    cluster.settle_in_time();
+    let task = cluster.task_on("w2");
+    report(&mut cluster, &task, &[(1, 2)], true);
+    (cluster, task)
+}
+
+/// Reports versions, each with the number of the tasks of `app` that have it.
+fn report(cluster: &mut TestCluster, task: &TaskId, versions: &[(u32, u32)], is_complete: bool) {
+    let copy = |(version, tasks): &(u32, u32)| {
+        let app = SwarmService { name: "app".into(), tasks: *tasks, ..SwarmService::default() };
+        let services = if *tasks == 0 { Vec::new() } else { vec![app] };
+        (
+            (SecretId::new("db"), *version),
+            SwarmCopy { names: vec![format!("db_v{version}")], services, ..SwarmCopy::default() },
+        )
+    };
+    let copies = versions.iter().map(copy).collect();
+    cluster.apply(Command::ReportWithSwarms {
+        node: cluster.state.tasks()[task].node.clone().expect("it is placed"),
+        tasks: Vec::new(),
+        receipts: Vec::new(),
+        reads: Vec::new(),
+        inventory: false,
+        swarms: vec![SwarmReport { task: task.clone(), swarm_id: "swarm".into(), copies, is_complete }],
+    });
+}
+
+fn recorded(cluster: &TestCluster) -> Vec<u32> {
+    cluster.state.swarm_copies().map(|(key, _)| key.version).collect()
+}
+
+#[test]
+fn a_rotation_and_its_rollback_wait_until_the_swarm_has_followed() {
+    let (mut cluster, task) = synced();
+    let rotation = cluster.rotate("db");
+    cluster.rounds();
+    cluster.report_with_message(&task, TaskState::Running, SYNCING);
+    cluster.receipt(&task, "db", 2, HoldingState::Present);
+    cluster.receipt(&task, "db", 1, HoldingState::Erased);
+    cluster.wait_ms(3_600_000);
+    cluster.rounds();
+    assert_eq!((cluster.phase(&rotation), cluster.live_ids()), (RotationPhase::Rolling, vec![task.clone()]));
+
+    cluster.apply(Command::SteerRotation { rotation: rotation.clone(), steer: RotationSteer::Cancel });
+    cluster.rounds();
+    cluster.receipt(&task, "db", 1, HoldingState::Present);
+    cluster.receipt(&task, "db", 2, HoldingState::Erased);
+    cluster.rounds();
+    assert_eq!(cluster.phase(&rotation), RotationPhase::RollingBack);
+    cluster.report_with_message(&task, TaskState::Running, "in sync");
+    cluster.rounds();
+    assert_eq!(cluster.phase(&rotation), RotationPhase::RolledBack);
+}
+
+#[test]
+fn a_rotation_waits_for_the_only_manager_of_the_swarm_while_it_is_down() {
+    let (mut cluster, task) = synced();
+    cluster.wait_ms(60_000);
+    cluster.node_state("w2", NodeState::Down);
+    let rotation = cluster.rotate("db");
+    cluster.wait_ms(60_000);
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&rotation), cluster.live_ids()), (RotationPhase::Rolling, vec![task]));
+    cluster.node_state("w2", NodeState::Ready);
+    cluster.settle_in_time();
+    assert_eq!(cluster.phase(&rotation), RotationPhase::Done);
+}
+
+#[test]
+fn without_a_known_manager_each_node_is_tried_and_a_rejected_task_leaves_no_copy() {
+    let mut cluster = created(&[]);
+    assert_eq!(recorded(&cluster), [1]);
+    let first = cluster.task_on("w1");
+    cluster.report(&first, TaskState::Rejected);
+    assert_eq!(recorded(&cluster), [0; 0]);
+    cluster.wait_ms(60_000);
+    cluster.rounds();
+    assert_eq!(cluster.live()[0].node, Some(node_id("w2")));
+}
+
+#[test]
+fn a_copy_is_on_record_from_its_assignment_until_a_complete_report_leaves_it_out() {
+    let (mut cluster, task) = synced();
+    cluster.rotate("db");
+    cluster.rounds();
+    report(&mut cluster, &task, &[(1, 2)], true);
+    assert_eq!(recorded(&cluster), [1, 2], "the report is older than the assignment");
+    cluster.settle_in_time();
+    report(&mut cluster, &task, &[(1, 1), (2, 1)], true);
+    let db = SecretId::new("db");
+    assert_eq!(swarm_user_of_earlier(&cluster.state, &db), Some("app"));
+    report(&mut cluster, &task, &[(1, 0), (2, 2)], true);
+    assert_eq!(swarm_user_of_earlier(&cluster.state, &db), None);
+
+    cluster.apply(Command::RevokeSecret { secret: db, version: Some(1), expected: None });
+    let is_revoked = |value: wardroom_api::v1::SwarmValue| value.copy.is_some_and(|copy| copy.revoked);
+    assert_eq!(
+        assigned_swarm_values(&cluster.state, "sync").into_iter().map(is_revoked).collect::<Vec<_>>(),
+        [true, false]
+    );
+    report(&mut cluster, &task, &[(2, 2)], false);
+    assert_eq!(recorded(&cluster), [1, 2]);
+    report(&mut cluster, &task, &[(2, 2)], true);
+    assert_eq!(recorded(&cluster), [2]);
+
+    cluster.apply(Command::RemoveService { id: ServiceId::new("sync") });
+    cluster.settle_in_time();
+    assert_eq!((cluster.tasks().len(), recorded(&cluster)), (0, vec![2]), "the Swarm keeps it");
+}
