@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use wardroom_api::Insertion;
-use wardroom_api::v1::RunSpec;
+use wardroom_api::v1::{RunSpec, SwarmValue};
 
 use crate::ids::{SecretId, TaskId, VersionId};
 use crate::values::Value;
@@ -39,6 +39,8 @@ pub(crate) struct AssignedTask {
     pub(crate) withdrawn: Vec<FileKey>,
     /// The login to the registry of the task's image. It is stored with the values, but never written to a file.
     pub(crate) login: Option<VersionId>,
+    /// With the swarm executor: the copies in the Docker Swarm that the managers know of.
+    pub(crate) swarm_values: Vec<SwarmValue>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

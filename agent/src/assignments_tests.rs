@@ -34,6 +34,7 @@ fn task(id: &str, desired: Desired, versions: &[&str]) -> AssignedTask {
         expired: Vec::new(),
         withdrawn: Vec::new(),
         login: None,
+        swarm_values: Vec::new(),
     }
 }
 

@@ -230,6 +230,7 @@ mod tests {
             expired: Vec::new(),
             withdrawn: Vec::new(),
             login: None,
+            swarm_values: Vec::new(),
         };
         let node = Node { id: "n1".into(), hostname: "host-a".into() };
         Context::of(&task, &node)

@@ -55,7 +55,7 @@ fn crates_depend_only_on_the_allowed_crates() {
         ("wardroom-view", &["api"][..]),
         ("wardroom-scan", &["api"][..]),
         ("wardroom-report", &["api"][..]),
-        ("wardroom-agent", &["api", "ca", "engine", "keys"][..]),
+        ("wardroom-agent", &["api", "ca", "docker", "engine", "keys"][..]),
         ("wardroom-manager", &["api", "state", "keys", "log", "ca", "view"][..]),
         ("wardroom-log", &["keys"][..]),
         // Only tests may depend on it.

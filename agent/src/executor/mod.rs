@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use wardroom_api::v1::{Executor as Kind, RunSpec};
+use wardroom_docker::sync::SwarmSync;
 
 pub use container::{ContainerError, Containers, Engine, LocalEngineError, PullError, RegistryError};
 pub(crate) use container::{attached_body, images, inspect, kill, read_in_container, remove_container};
@@ -119,6 +120,11 @@ pub trait Executor: Send + Sync {
     /// the files. `absolute` are the absolute paths at which a container must find some of its files.
     async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError>;
 
+    /// Connects a task of the swarm executor to the Docker Swarm of the node's engine. Such a task has no workload.
+    async fn swarm(&self, _job: &Job) -> Result<SwarmSync, ExecutorError> {
+        Err(ExecutorError::NoContainers)
+    }
+
     /// Whether workloads go on without the worker, so that its next run can adopt them.
     fn can_adopt(&self) -> bool {
         false
@@ -195,7 +201,7 @@ impl Executors {
         match Kind::try_from(run.executor) {
             Ok(Kind::Process | Kind::Unspecified) => Ok(Arc::clone(&self.process)),
             Ok(Kind::Files) => Ok(Arc::clone(&self.files)),
-            Ok(Kind::Container) => self.container.clone().ok_or(ExecutorError::NoContainers),
+            Ok(Kind::Container | Kind::Swarm) => self.container.clone().ok_or(ExecutorError::NoContainers),
             Err(_) => Err(ExecutorError::UnknownExecutor(run.executor)),
         }
     }

@@ -148,7 +148,7 @@ fn opener(readers: &Readers, file: BorrowedFd<'_>, pid: u32) -> Opener {
         // Files in containers are mounted read-only, so this one was opened on the host.
         Kind::Container if !is_through(StatVfsMountFlags::RDONLY) => Opener::Other,
         Kind::Container => opener_in_container(pid, readers.first_process.load(Ordering::Relaxed)),
-        Kind::Files | Kind::Unspecified => Opener::Program,
+        Kind::Files | Kind::Swarm | Kind::Unspecified => Opener::Program,
     }
 }
 

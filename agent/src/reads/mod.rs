@@ -138,6 +138,10 @@ impl TaskReads {
     }
 
     fn watch(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>, so_far: Reading) {
+        // The programs are in a Docker Swarm, and read its copies.
+        if self.readers.kind == Kind::Swarm {
+            return;
+        }
         let mut keys = vec![self.key(file)];
         keys.extend(inputs.iter().map(|input| self.key(&input.inserted_into(file))));
         match (&*self.all, handle) {

@@ -107,6 +107,7 @@ fn wanted(task: v1::TaskAssignment, has_login: bool) -> AssignedTask {
         files: task.files.into_iter().map(wanted_file).collect(),
         expired: Vec::new(),
         withdrawn: task.withdrawn.into_iter().map(replaced).collect(),
+        swarm_values: task.swarm_values,
     }
 }
 

@@ -231,6 +231,10 @@ impl FileSets {
         wanted.iter().filter(is_new).cloned().collect()
     }
 
+    pub(super) fn contents(&self, wanted: &[AssignedFile], shared: &Shared) -> Result<Contents, PublishError> {
+        shared.templates.spend(|budget| Contents::of(wanted, &self.known_inputs, &shared.values, &self.context, budget))
+    }
+
     /// Publishes `wanted` in one step, and reads the files back. Returns the digests for the receipts of the files, and
     /// of the values that templates have inserted.
     pub(super) fn publish(
@@ -239,8 +243,7 @@ impl FileSets {
         wanted: &[AssignedFile],
         shared: &Shared,
     ) -> Result<Vec<(AssignedFile, [u8; 32])>, PublishError> {
-        let expand = |budget: &_| Contents::of(wanted, &self.known_inputs, &shared.values, &self.context, budget);
-        let Contents { files, withheld } = shared.templates.spend(expand)?;
+        let Contents { files, withheld } = self.contents(wanted, shared)?;
         let mut files = files.into_iter().map(|content| self.plan(reach, content)).collect::<Result<Vec<_>, _>>()?;
         let new = files.iter().map(|Planned { target, content, stored }| NewFile {
             target,

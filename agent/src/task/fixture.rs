@@ -146,6 +146,7 @@ pub(super) fn wanted(desired: Desired, files: Vec<AssignedFile>) -> AssignedTask
         expired: Vec::new(),
         withdrawn: Vec::new(),
         login: None,
+        swarm_values: Vec::new(),
     }
 }
 

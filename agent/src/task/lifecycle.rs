@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use wardroom_api::v1::TaskState;
+use wardroom_api::v1::{Executor as Kind, TaskState};
 use wardroom_keys::failpoint::reach;
 
 use super::adoption::Resumed;
@@ -132,6 +132,9 @@ impl TaskRunner {
         }
         self.report_state(TaskState::Accepted, "accepted");
         let (executor, job) = self.job()?;
+        if job.run.executor() == Kind::Swarm {
+            return self.sync_swarm(&*executor, &job).await.map(Some);
+        }
         self.prepare(&*executor, &job).await?;
         self.report_state(TaskState::Preparing, "preparing");
         self.until_startable(&*executor).await?;
@@ -186,7 +189,7 @@ impl TaskRunner {
     }
 
     /// Completes the files, and waits until the task may start.
-    async fn until_startable(&mut self, executor: &dyn Executor) -> Result<(), End> {
+    pub(super) async fn until_startable(&mut self, executor: &dyn Executor) -> Result<(), End> {
         loop {
             let Some(wanted) = self.wanted() else {
                 return Err(End::shutdown(0));

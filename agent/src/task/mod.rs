@@ -19,6 +19,7 @@ mod lifecycle;
 mod receipts;
 mod record;
 mod supervise;
+mod swarm;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -164,6 +164,7 @@ impl Record {
             expired: Vec::new(),
             withdrawn: Vec::new(),
             login: None,
+            swarm_values: Vec::new(),
         }
     }
 }

@@ -10,6 +10,7 @@
 //!   `lost_copies` records the files on its removed nodes.
 //! - `rotation` moves a swarm's services to a new version, `rotation_journal` stores its progress, and
 //!   [`active_rotations`] lists those of this process.
+//! - [`sync`] keeps the secrets of a wardroom cluster in a swarm, with the same calls. `owner` marks those.
 //! - [`read_values`] and `stack_networks` serve single commands on a swarm.
 //! - [`api`] is Docker's API on a wardroom cluster.
 //! - Both directions use `objects` (Docker's JSON as structs), `service_spec` (its conversion), `names` (names and
@@ -24,6 +25,7 @@ pub mod earlier_values;
 mod lost_copies;
 mod names;
 mod objects;
+mod owner;
 pub mod read_values;
 mod rotation;
 mod rotation_journal;
@@ -31,6 +33,7 @@ mod service_spec;
 mod snapshot;
 mod stack_networks;
 mod swarm;
+pub mod sync;
 #[cfg(test)]
 mod tests;
 

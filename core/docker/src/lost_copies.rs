@@ -51,7 +51,7 @@ impl LostCopy {
             target,
             since_ms,
             never_confirmed: true,
-            copy: Some(OpenCopy { hostname, place, rendered_files: String::new() }),
+            copy: Some(OpenCopy { hostname, place, ..OpenCopy::default() }),
             ..Holding::default()
         }
     }

@@ -35,6 +35,11 @@ pub fn shown(name: &str) -> &str {
     name.strip_prefix(CONFIG).unwrap_or(name)
 }
 
+/// The path in Docker's API of the objects that hold a secret or config of this name.
+pub(crate) fn collection(name: &str) -> &'static str {
+    if name.starts_with(CONFIG) { "configs" } else { "secrets" }
+}
+
 /// Whether a label only serves wardroom itself, so that users do not see it.
 pub fn is_own_label(label: &str) -> bool {
     label.starts_with("com.wardroom.")

@@ -130,6 +130,12 @@ impl Engine {
         Self { uses_container_version: false, ..self.clone() }
     }
 
+    /// Another client of the same engine. It asks for the API version again, which an upgrade may have raised.
+    #[must_use]
+    pub fn fresh(&self) -> Self {
+        Self::new(self.address.clone())
+    }
+
     fn new(address: EngineAddress) -> Self {
         // Over ssh, each connection is a login, which takes much longer than a request. So all requests share one.
         let permits = if matches!(address, EngineAddress::Ssh(_)) { 1 } else { Semaphore::MAX_PERMITS };
@@ -153,8 +159,7 @@ impl Engine {
 
     /// Whether this engine is a manager of a Docker Swarm.
     pub async fn is_manager(&self) -> bool {
-        let swarm = self.info().await.unwrap_or_default().swarm;
-        swarm.local_node_state == "active" && swarm.control_available
+        self.info().await.unwrap_or_default().swarm.is_manager()
     }
 
     pub async fn info(&self) -> Result<Info, EngineError> {

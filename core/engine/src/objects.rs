@@ -31,6 +31,12 @@ pub struct SwarmInfo {
     pub control_available: bool,
 }
 
+impl SwarmInfo {
+    pub fn is_manager(&self) -> bool {
+        self.local_node_state == "active" && self.control_available
+    }
+}
+
 /// A container, image or network in a list. Only a network has a name.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

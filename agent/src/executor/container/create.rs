@@ -27,7 +27,7 @@ pub(super) const LIFE: &str = "wardroom.life";
 pub(super) const ROOT: &str = "wardroom.root";
 
 pub(crate) struct Labels {
-    cluster: String,
+    pub(super) cluster: String,
     pub(super) node: String,
     pub(super) life: String,
     /// The tasks of an earlier run whose containers stay.

@@ -27,7 +27,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::{Duration, timeout};
+use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::v1::MountKind;
+use wardroom_docker::sync::{Owner, SwarmSync};
 use wardroom_engine::objects::Info;
 use wardroom_engine::{Engine as Docker, escaped};
 
@@ -170,12 +172,24 @@ impl Executor for Containers {
 
     async fn facts(&self) -> BTreeMap<String, String> {
         // Without an engine there are no facts to report.
-        let _ = self.connect().await;
-        let Some(info) = self.info.get() else { return BTreeMap::new() };
+        let was_known = self.info.initialized();
+        // The engine may have joined or left a Docker Swarm since it was first asked.
+        let fresh = match self.connect().await {
+            Ok(docker) if was_known => docker.info().await.ok(),
+            _ => None,
+        };
+        let Some(info) = fresh.as_ref().or(self.info.get()) else { return BTreeMap::new() };
         let labels = info.labels.iter().filter_map(|label| label.split_once('='));
         let labels = labels.map(|(name, value)| (format!("engine.labels.{name}"), value.to_owned()));
         let id = info.id.clone().map(|id| ("engine.id".to_owned(), id));
-        labels.chain(id).collect()
+        let role = info.swarm.is_manager().then(|| (SWARM_MANAGER_FACT.to_owned(), true.to_string()));
+        labels.chain(id).chain(role).collect()
+    }
+
+    async fn swarm(&self, job: &Job) -> Result<SwarmSync, ExecutorError> {
+        let docker = self.engine.connect().await.map_err(ContainerError::Engine)?;
+        let owner = Owner { cluster: self.labels.cluster.clone(), service: job.service.name.clone() };
+        Ok(SwarmSync::new(&docker, owner, job.run.take_over))
     }
 
     async fn start(&self, job: &Job, absolute: &[String]) -> Result<Box<dyn Running>, ExecutorError> {

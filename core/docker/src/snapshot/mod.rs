@@ -17,7 +17,7 @@ use wardroom_api::v1::{Kind, ManagerLost, ManagerStatus, Object, Plan, PlanStep,
 use wardroom_engine::EngineError;
 
 pub(crate) use self::engine_objects::EngineObjects;
-pub(crate) use self::poller::Poller;
+pub(crate) use self::poller::{EVENT_DELAY, Poller};
 use crate::rotation_journal::Journal;
 
 /// The objects of one read, converted into wardroom's.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use tokio::sync::{Notify, watch};
 use tonic::Status;
 use wardroom_api::v1::{
@@ -23,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before the next request to an engine that refused one.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Events come in bursts, so they are collected for this long.
-const EVENT_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const EVENT_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub(crate) struct Poller {
@@ -37,15 +38,25 @@ pub(crate) struct Poller {
 impl Poller {
     /// Starts to read the swarm whenever there are watchers, until the runtime ends.
     pub(crate) fn start(engine: Engine) -> Self {
-        let poller = Self {
-            engine,
-            latest: watch::Sender::new(Arc::default()),
-            wake_up: Arc::default(),
-            read_lock: Arc::default(),
-        };
+        let poller = Self::on_demand(engine);
         tokio::spawn(poller.clone().poll());
         tokio::spawn(poller.clone().listen());
         poller
+    }
+
+    /// Reads the swarm only in [`Self::read`].
+    pub(crate) fn on_demand(engine: Engine) -> Self {
+        Self { engine, latest: watch::Sender::new(Arc::default()), wake_up: Arc::default(), read_lock: Arc::default() }
+    }
+
+    /// The results of all reads that find a difference.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<SwarmSnapshot>> {
+        self.latest.subscribe()
+    }
+
+    /// Opens the stream of the swarm's events.
+    pub(crate) async fn events(&self) -> Result<Incoming, EngineError> {
+        self.engine.open(&format!("/events?{}", filters(&[("scope", &["swarm"])]))).await
     }
 
     async fn poll(self) {
@@ -64,10 +75,9 @@ impl Poller {
 
     /// Uses events only as a signal to read again, because most are lost after a gap in the stream.
     async fn listen(self) {
-        let events = format!("/events?{}", filters(&[("scope", &["swarm"])]));
         loop {
             if self.latest.receiver_count() > 0
-                && let Ok(mut events) = self.engine.open(&events).await
+                && let Ok(mut events) = self.events().await
             {
                 while let Some(Ok(_)) = events.frame().await {
                     self.wake_up.notify_one();

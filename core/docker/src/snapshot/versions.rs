@@ -7,8 +7,9 @@ use wardroom_api::audit::Event;
 use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
-use crate::names::{REMOVED, REVOKED, SECRET, VERSION, VersionName, id_of, shown};
+use crate::names::{REMOVED, REVOKED, SECRET, VERSION, VersionName, collection, id_of, shown};
 use crate::objects::Secret;
+use crate::owner::{Owner, OwnerLabel};
 use crate::rotation_journal::{Journal, LABEL};
 
 /// One of Docker's secrets or configs.
@@ -71,6 +72,16 @@ impl VersionedSecret {
     /// The journals of the rotations to its versions.
     pub(crate) fn journals(&self) -> impl Iterator<Item = &Journal> {
         self.versions.iter().filter_map(|version| version.journal.as_ref())
+    }
+
+    /// The path of its versions in Docker's API.
+    pub(crate) fn path_of(&self, version: &Version) -> String {
+        format!("{}/{}", collection(&self.name), version.docker.id)
+    }
+
+    /// The service that syncs the secret from a wardroom cluster.
+    pub(crate) fn owner(&self) -> Option<Owner> {
+        self.stored().find_map(|version| Some(OwnerLabel::of(version.labels())?.owner))
     }
 
     pub(crate) fn next_number(&self) -> u32 {

@@ -16,7 +16,7 @@ use crate::names::CONFIG;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
 /// Whether the current version has this value.
-pub(super) async fn is_current(engine: &Engine, secret: &VersionedSecret, value: &SecretBytes) -> Result<bool, Status> {
+pub(crate) async fn is_current(engine: &Engine, secret: &VersionedSecret, value: &SecretBytes) -> Result<bool, Status> {
     match secret.current() {
         Some(current) => has_value(engine, secret, current, value).await,
         None => Ok(false),

@@ -2,10 +2,10 @@
 //! the calls by their subject, and what only they use.
 
 mod cluster;
-mod compare_values;
+pub(crate) mod compare_values;
 mod list;
 mod logs;
-mod plan;
+pub(crate) mod plan;
 mod prune;
 pub(crate) mod secrets;
 pub(crate) mod services;
@@ -33,6 +33,7 @@ use wardroom_engine::{Engine, json};
 use crate::active_rotations::{self, ActiveRotation};
 use crate::names::{CONFIG, VersionName};
 use crate::objects::{AnySpec, Node, Service};
+use crate::rotation::RotationError;
 use crate::rotation_journal::{Journal, Phase};
 use crate::snapshot::versions::VersionedSecret;
 use crate::snapshot::{Poller, SwarmSnapshot};
@@ -47,9 +48,9 @@ type Incoming = mpsc::Receiver<DuplexStream>;
 type CallResult<T> = Result<T, Status>;
 
 #[derive(Clone)]
-struct Swarm {
-    engine: Engine,
-    poller: Poller,
+pub(crate) struct Swarm {
+    pub(crate) engine: Engine,
+    pub(crate) poller: Poller,
 }
 
 /// Serves the clients of this process until their channel is closed.
@@ -164,21 +165,26 @@ impl Swarm {
         self.poller.read().await.map_or(0, |snapshot| snapshot.index)
     }
 
+    /// Runs a rotation until it is over, and shows to others that it runs.
+    pub(crate) async fn run_rotation(&self, new: &VersionName, journal: Journal) -> Result<Journal, RotationError> {
+        let collection = journal.collection();
+        let ended = tokio::select! {
+            ended = rotation::run_rotation(&self.poller, new, journal) => ended?,
+            never = Journal::send_heartbeats(&self.engine, collection, &new.id) => match never {},
+        };
+        let action = if ended.phase == Phase::Done { "rotation.done" } else { "rotation.rollback" };
+        self.audit(action, &new.name, "").await;
+        Ok(ended)
+    }
+
     /// Runs a rotation in the background. Clients watch its progress.
     fn spawn_rotation(&self, active: ActiveRotation, new: VersionName, journal: Journal) {
         let swarm = self.clone();
         tokio::spawn(async move {
             let was_cancelled = journal.is_back();
-            let collection = journal.collection();
-            let ended = tokio::select! {
-                ended = rotation::run_rotation(&swarm.poller, &new, journal) => ended,
-                never = Journal::send_heartbeats(&swarm.engine, collection, &new.id) => match never {},
-            };
-            match ended {
+            match swarm.run_rotation(&new, journal).await {
                 Ok(journal) => {
                     let is_done = journal.phase == Phase::Done;
-                    let action = if is_done { "rotation.done" } else { "rotation.rollback" };
-                    swarm.audit(action, &new.name, "").await;
                     if !is_done && !was_cancelled {
                         active_rotations::record_failure(format!(
                             "the rotation to {} was rolled back: {}",
@@ -198,7 +204,7 @@ impl Swarm {
         });
     }
 
-    async fn audit(&self, action: &str, object: &str, detail: &str) {
+    pub(crate) async fn audit(&self, action: &str, object: &str, detail: &str) {
         audit_log::add(&self.engine, action, object, detail).await;
     }
 

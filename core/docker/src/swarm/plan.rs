@@ -44,7 +44,7 @@ pub(crate) fn users<'a>(snapshot: &'a SwarmSnapshot, ids: &[String]) -> Vec<&'a 
 
 /// Whether a change would run the service again although it has ended. True for jobs, and for services whose tasks have
 /// all ended for good. Services that start, or fail repeatedly, have not ended.
-fn runs_once(snapshot: &SwarmSnapshot, service: &Service) -> bool {
+pub(crate) fn runs_once(snapshot: &SwarmSnapshot, service: &Service) -> bool {
     if service.spec.mode.is_job() {
         return true;
     }

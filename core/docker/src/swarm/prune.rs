@@ -86,6 +86,12 @@ fn old_versions<'a>(
 /// Why the version is still needed, if it is.
 fn reason_to_keep(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version: &Version) -> Option<String> {
     let ids = [version.docker.id.clone()];
+    if let Some(owner) = secret.owner() {
+        return Some(format!(
+            "service {} of a wardroom cluster syncs the secret, and removes old versions",
+            owner.service
+        ));
+    }
     if let Some(journal) = secret.journals().find(|journal| journal.needs(&version.docker.id)) {
         return Some(format!("rotation {} may return to it", journal.id));
     }

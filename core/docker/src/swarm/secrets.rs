@@ -18,10 +18,10 @@ use super::{CallResult, Swarm, check_basis, compare_values, missing, relabel, un
 use crate::active_rotations::{self, ActiveRotation};
 use crate::audit_log;
 use crate::earlier_values::DEPLOYED;
-use crate::names::{CONFIG, REVOKED, VersionName, is_own_label, labels_of, shown};
+use crate::names::{CONFIG, REVOKED, VersionName, collection, is_own_label, labels_of, shown};
 use crate::objects::{Created, change_files};
 use crate::rotation::is_free;
-use crate::rotation_journal::{Journal, LABEL, Phase};
+use crate::rotation_journal::{Journal, LABEL, Phase, RotatedService};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{SwarmSnapshot, held_secrets};
 
@@ -47,9 +47,18 @@ fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
     }
 }
 
+/// The version to which a rotation moves.
+pub(crate) struct NewVersion<'a> {
+    pub(crate) number: u32,
+    pub(crate) name: String,
+    pub(crate) value: &'a SecretBytes,
+    /// Besides those of the current version.
+    pub(crate) labels: BTreeMap<String, String>,
+}
+
 impl Swarm {
     /// Creates a secret or config in Docker. Returns its id.
-    async fn store(
+    pub(crate) async fn store(
         &self,
         secret_name: &str,
         name: &str,
@@ -113,7 +122,7 @@ impl Swarm {
             request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
         }
         check_basis(&request.plan_basis, &planned.plan)?;
-        let (version, version_name) = next(&snapshot, &secret);
+        let (version, version_name) = next(&snapshot, &secret, 0);
         if request.plan_only {
             return Ok(v1::RotateSecretResponse {
                 index: snapshot.index,
@@ -125,6 +134,22 @@ impl Swarm {
         }
         planned.check()?;
         let value = bytes(request.value)?;
+        let new = NewVersion { number: version, name: version_name.clone(), value: &value, labels: BTreeMap::new() };
+        let (active, new, journal) = self.begin_rotation(&secret, new, planned.services, request.erase_old).await?;
+        let rotation_id = journal.id.clone();
+        self.spawn_rotation(active, new, journal);
+        let index = self.index().await;
+        Ok(v1::RotateSecretResponse { plan: Some(planned.plan), rotation_id, version, version_name, index })
+    }
+
+    /// Stores the new version, with the journal of a rotation that the caller has to run.
+    pub(crate) async fn begin_rotation(
+        &self,
+        secret: &VersionedSecret,
+        new: NewVersion<'_>,
+        services: Vec<RotatedService>,
+        erases_old: bool,
+    ) -> CallResult<(ActiveRotation, VersionName, Journal)> {
         // A revoked secret gets a new value, too.
         let current = secret.latest().ok_or_else(|| {
             Status::failed_precondition(
@@ -139,29 +164,26 @@ impl Swarm {
             from: current.name(),
             from_number: current.number,
             phase: Phase::Rolling,
-            erases: request.erase_old,
+            erases: erases_old,
             why: String::new(),
             by: format!("{}@{}", caller.user, caller.host),
             began_ms: Timestamp::now().as_millisecond(),
             ended_ms: 0,
-            services: planned.services,
+            services,
             is_config: secret.name.starts_with(CONFIG),
         };
         let mut all = current.labels().clone();
         all.retain(|label, _| !is_own_label(label));
-        all.extend(labels_of(shown(&secret.name), version));
+        all.extend(new.labels);
+        all.extend(labels_of(shown(&secret.name), new.number));
         all.insert(LABEL.to_owned(), journal.text());
-        all.insert(DEPLOYED.to_owned(), compare_values::deployed(&secret).to_string());
+        all.insert(DEPLOYED.to_owned(), compare_values::deployed(secret).to_string());
         // Registered before the journal is visible, because a rotation that no process runs counts as unattended.
         let active = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
         let templating = &current.docker.spec.templating;
-        let id = self.store(&secret.name, &version_name, &value, all, templating).await?;
-        self.audit_event(Event::RotatedOnSwarm { secret: &secret.name, from: &journal.from.name, to: &version_name })
-            .await;
-        let rotation_id = journal.id.clone();
-        self.spawn_rotation(active, VersionName { id, name: version_name.clone() }, journal);
-        let index = self.index().await;
-        Ok(v1::RotateSecretResponse { plan: Some(planned.plan), rotation_id, version, version_name, index })
+        let id = self.store(&secret.name, &new.name, new.value, all, templating).await?;
+        self.audit_event(Event::RotatedOnSwarm { secret: &secret.name, from: &journal.from.name, to: &new.name }).await;
+        Ok((active, VersionName { id, name: new.name }, journal))
     }
 
     /// Removes versions from the services, and marks them as revoked. Their values stay in Docker's store until the
@@ -197,7 +219,7 @@ impl Swarm {
                     spec["Labels"][REVOKED] = json!(Timestamp::now().to_string());
                     true
                 };
-                self.engine.edit(&format!("{}/{}", collection(&secret.name), version.docker.id), revoke).await?;
+                self.engine.edit(&secret.path_of(version), revoke).await?;
             }
             let versions = secret.versions.iter().map(|it| (it.docker.spec.name.as_str(), it.docker.id.as_str()));
             self.audit_event(Event::RevokedOnSwarm { secret: &secret.name, versions: versions.collect() }).await;
@@ -227,7 +249,7 @@ impl Swarm {
             )));
         }
         for version in secret.stored() {
-            self.engine.delete(&format!("/{}/{}", collection(name), version.docker.id)).await?;
+            self.engine.delete(&format!("/{}", secret.path_of(version))).await?;
         }
         self.audit("secret.remove", name, "").await;
         Ok(v1::RemoveSecretResponse { id: secret.id, index: self.index().await })
@@ -257,7 +279,7 @@ impl Swarm {
         }
         let secret = self.snapshot().await?.secret(&request.reference)?;
         for version in secret.stored() {
-            let object = format!("{}/{}", collection(&secret.name), version.docker.id);
+            let object = secret.path_of(version);
             self.engine.edit(&object, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
         }
         self.audit("secret.update", &secret.name, "labels").await;
@@ -340,17 +362,13 @@ fn earlier_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
     STANDARD.decode(&version.docker.spec.config_data).map_err(|error| Status::internal(error.to_string()))
 }
 
-fn collection(name: &str) -> &'static str {
-    if name.starts_with(CONFIG) { "configs" } else { "secrets" }
-}
-
-/// Number and name of the next version. Skips names that other secrets in the swarm already have.
-fn next(snapshot: &SwarmSnapshot, secret: &VersionedSecret) -> (u32, String) {
+/// Number and name of the next version, from `least` on. Skips names that other secrets in the swarm already have.
+pub(crate) fn next(snapshot: &SwarmSnapshot, secret: &VersionedSecret, least: u32) -> (u32, String) {
     let is_free = |name: &str| {
         let mut others = snapshot.docker.versions().map(|version| &version.spec.name);
         !others.any(|other| other.eq_ignore_ascii_case(name))
     };
-    let mut names = (secret.next_number()..).map(|number| (number, secret.name_of(number)));
+    let mut names = (secret.next_number().max(least)..).map(|number| (number, secret.name_of(number)));
     names.find(|(_, name)| is_free(name)).unwrap_or_default()
 }
 
@@ -364,7 +382,7 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
     let next_deployment = format!(
         "the next `docker stack deploy` {effect}; write `external: true` and `name: {}` in the stack's file, or use \
          `wardroom stack deploy`, which keeps the new version",
-        next(snapshot, secret).1
+        next(snapshot, secret, 0).1
     );
     // Includes services that still use an earlier version after a roll-back or a `docker stack deploy`.
     let detail = "with the new version in the same files";
@@ -375,6 +393,9 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
         if rotated.files.values().any(|version| Some(version.id.as_str()) == current) {
             rotated.files.retain(|_, version| Some(version.id.as_str()) == current);
         }
+    }
+    if let Some(owner) = secret.owner() {
+        planned.block(owner.refusal(&secret.name));
     }
     if let Some(driver) = secret.current().map(|it| &it.docker.spec.driver.name).filter(|name| !name.is_empty()) {
         planned.block(format!("the driver {driver} provides its value; change it there, and restart the services"));
@@ -401,6 +422,9 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
 fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String]) -> Planned {
     let next_deployment = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
     let mut planned = plan_replacement(snapshot, ids, PlanAction::Cut, "without it", next_deployment);
+    if let Some(owner) = secret.owner() {
+        planned.block(owner.refusal(&secret.name));
+    }
     let concerns = |version: &Version| {
         let journal = version.journal.as_ref().filter(|journal| !journal.is_over() && !journal.is_stuck())?;
         ids.iter().any(|id| *id == version.docker.id || journal.needs(id)).then(|| journal.id.clone())

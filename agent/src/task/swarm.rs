@@ -1,0 +1,138 @@
+//! Runs a task of the swarm executor. It has files like any task, and passes their contents on to a Docker Swarm.
+//!
+//! The task says that it is syncing before it sends the receipts of new files, and until the Swarm's tasks run with them.
+//! So the leader takes a rotation for done only then. A file that the Swarm does not accept gets a failed receipt, which
+//! rolls its rotation back. The end of the task changes nothing in the Swarm, and it is never adopted.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+use wardroom_api::host_files::SYNCING;
+use wardroom_api::v1::{SwarmValue, TaskReport, TaskState};
+use wardroom_docker::CONFIG;
+use wardroom_docker::sync::{SwarmSync, SyncStatus, SyncedFile, ValueId};
+use wardroom_keys::SecretBytes;
+
+use super::contents::Content;
+use super::file_changes::{Attempt, PublishOutcome};
+use super::lifecycle::{TaskRunner, at};
+use super::{End, report};
+use crate::assignments::{AssignedFile, AssignedTask};
+use crate::executor::{Executor, Job};
+
+/// The wait before files that could not be written are tried again.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+impl TaskRunner {
+    /// An error is an end before anything was written to the Swarm.
+    pub(super) async fn sync_swarm(&mut self, executor: &dyn Executor, job: &Job) -> Result<End, End> {
+        let mut swarm = self.complete(executor.swarm(job)).await.map_err(End::rejected)?;
+        let names: Vec<String> = self.wanted().iter().flat_map(|wanted| &wanted.files).map(docker_name).collect();
+        self.complete(swarm.check(&names)).await.map_err(End::rejected)?;
+        self.until_startable(executor).await?;
+        while let Some(wanted) = self.wanted() {
+            if let Some(end) = self.sync_files(executor, &mut swarm, &wanted).await {
+                return Ok(end);
+            }
+        }
+        Ok(End::shutdown(0))
+    }
+
+    /// Syncs the files of one order. Returns `None` when there is something else to sync.
+    async fn sync_files(
+        &mut self,
+        executor: &dyn Executor,
+        swarm: &mut SwarmSync,
+        wanted: &AssignedTask,
+    ) -> Option<End> {
+        self.report_sync(&SyncStatus::default(), "");
+        // Also for the same files, because their receipts may have been replaced by those of a failure.
+        let problem = match self.place(executor, &wanted.files, Attempt::First) {
+            PublishOutcome::Done { .. } => None,
+            PublishOutcome::Overtaken => return None,
+            PublishOutcome::Failed(error) => Some(error.to_string()),
+        };
+        self.send_withdrawn_receipts();
+        self.receipts.end_file_change();
+        let retry = problem.as_ref().map(|_| Instant::now() + RETRY_DELAY);
+        let contents = self.file_sets.contents(&wanted.files, &self.shared).ok().filter(|_| problem.is_none());
+        let contents = contents.unwrap_or_default().files;
+        let files: Vec<SyncedFile> = contents.iter().map(synced_file).collect();
+
+        let (sender, mut statuses) = watch::channel(SyncStatus::default());
+        let mut syncing = std::pin::pin!(swarm.run(&files, &wanted.swarm_values, &sender));
+        let mut has_sent_failures = false;
+        loop {
+            tokio::select! {
+                biased;
+                () = self.next_order() => {
+                    if self.wanted().is_none_or(|next| has_other_work(wanted, &next)) {
+                        return None;
+                    }
+                    self.send_withdrawn_receipts();
+                    self.receipts.end_file_change();
+                }
+                Ok(()) = statuses.changed() => {
+                    let status = statuses.borrow_and_update().clone();
+                    if status.is_done && !std::mem::replace(&mut has_sent_failures, true) {
+                        // Before the report, so that the leader never takes the end of the syncing for a success.
+                        self.send_failures(&contents, &status);
+                    }
+                    self.report_sync(&status, problem.as_deref().unwrap_or_default());
+                }
+                () = at(retry) => return None,
+                error = &mut syncing => return Some(End { error: error.to_string(), ..End::shutdown(0) }),
+            }
+        }
+    }
+
+    fn send_failures(&mut self, contents: &[Content], status: &SyncStatus) {
+        for content in contents {
+            let Some(reason) = status.failures.get(&docker_name(&content.file)) else { continue };
+            let mut files: Vec<_> = content.inputs().iter().map(|input| input.inserted_into(&content.file)).collect();
+            files.push(content.file.clone());
+            self.failed(&files, reason, Attempt::First);
+        }
+    }
+
+    /// `problem` says why the task's own files could not be written.
+    fn report_sync(&self, status: &SyncStatus, problem: &str) {
+        let message = match status.progress.as_str() {
+            _ if status.is_done => "in sync".to_owned(),
+            "" => SYNCING.to_owned(),
+            progress => format!("{SYNCING}: {progress}"),
+        };
+        let withheld: Vec<String> = self.file_sets.withheld().iter().map(ToString::to_string).collect();
+        let errors = [problem, &status.error]
+            .into_iter()
+            .chain(withheld.iter().chain(status.failures.values()).map(String::as_str));
+        let error = errors.filter(|error| !error.is_empty()).collect::<Vec<_>>().join("; ");
+        let report =
+            TaskReport { error, swarm: status.report.clone(), ..report(&self.task.id, TaskState::Running, &message) };
+        self.shared.outbox.change(|ledger| ledger.task(report));
+    }
+}
+
+/// Whether the next order has other files, or other values to remove. The rest of its copies only repeats our reports.
+fn has_other_work(now: &AssignedTask, next: &AssignedTask) -> bool {
+    let to_remove = |task: &AssignedTask| {
+        let destroyed = task.swarm_values.iter().filter(|value| value.destroyed);
+        let key = |it: &SwarmValue| (it.secret_id.clone(), it.version, it.copy.as_ref().is_some_and(|it| it.revoked));
+        destroyed.map(key).collect::<std::collections::BTreeSet<_>>()
+    };
+    now.files != next.files || !to_remove(next).is_subset(&to_remove(now))
+}
+
+fn docker_name(file: &AssignedFile) -> String {
+    format!("{}{}", if file.is_config { CONFIG } else { "" }, file.target)
+}
+
+fn synced_file(content: &Content) -> SyncedFile {
+    let value = |file: AssignedFile| ValueId { secret_id: file.secret.to_string(), version: file.version };
+    SyncedFile {
+        name: docker_name(&content.file),
+        bytes: SecretBytes::new(content.bytes().expose().to_vec()),
+        values: std::iter::once(content.file.clone()).chain(content.inputs()).map(value).collect(),
+    }
+}

@@ -1,0 +1,71 @@
+//! Decides whether a service may sync a secret or config of some name, before anything in the Swarm changes.
+
+use crate::names::{CONFIG, REMOVED, SECRET, shown};
+use crate::owner::Owner;
+use crate::snapshot::EngineObjects;
+use crate::{audit_log, lost_copies};
+
+/// Docker allows 64 characters, and the names of later versions end in `_v` and a number.
+const NAME_MAX: usize = 57;
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error(
+        "Docker refuses the name '{}': it may have letters, digits, '.', '_' and '-', must begin and end with a letter \
+         or digit, and may have {NAME_MAX} characters before a version's number; choose another with target=NAME",
+        .0.escape_default()
+    )]
+    Name(String),
+    #[error("the name {name} is taken in the Docker Swarm, by {other}; choose another with target=NAME")]
+    NameTaken { name: String, other: String },
+    #[error(
+        "the driver {driver} provides the value of {name} in the Docker Swarm; choose another name with target=NAME"
+    )]
+    Driver { name: String, driver: String },
+    #[error(
+        "{name} exists in the Docker Swarm already; `wardroom service update --take-over {service}` gives it, and the \
+         services that use it, the value in wardroom"
+    )]
+    Exists { name: String, service: String },
+    #[error("{}", .owner.refusal(.name))]
+    Owned { name: String, owner: Owner },
+}
+
+pub(super) fn check(docker: &EngineObjects, name: &str, owner: &Owner, takes_over: bool) -> Result<(), Refusal> {
+    let plain = shown(name);
+    if !is_valid(plain) {
+        return Err(Refusal::Name(plain.to_owned()));
+    }
+    let taken = |other: &str| Err(Refusal::NameTaken { name: plain.to_owned(), other: other.to_owned() });
+    let is_config = name.starts_with(CONFIG);
+    if is_config && [audit_log::NAME, lost_copies::NAME].contains(&plain) {
+        return taken("wardroom's own records");
+    }
+    // Docker ignores the case of names.
+    let objects = if is_config { &docker.configs } else { &docker.secrets };
+    let stored = objects.iter().filter(|object| !object.spec.labels.contains_key(REMOVED));
+    for object in stored.filter(|object| object.spec.name.eq_ignore_ascii_case(plain)) {
+        let secret = object.spec.labels.get(SECRET).unwrap_or(&object.spec.name);
+        if secret != plain {
+            return taken(secret);
+        }
+    }
+    let all = docker.versioned_secrets();
+    let Some(secret) = all.get(name).filter(|secret| secret.stored().next().is_some()) else { return Ok(()) };
+    if let Some(driver) = secret.stored().map(|version| &version.docker.spec.driver.name).find(|it| !it.is_empty()) {
+        return Err(Refusal::Driver { name: plain.to_owned(), driver: driver.clone() });
+    }
+    match secret.owner() {
+        Some(other) if other != *owner => Err(Refusal::Owned { name: name.to_owned(), owner: other }),
+        None if !takes_over => Err(Refusal::Exists { name: plain.to_owned(), service: owner.service.clone() }),
+        _ => Ok(()),
+    }
+}
+
+fn is_valid(name: &str) -> bool {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric();
+    name.len() <= NAME_MAX
+        && name.starts_with(is_plain)
+        && name.ends_with(is_plain)
+        && name.chars().all(|letter| is_plain(letter) || "._-".contains(letter))
+}

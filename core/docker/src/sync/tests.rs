@@ -1,0 +1,150 @@
+//! Tests the decisions of a synced Swarm, with short samples of an engine's objects.
+
+use serde_json::{Value, json};
+use wardroom_api::v1;
+
+use super::admission::{self, Refusal};
+use super::chores::{self, Chore};
+use super::copies::Copies;
+use crate::names::labels_of;
+use crate::owner::{OWNER, Owner, OwnerLabel, ValueId};
+use crate::rotation_journal::{LABEL, Phase};
+use crate::snapshot::{EngineObjects, SwarmSnapshot};
+use crate::tests::{journal, list};
+
+fn owner() -> Owner {
+    Owner { cluster: "c1".into(), service: "sync".into() }
+}
+
+/// Version `number` of `db`, with the id `vNUMBER`.
+fn version(number: u32) -> Value {
+    let mut labels = labels_of("db", number);
+    let values = vec![ValueId { secret_id: "s".into(), version: number }];
+    labels.insert(OWNER.to_owned(), OwnerLabel { owner: owner(), values }.text());
+    let name = if number == 1 { "db".to_owned() } else { format!("db_v{number}") };
+    json!({ "ID": format!("v{number}"), "Spec": { "Name": name, "Labels": labels } })
+}
+
+fn template(versions: &[u32]) -> Value {
+    let file = |number: &u32| json!({ "SecretID": format!("v{number}"), "File": { "Name": format!("f{number}") } });
+    json!({ "ContainerSpec": { "Secrets": versions.iter().map(file).collect::<Value>() } })
+}
+
+fn web(versions: &[u32]) -> Value {
+    json!({ "ID": "web", "Spec": { "Name": "web", "TaskTemplate": template(versions) } })
+}
+
+fn recorded(version: u32, revoked: bool) -> v1::SwarmValue {
+    let copy = v1::SwarmCopy { revoked, ..v1::SwarmCopy::default() };
+    v1::SwarmValue { secret_id: "s".into(), version, copy: Some(copy), destroyed: true }
+}
+
+/// The chores in short. `has_file` says whether the task has a file for `db`.
+fn chores(secrets: &[Value], services: &[Value], recorded: &[v1::SwarmValue], has_file: bool) -> Vec<String> {
+    let docker = EngineObjects { secrets: list(secrets), services: list(services), ..EngineObjects::default() };
+    let mut copies = Copies::default();
+    copies.start_from(recorded);
+    copies.observe(&docker, &owner());
+    let snapshot = SwarmSnapshot { docker, ..SwarmSnapshot::default() };
+    let secret = &snapshot.docker.versioned_secrets()["db"];
+    let text = |chore| match chore {
+        Chore::Move { service, from, to } => format!("move {service} from {from:?} to {}", to.name),
+        Chore::Remove { service, from } => format!("remove {from:?} from {service}"),
+        Chore::Rewrite { service } => format!("rewrite {service}"),
+        Chore::Delete { name, .. } => format!("delete {name}"),
+    };
+    chores::of(&snapshot, secret, secret.current().filter(|_| has_file), &copies).into_iter().map(text).collect()
+}
+
+#[test]
+fn a_service_with_only_an_earlier_version_is_moved_forward() {
+    let versions = [version(1), version(2)];
+    assert_eq!(chores(&versions, &[web(&[1])], &[], true), [r#"move web from {"v1"} to db_v2"#]);
+    assert_eq!(chores(&versions, &[web(&[2])], &[], true), [""; 0]);
+    assert_eq!(chores(&versions, &[web(&[1, 2])], &[], true), [""; 0], "both are meant");
+    assert_eq!(chores(&versions, &[web(&[1])], &[], false), [""; 0], "the secret is no longer synced");
+    let mut job = web(&[1]);
+    job["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
+    assert_eq!(chores(&versions, &[job], &[], true), [""; 0], "it would run again");
+    let mut rolling = version(2);
+    rolling["Spec"]["Labels"][LABEL] = json!(journal(Phase::Rolling).text());
+    assert_eq!(chores(&[version(1), rolling], &[web(&[1])], &[], true), [""; 0], "the rotation moves it");
+}
+
+#[test]
+fn a_destroyed_value_is_deleted_only_if_that_takes_nothing_from_anybody() {
+    let versions = [version(1), version(2)];
+    let both = [recorded(1, false), recorded(2, false)];
+    assert_eq!(chores(&versions, &[web(&[2])], &both[..1], true), ["delete db"]);
+    assert_eq!(chores(&versions, &[web(&[1])], &both, false), [""; 0], "one is used, and the other is the newest");
+    let mut updated = web(&[2]);
+    updated["PreviousSpec"] = web(&[1])["Spec"].clone();
+    assert_eq!(chores(&versions, &[updated.clone()], &both[..1], true), ["rewrite web", "delete db"]);
+    updated["UpdateStatus"] = json!({ "State": "updating" });
+    assert_eq!(chores(&versions, &[updated], &both[..1], true), [""; 0], "Docker may roll back to it");
+}
+
+#[test]
+fn no_earlier_version_outlives_a_revoked_current_one() {
+    let versions = [version(1), version(2)];
+    let revoked = [recorded(2, true)];
+    assert_eq!(chores(&versions, &[web(&[2])], &revoked, false), [r#"remove {"v2"} from web"#, "delete db"]);
+    assert_eq!(chores(&versions, &[web(&[])], &revoked, false), ["delete db"], "the revoked one goes last");
+    assert_eq!(chores(&versions[1..], &[web(&[])], &revoked, false), ["delete db_v2"]);
+    let earlier = [recorded(1, true)];
+    assert_eq!(chores(&versions, &[web(&[1, 2])], &earlier, true), [r#"move web from {"v1"} to db_v2"#]);
+}
+
+#[test]
+fn a_node_that_went_down_with_a_value_is_reported_until_it_is_back() {
+    let node = |state: &str| json!({ "ID": "n", "Description": { "Hostname": "m2" }, "Status": { "State": state } });
+    let task = json!({ "ServiceID": "web", "NodeID": "n", "Spec": template(&[1]), "Status": { "State": "running" } });
+    let mut copies = Copies::default();
+    let mut report = |secrets: &[Value], nodes: &[Value], tasks: &[Value]| {
+        let docker = EngineObjects {
+            secrets: list(secrets),
+            nodes: list(nodes),
+            tasks: list(tasks),
+            ..EngineObjects::default()
+        };
+        copies.observe(&docker, &owner());
+        let copies = copies.report(&docker, true).values.into_iter().filter_map(|value| value.copy);
+        copies.map(|copy| (copy.names.len(), copy.services.len(), copy.unreachable)).collect::<Vec<_>>()
+    };
+    let tasks = [task];
+    assert_eq!(report(&[version(1)], &[node("ready")], &tasks), [(1, 1, vec![])]);
+    assert_eq!(report(&[], &[node("ready")], &tasks), [(0, 1, vec![])], "a container outlives Docker's secret");
+    assert_eq!(report(&[], &[node("down")], &tasks), [(0, 0, vec!["m2".to_owned()])]);
+    assert_eq!(report(&[], &[], &[]), [(0, 0, vec!["m2".to_owned()])], "`docker node rm` erases nothing");
+    assert_eq!(report(&[], &[node("ready")], &[]), []);
+}
+
+#[test]
+fn only_free_names_and_own_secrets_are_synced_unless_they_are_taken_over() {
+    let check = |secrets: &[Value], name: &str, owner: &Owner, takes_over| {
+        let docker = EngineObjects { secrets: list(secrets), ..EngineObjects::default() };
+        admission::check(&docker, name, owner, takes_over)
+    };
+    let foreign = [json!({ "ID": "x", "Spec": { "Name": "db" } })];
+    assert_eq!(check(&[], "db", &owner(), false), Ok(()));
+    assert_eq!(check(&[version(1)], "db", &owner(), false), Ok(()));
+    assert_eq!(check(&foreign, "db", &owner(), true), Ok(()));
+    assert_eq!(check(&foreign, "config/db", &owner(), false), Ok(()));
+    assert!(matches!(check(&foreign, "db", &owner(), false), Err(Refusal::Exists { .. })));
+    assert!(matches!(check(&foreign, "DB", &owner(), true), Err(Refusal::NameTaken { .. })));
+    assert!(matches!(check(&[version(2)], "db_v2", &owner(), true), Err(Refusal::NameTaken { .. })));
+    for other in [Owner { service: "other".into(), ..owner() }, Owner { cluster: "c2".into(), ..owner() }] {
+        assert!(matches!(check(&[version(1)], "db", &other, true), Err(Refusal::Owned { .. })));
+    }
+    let driven = [json!({ "ID": "x", "Spec": { "Name": "db", "Driver": { "Name": "vault" } } })];
+    assert!(matches!(check(&driven, "db", &owner(), true), Err(Refusal::Driver { .. })));
+    for name in ["tls/key", ".env", "key_", "schlüssel", &"x".repeat(58)] {
+        assert!(matches!(check(&[], name, &owner(), true), Err(Refusal::Name(_))), "{name}");
+    }
+}
+
+#[test]
+fn the_label_keeps_its_form() {
+    let label = OwnerLabel { owner: owner(), values: vec![ValueId { secret_id: "s".into(), version: 2 }] };
+    assert_eq!(label.text(), r#"{"cluster":"c1","service":"sync","values":[{"secret_id":"s","version":2}]}"#);
+}
