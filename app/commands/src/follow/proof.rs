@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Holding, HoldingState};
 use wardroom_spec::enum_names;
+use wardroom_view::copies::swarm;
 use wardroom_view::{copies, members, secrets};
 
 /// The tasks that should have a version, such as `web.1 on worker-1`.
@@ -17,6 +18,8 @@ pub struct Proof {
     hosts: BTreeSet<String>,
     /// Whether the facts come from a Docker Swarm, which sends no receipts.
     is_unverified: bool,
+    /// The services of synced Docker Swarms that have the version. `None` if no Swarm has it.
+    swarm_services: Option<Vec<String>>,
 }
 
 impl Proof {
@@ -42,6 +45,11 @@ impl Proof {
             is_wanted && !has_version && view.nodes.get(&holding.node_id).is_some_and(members::is_down)
         };
         proof.unreachable = copies::places(view, view.holdings_of_secret(secret_id).filter(is_behind));
+        let in_swarms =
+            view.open_copies.of(secret_id).filter(|it| it.version == version && swarm::copy_of(it).is_some());
+        let in_swarms: Vec<&Holding> = in_swarms.collect();
+        let services = swarm::users(in_swarms.iter().copied()).map(|user| user.service.name.clone());
+        proof.swarm_services = (!in_swarms.is_empty()).then(|| services.collect());
         proof
     }
 
@@ -52,8 +60,13 @@ impl Proof {
             return if is_used { "no task has it yet" } else { "no task uses it" }.to_owned();
         }
         let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
+        let in_swarm = match self.swarm_services.as_deref() {
+            None => String::new(),
+            Some([]) => "; the Docker Swarm stores it, and none of its services uses it".to_owned(),
+            Some(services) => format!("; the Docker Swarm runs {} with it (not verified)", copies::list(services)),
+        };
         format!(
-            "{} in {} on {}",
+            "{} in {} on {}{in_swarm}",
             if self.is_unverified { "there" } else { "proven" },
             enum_names::count(self.proven.len(), "task"),
             hosts.join(", ")

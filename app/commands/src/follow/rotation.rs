@@ -7,6 +7,7 @@ use wardroom_api::v1::{self, Kind, RotationPhase};
 use wardroom_api::{ClusterView, Word};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
+use wardroom_view::copies::swarm;
 use wardroom_view::{rotations, service_status};
 
 use super::proof::Proof;
@@ -15,7 +16,7 @@ use crate::inspect::rotation::is_over;
 use crate::session::Session;
 
 /// On a Docker Swarm this program runs the rotation itself, and ends it after ten minutes without progress.
-const SWARM_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const SWARM_TIMEOUT: Duration = Duration::from_millis(service_status::SWARM_STEP_MS);
 const WATCHED: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Rotation, Kind::Holding, Kind::Node];
 
 /// The last state of a rotation, and the tasks that have confirmed the new version.
@@ -96,7 +97,14 @@ fn observe(view: &ClusterView, rotation_id: &str, is_swarm: bool) -> Observation
         return Observation::Done(followed(view, rotation));
     }
     let timeout = if is_swarm { SWARM_TIMEOUT } else { timeout(view, rotation) };
-    Observation::Pending { progress: progress(rotation, is_swarm), timeout }
+    let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
+    // The one task that syncs a Docker Swarm has its file at once. The message says how far the Swarm is.
+    let progress = if services.any(swarm::syncs) && !rotation.message.is_empty() {
+        format!("{}: {}", phase(rotation), rotation.message)
+    } else {
+        progress(rotation, is_swarm)
+    };
+    Observation::Pending { progress, timeout }
 }
 
 /// The service with the longest step determines how long to wait for progress.

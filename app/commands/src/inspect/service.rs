@@ -70,6 +70,9 @@ fn task_template(mut template: Value, ports: &Value, spec: &v1::ServiceSpec) -> 
         "Reload": run.reload.as_ref().map(reload),
         "Options": without_empty(Value::Object(options.collect())),
     });
+    if spec.executor() == Executor::Swarm {
+        own["TakeOver"] = json!(run.take_over);
+    }
     for field in OF_EVERY_TASK.split(' ') {
         own[field] = container[field].clone();
     }

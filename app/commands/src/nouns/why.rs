@@ -1,9 +1,8 @@
 //! `wardroom why`: prints why a service can or cannot read a secret, and fails if it cannot.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::Kind;
 use wardroom_report::{Exit, Report};
-use wardroom_view::why::why;
+use wardroom_view::why::{Why, why, why_in_swarm};
 
 use crate::follow::wait;
 use crate::inspect::why::{document, page};
@@ -14,18 +13,21 @@ const READ: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kin
 
 pub async fn run(of: &str, secret: &str, session: &mut Session) -> Result<(), Report> {
     let secret = session.look_up::<wardroom_api::v1::Secret>(secret).await?;
-    let subject = ServiceOrTask::of(of, session).await?;
+    let subject = ServiceOrTask::of(of, session).await;
     let view = wait::until(&session.client, READ, 0, |view| Some(view.clone())).await;
     let view = view.map_err(|_| Report::new(Exit::Timeout, "the manager did not send its state").hint("try again"))?;
-    answer(&view, &subject, &secret.id, session)
+    let why = match subject {
+        Ok(subject) => why(&view, &subject.service_id, &secret.id, subject.task_id.as_deref()),
+        Err(missing) => why_in_swarm(&view, of, &secret.id).ok_or(missing)?,
+    };
+    answer(&why, session)
 }
 
-fn answer(view: &ClusterView, subject: &ServiceOrTask, secret_id: &str, session: &mut Session) -> Result<(), Report> {
-    let why = why(view, &subject.service_id, secret_id, subject.task_id.as_deref());
+fn answer(why: &Why, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
-        session.output.json(&document(&why, &session.output.advice))?;
+        session.output.json(&document(why, &session.output.advice))?;
     } else {
-        session.output.text(&page(&why, time::now_ms(), &session.output.advice))?;
+        session.output.text(&page(why, time::now_ms(), &session.output.advice))?;
     }
     match why.first_problem() {
         None => Ok(()),

@@ -91,6 +91,9 @@ fn service(spec: &v1::ServiceSpec, run: &v1::RunSpec, options: &v1::ContainerOpt
     if spec.executor() != Executor::Container {
         map.put("x-wardroom.executor", text(spec.executor().word()));
     }
+    if run.take_over {
+        map.put("x-wardroom.take_over", plain(true));
+    }
     let reload = run.reload.as_ref().and_then(|reload| reload.how.as_ref()).map(|how| match how {
         reload::How::Pidfile(it) => filled([("pidfile", text(&it.path)), ("signal", text(&it.signal))]),
         reload::How::Unit(unit) => filled([("unit", text(unit))]),

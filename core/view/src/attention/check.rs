@@ -4,6 +4,7 @@
 use wardroom_api::{ClusterView, Severity};
 
 use crate::about::About;
+use crate::copies::swarm;
 use crate::keys;
 
 /// On which clusters a check is made.
@@ -13,6 +14,8 @@ enum Scope {
     DockerSwarm,
     /// A wardroom cluster.
     Own,
+    /// A wardroom cluster with a service of the swarm executor.
+    Syncing,
     /// A wardroom cluster whose leader records findings.
     Monitored,
     /// The same, but the check needs values or audit records. Clients take the leader's record of its findings.
@@ -114,6 +117,7 @@ checks! {
     };
     OpenCopies "open-copies" Own "no copy of a value is lost";
     StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should be gone";
+    SwarmReverted "swarm-reverted" Syncing "no deployment has put a Docker Swarm's service back on an earlier version";
     SecretAge "secret-age" Own "no secret is older than its policy allows";
     SecretEnds "secret-ends" Monitored "no value with a date ends within 14 days" {
         Failure "values in use have ended" "secret ls" About::Due;
@@ -183,6 +187,7 @@ impl Check {
             Scope::Every => true,
             Scope::DockerSwarm => keys::is_docker_swarm(view),
             Scope::Own => !keys::is_docker_swarm(view),
+            Scope::Syncing => view.services.values().any(swarm::syncs),
             Scope::Monitored | Scope::Leader => view.monitoring.is_some(),
         }
     }

@@ -76,9 +76,9 @@ fn about_old_templates(view: &ClusterView, findings: &mut Findings) {
     }
 }
 
-/// A rendered file is meant to stay, so it is a problem only once its value is destroyed.
+/// A rendered file or a copy in a Docker Swarm is meant to stay, so it is a problem only once its value is destroyed.
 fn needs_attention(view: &ClusterView, copy: &Holding) -> bool {
-    let is_wanted = copies::is_rendered(copy) && secrets::is_sealed(view, &copy.secret_id, copy.version);
+    let is_wanted = copies::is_intended(copy) && secrets::is_sealed(view, &copy.secret_id, copy.version);
     !is_wanted && !copies::is_watched(view, copy)
 }
 

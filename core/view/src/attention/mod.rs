@@ -20,6 +20,7 @@ mod secrets;
 mod services;
 mod sources;
 mod summary;
+mod synced_swarms;
 mod upgrade;
 
 use wardroom_api::ClusterView;
@@ -97,6 +98,7 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
     secrets::add_findings(view, states, now_ms, &mut findings);
     sources::add_findings(view, &mut findings);
     docker_swarm::add_findings(view, &mut findings);
+    synced_swarms::add_findings(view, now_ms, &mut findings);
     copies::add_findings(view, &mut findings);
     rotations::about_old_cluster(view, &mut findings);
     upgrade::add_findings(view, &mut findings);

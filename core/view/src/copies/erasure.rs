@@ -104,12 +104,12 @@ impl Erasure {
     }
 }
 
-/// The copies of a version without those that stay for as long as it is stored: granted and rendered files.
+/// The copies of a version without those that stay for as long as it is stored: granted, rendered and synced files.
 fn unwanted<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Copies<'a> {
     let mut copies = Copies::of(view, secret_id, number);
     if secrets::is_sealed(view, secret_id, number) {
         copies.awaited.retain(|file| file.owed);
-        copies.lost.retain(|copy| !super::is_rendered(copy));
+        copies.lost.retain(|copy| !super::is_intended(copy));
     }
     copies
 }

@@ -3,6 +3,7 @@
 mod erasure;
 #[cfg(test)]
 mod erasure_tests;
+pub mod swarm;
 
 use std::collections::BTreeSet;
 
@@ -121,8 +122,12 @@ fn templates_left_behind<'a>(view: &'a ClusterView, erased: &Holding) -> Vec<&'a
     secrets::holdings_of(view, task).filter(|file| secrets::is_in_memory(file) && is_template(file)).collect()
 }
 
-/// Whether the copy is a rendered file whose `wardroom render` still runs, and can report to the managers.
+/// Whether somebody will report the end of the copy: the `wardroom render` of a rendered file, if it still runs and can
+/// reach the managers, or the service that syncs a Docker Swarm.
 pub fn is_watched(view: &ClusterView, copy: &Holding) -> bool {
+    if let Some(copy) = swarm::copy_of(copy) {
+        return swarm::service_of(view, copy).is_some() && !swarm::is_out_of_reach(copy);
+    }
     let is_running = view.tasks.get(&copy.task_id).is_some_and(format::is_active);
     let can_report = view.nodes.get(&copy.node_id).is_some_and(|node| !node.runner && !members::is_down(node));
     is_rendered(copy) && is_running && can_report
@@ -130,6 +135,11 @@ pub fn is_watched(view: &ClusterView, copy: &Holding) -> bool {
 
 pub fn is_rendered(holding: &Holding) -> bool {
     holding.copy.as_ref().is_some_and(|copy| !copy.rendered_files.is_empty())
+}
+
+/// Whether somebody has asked for the copy, so that it is no problem as long as its value is stored.
+pub fn is_intended(holding: &Holding) -> bool {
+    is_rendered(holding) || swarm::copy_of(holding).is_some()
 }
 
 /// The name of the machine that has the copy, also after its node was removed.
@@ -170,7 +180,8 @@ pub(crate) mod tests {
     /// An open copy of `db`, in the task `t` on the node `n`.
     pub(crate) fn open_copy(version: u32, rendered_files: &str) -> Holding {
         let place = if rendered_files.is_empty() { "web.1 on the removed node w2" } else { rendered_files };
-        let copy = OpenCopy { hostname: "w2".into(), place: place.into(), rendered_files: rendered_files.into() };
+        let copy =
+            OpenCopy { hostname: "w2".into(), place: place.into(), rendered_files: rendered_files.into(), swarm: None };
         Holding {
             node_id: "n".into(),
             task_id: "t".into(),

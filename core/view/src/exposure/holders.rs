@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::audit::{Receipt, ReceiptKind};
-use wardroom_api::v1::{AuditRecord, Secret};
+use wardroom_api::audit::{DOCKER_SWARM, Receipt, ReceiptKind};
+use wardroom_api::v1::{AuditRecord, Holding, Secret};
 use wardroom_api::{ClusterView, service_of};
 
 use crate::copies::{self, Copies};
@@ -32,8 +32,15 @@ pub struct Holder {
 impl Holder {
     /// `api, 11 tasks`, or `runner ci, 212 jobs`.
     pub fn who(&self) -> String {
+        if self.is_in_swarm() {
+            return if self.name == Receipt::SWARM_STORE { "Docker's store".to_owned() } else { self.name.clone() };
+        }
         let (kind, noun) = if self.is_runner { ("runner ", "job") } else { ("", "task") };
         format!("{kind}{}, {}", self.name, format::count(self.tasks.len(), noun))
+    }
+
+    fn is_in_swarm(&self) -> bool {
+        self.hostnames.contains(DOCKER_SWARM)
     }
 
     pub fn machines(&self) -> String {
@@ -55,6 +62,8 @@ impl Holder {
     /// `erased`, or `2 files on worker-9`.
     pub fn state(&self) -> String {
         match self.remaining.len() {
+            0 if self.is_in_swarm() => "removed, as Docker reports".to_owned(),
+            _ if self.is_in_swarm() => "still there".to_owned(),
             0 if self.has_lost_file => "an erasure was not confirmed".to_owned(),
             0 => "erased".to_owned(),
             files => format!("{} on {}", format::count(files, "file"), machines(&self.remaining.iter().collect())),
@@ -70,7 +79,8 @@ fn machines(hostnames: &BTreeSet<&String>) -> String {
 }
 
 struct Holders<'a> {
-    found: BTreeMap<(bool, String), Holder>,
+    /// By whether it is in a Docker Swarm, whether it is a runner, and its name.
+    found: BTreeMap<(bool, bool, String), Holder>,
     /// The runner of each service that has held the files of a job.
     runners: BTreeMap<&'a str, &'a str>,
 }
@@ -82,7 +92,7 @@ impl Holders<'_> {
         let (name, machine) = runner.unwrap_or((service_of(task), hostname));
         let is_runner = runner.is_some();
         let new = || Holder { name: name.to_owned(), is_runner, from_ms: at_ms, ..Holder::default() };
-        let holder = self.found.entry((is_runner, name.to_owned())).or_insert_with(new);
+        let holder = self.found.entry((hostname == DOCKER_SWARM, is_runner, name.to_owned())).or_insert_with(new);
         holder.tasks.insert(task.to_owned());
         holder.hostnames.insert(machine.to_owned());
         holder.from_ms = holder.from_ms.min(at_ms);
@@ -111,9 +121,21 @@ pub(super) fn all(
     for left in versions.iter().map(|version| Copies::of(view, &secret.id, *version)) {
         for file in left.awaited.into_iter().chain(left.lost).chain(left.old_templates) {
             let hostname = copies::hostname(view, file);
-            let task = if file.task_name.is_empty() { &file.task_id } else { &file.task_name };
-            holders.note(hostname, task, file.since_ms).remaining.push(hostname.to_owned());
+            for task in names(file) {
+                holders.note(hostname, task, file.since_ms).remaining.push(hostname.to_owned());
+            }
         }
     }
     holders.found.into_values().collect()
+}
+
+/// The task that has the file, or what the audit records name in place of a task for a copy in a Docker Swarm.
+fn names(file: &Holding) -> Vec<&str> {
+    let Some(copy) = copies::swarm::copy_of(file) else {
+        return vec![if file.task_name.is_empty() { &file.task_id } else { &file.task_name }];
+    };
+    let is_stored = !copy.names.is_empty() || copy.swarm_id.is_empty();
+    let others = copy.services.iter().map(|service| service.name.as_str());
+    let unreachable = (!copy.unreachable.is_empty()).then_some("(unreachable nodes)");
+    is_stored.then_some(Receipt::SWARM_STORE).into_iter().chain(others).chain(unreachable).collect()
 }

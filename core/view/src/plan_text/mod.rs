@@ -9,6 +9,7 @@ use wardroom_api::v1::{
 };
 use wardroom_api::{ClusterView, NEW_VALUE, USED_BEFORE};
 
+use crate::copies::{self, swarm};
 use crate::{format, keys, old_values, secrets, service_status, time};
 
 /// The most lines of one kind before equal ones are joined.
@@ -235,7 +236,15 @@ fn of_service<'a>(
     let pace = pace(&spec.update_or_default(), running);
     let signals: BTreeSet<&str> = grants.iter().map(|it| it.signal.as_str()).filter(|it| !it.is_empty()).collect();
     let mut may_restart = Vec::new();
-    let (verb, text) = if grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
+    let (verb, text) = if spec.executor() == Executor::Swarm {
+        let users = grants.iter().flat_map(|grant| swarm::users_of(view, &grant.secret_id, &spec.name));
+        let users: BTreeSet<String> = users.map(|user| user.service.name.clone()).collect();
+        let effect = match Vec::from_iter(users).as_slice() {
+            [] => "where no service uses it".to_owned(),
+            users => format!("which restarts {}", copies::list(users)),
+        };
+        ("put", format!("it into the Docker Swarm, {effect}"))
+    } else if grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
         ("restart", format!("with {files}{pace}"))
     } else if !signals.is_empty() {
         let signals = signals.into_iter().collect::<Vec<_>>().join(" and ");

@@ -166,8 +166,14 @@ pub fn last_event_ms(service: &Service, tasks: &[&Task]) -> i64 {
     of_tasks.chain([service.updated_at_ms]).max().unwrap_or(0)
 }
 
+/// A rotation on a Docker Swarm is rolled back after ten minutes without progress.
+pub const SWARM_STEP_MS: u64 = 15 * 60_000;
+
 /// The time limit for one step of an update: the old task stops, and the new one starts and is monitored.
 pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
+    if spec.executor() == wardroom_api::v1::Executor::Swarm {
+        return SWARM_STEP_MS;
+    }
     let rolls = [spec.update_or_default(), spec.rollback_or_default()];
     let watched = rolls.map(|roll| roll.monitor_ms.saturating_add(roll.delay_ms));
     let run = spec.run.clone().unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::host_files::RELOADING;
+use wardroom_api::host_files::{RELOADING, SYNCING};
 use wardroom_api::patterns::glob;
 use wardroom_api::v1::{
     Availability, Executor, HoldingState, NodeState, RestartCondition, Service, ServiceSpec, Task, TaskState,
@@ -225,8 +225,12 @@ impl ServiceContext<'_> {
                 remedy: Remedy::Tries,
             });
         }
-        // The files are there, but the programs of the host could not be told.
-        if self.spec.executor() == Executor::Files && !task.error.is_empty() {
+        // The task gives up on a Swarm's service that makes no progress. It tries an engine that fails without end.
+        if task.message.starts_with(SYNCING) && task.error.is_empty() {
+            return Some(Delay { what: task.message.clone(), until_ms: i64::MAX, remedy: Remedy::Tries });
+        }
+        // The files are there, but the programs of the host or the Docker Swarm could not be told.
+        if matches!(self.spec.executor(), Executor::Files | Executor::Swarm) && !task.error.is_empty() {
             let until_ms = later(task.state_since_ms, self.spec.update_or_default().monitor_ms);
             return Some(Delay { what: task.error.clone(), until_ms, remedy: Remedy::Correct });
         }

@@ -4,9 +4,12 @@
 //! show the same result.
 
 mod service;
+mod swarm;
 mod task;
 
 use wardroom_api::ClusterView;
+
+use crate::copies;
 
 /// The steps of the check, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,6 +127,7 @@ impl Link {
 /// The results for one file of one task, from its assignment on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskChain {
+    /// Empty for a service of a Docker Swarm, which stands for all its tasks.
     pub task_id: String,
     /// `web.1`
     pub task: String,
@@ -170,6 +174,15 @@ impl Why {
 /// Checks a service and a secret, both by id. With `task_id`, only checks that task.
 pub fn why(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
     service::chain(view, service_id, secret_id, task_id)
+}
+
+/// Checks a service of a Docker Swarm, by name, with the service that syncs the secret. `None` if no Swarm's service of
+/// that name has the secret.
+pub fn why_in_swarm(view: &ClusterView, name: &str, secret_id: &str) -> Option<Why> {
+    let user = copies::swarm::users(view.open_copies.of(secret_id)).find(|user| user.service.name == name)?;
+    let mut why = why(view, &copies::swarm::service_of(view, user.copy)?.id, secret_id, None);
+    why.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task == name);
+    Some(why)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
 
-use super::{Link, Step, StepResult, Why, task};
+use super::{Link, Step, StepResult, Why, swarm, task};
 use crate::{grants, members};
 
 pub(super) fn chain(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
@@ -37,6 +37,9 @@ pub(super) fn chain(view: &ClusterView, service_id: &str, secret_id: &str, task_
         let Some(version) = means else { continue };
         let chains = wanted.iter().map(|found| task::chain(view, spec, found, (at, *grant), version));
         why.tasks.extend(chains);
+        if spec.executor() == v1::Executor::Swarm {
+            why.tasks.extend(swarm::chains(view, &spec.name, secret, (at, *grant), version));
+        }
     }
     if wanted.is_empty() {
         why.links.push(no_task(view, spec, service_id, task_id));

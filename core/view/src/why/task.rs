@@ -130,6 +130,14 @@ fn held(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1:
     let since = holding.since_ms;
     let delivery = |holds, text: String| Link::new(Step::Delivery, holds, text).since(since);
     match holding.state() {
+        HoldingState::Present if spec.executor() == Executor::Swarm && holding.proven => {
+            vec![delivery(StepResult::Yes, format!("{host} has v{version}")), super::swarm::stored(view, task, holding)]
+        }
+        HoldingState::Failed if spec.executor() == Executor::Swarm => {
+            let text = format!("the Docker Swarm did not get v{version}: {}", holding.message);
+            let retry = format!("wardroom service update --force {}", spec.name);
+            vec![delivery(StepResult::No, text).next(format!("fix that, then try again: {retry}")).command(retry)]
+        }
         HoldingState::Present => {
             let delivered = delivery(StepResult::Yes, format!("{host} has v{version}"));
             let mut links = vec![delivered, file(view, spec, task, grant).since(since), digest(task, holding, host)];

@@ -2,9 +2,10 @@
 //! target. Delivered and read are separate states.
 
 use serde_json::Value;
+use wardroom_api::audit::{DOCKER_SWARM, Receipt};
 use wardroom_api::v1::{self};
 use wardroom_api::{ClusterView, Word};
-use wardroom_view::copies;
+use wardroom_view::copies::{self, swarm};
 
 use crate::output::{Table, natural_order};
 use crate::{object, time};
@@ -41,6 +42,7 @@ pub fn json(secret: &v1::Secret, holdings: &[v1::Holding], view: &ClusterView) -
                 since: time::rfc3339(holding.since_ms),
                 proven, owed, message, never_confirmed,
                 place: copies::place(view, holding),
+                swarm: swarm::copy_of(holding).map(swarm_json),
                 read: is_read(holding),
                 read_at: is_read(holding).filter(|read| *read).map(|_| time::rfc3339(holding.read_at_ms)),
             )
@@ -51,6 +53,13 @@ pub fn json(secret: &v1::Secret, holdings: &[v1::Holding], view: &ClusterView) -
 pub fn table(holdings: &[v1::Holding], view: &ClusterView, now_ms: i64) -> Table {
     let mut table = Table::new(&["NODE", "TASK", "VERSION", "TARGET", "STATE", "SINCE", "RECEIPT", "READ"]);
     for holding in holdings {
+        if let Some(copy) = swarm::copy_of(holding) {
+            let (version, since) = (format!("v{}", holding.version), time::ago(holding.since_ms, now_ms));
+            for SwarmRow { holder, state, note } in swarm_rows(holding, copy) {
+                table.row([DOCKER_SWARM, &holder, &version, &copy.names.join(", "), state, &since, &note, ""]);
+            }
+            continue;
+        }
         table.row([
             copies::hostname(view, holding),
             task(holding),
@@ -63,6 +72,39 @@ pub fn table(holdings: &[v1::Holding], view: &ClusterView, now_ms: i64) -> Table
         ]);
     }
     table
+}
+
+fn swarm_json(copy: &v1::SwarmCopy) -> Value {
+    let services: Value =
+        copy.services.iter().map(|service| object!(service => name, tasks, hostnames, problem,)).collect();
+    object!(copy => synced_by: copy.service, swarm_id, names, services: services, unreachable, revoked,)
+}
+
+/// A place in a Docker Swarm that has a copy.
+struct SwarmRow {
+    holder: String,
+    state: &'static str,
+    note: String,
+}
+
+fn swarm_rows(holding: &v1::Holding, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
+    let row = |holder: &str, state, note: String| SwarmRow { holder: holder.to_owned(), state, note };
+    let state = if copy.revoked { "revoked" } else { "synced" };
+    let mut rows = Vec::new();
+    if copy.swarm_id.is_empty() {
+        rows.push(row(Receipt::SWARM_STORE, "pending", "not reported yet".to_owned()));
+    } else if !copy.names.is_empty() {
+        rows.push(row(Receipt::SWARM_STORE, state, "not verified".to_owned()));
+    }
+    for user in swarm::users([holding]) {
+        let problem = if user.service.problem.is_empty() { "not verified" } else { &user.service.problem };
+        rows.push(row(&user.service.name, state, format!("{}; {problem}", user.tasks())));
+    }
+    let unreachable = copy.unreachable.iter();
+    rows.extend(
+        unreachable.map(|host| row(&format!("(node {host})"), "unknown", "the node does not respond".to_owned())),
+    );
+    rows
 }
 
 /// The file's name in its task, or the paths into which it was rendered.

@@ -7,11 +7,11 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
-use wardroom_api::audit::Event;
+use wardroom_api::audit::{DOCKER_SWARM, Event};
 use wardroom_api::v1::{self, HoldingState, Kind, VersionState};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
-use wardroom_view::copies::{self, Erasure};
+use wardroom_view::copies::{self, Copies, Erasure, swarm};
 use wardroom_view::reads;
 
 use super::{holders, open_copies};
@@ -102,6 +102,8 @@ struct Outcome {
     readers: Vec<String>,
     /// The copies that an admin has written off. Nobody has confirmed their erasure.
     written_off: usize,
+    /// Whether a service has synced the value into a Docker Swarm.
+    was_in_swarm: bool,
     document: Value,
 }
 
@@ -117,7 +119,11 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         match owing(view) {
             none if none.is_empty() && (is_destroyed || is_swarm) => Observation::Done(Box::new(view.clone())),
             some => {
-                Observation::Pending { progress: some, timeout: if is_swarm { STOP_TIMEOUT } else { wait::DEADLINE } }
+                let waits_for_docker = is_swarm || has_swarm_copy(view, &secret.id, version);
+                Observation::Pending {
+                    progress: some,
+                    timeout: if waits_for_docker { STOP_TIMEOUT } else { wait::DEADLINE },
+                }
             }
         }
     };
@@ -137,11 +143,12 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         &view,
     );
     let erased = rows.iter().filter(|row| row.state() == HoldingState::Erased && !row.owed).count();
-    let cause = rows.iter().find(|row| !row.message.is_empty()).map(|row| format!(": {}", row.message));
+    let problems = rows.iter().map(|row| &row.message).chain(swarm::users(&rows).map(|user| &user.service.problem));
+    let cause = problems.into_iter().find(|problem| !problem.is_empty()).map(|problem| format!(": {problem}"));
     let readers = view.tasks.values().filter(|task| task.state() == v1::TaskState::Running);
     let readers = readers.flat_map(|task| reads::used(&view, task)).filter(concerns);
     let readers = holders::places(readers, &view);
-    let written_off = written_off(secret, version, session).await;
+    let History { written_off, was_in_swarm } = history(secret, version, session).await;
     let document = json!({
         "secret": secret.name,
         "version": if version == 0 { Value::Null } else { version.into() },
@@ -153,6 +160,7 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         "same_value": left.stored,
         "readers": readers,
         "written_off": written_off,
+        "was_in_swarm": was_in_swarm,
     });
     Outcome {
         secret: secret.name.clone(),
@@ -163,19 +171,38 @@ async fn await_erasure(secret: &v1::Secret, version: u32, index: u64, session: &
         cause: cause.unwrap_or_default(),
         readers,
         written_off,
+        was_in_swarm,
         document,
     }
 }
 
-/// Counts the write-offs in the audit records, because the state forgets a copy that is written off.
-async fn written_off(secret: &v1::Secret, version: u32, session: &Session) -> usize {
+fn has_swarm_copy(view: &ClusterView, secret_id: &str, version: u32) -> bool {
+    Copies::of(view, secret_id, version).awaited.into_iter().any(|copy| swarm::copy_of(copy).is_some())
+}
+
+/// What only the audit records tell, because the state forgets a copy that is closed.
+struct History {
+    written_off: usize,
+    was_in_swarm: bool,
+}
+
+async fn history(secret: &v1::Secret, version: u32, session: &Session) -> History {
     let filter = v1::AuditFilter { object: secret.name.clone(), since_ms: secret.created_at_ms, ..Default::default() };
     let records = session.audit_records(filter.clone()).await.map(|(_, records)| records).unwrap_or_default();
-    let is_meant = |record: &&v1::AuditRecord| match record.event() {
-        Some(Event::WrittenOff { versions, .. }) => version == 0 || versions.includes(&secret.name, version),
-        _ => false,
-    };
-    records.iter().filter(|record| filter.takes(record, |_| None)).filter(is_meant).count()
+    let mut history = History { written_off: 0, was_in_swarm: false };
+    let events = records.iter().filter(|record| filter.takes(record, |_| None)).filter_map(v1::AuditRecord::event);
+    for event in events {
+        match event {
+            Event::WrittenOff { versions, .. } if version == 0 || versions.includes(&secret.name, version) => {
+                history.written_off += 1;
+            }
+            Event::Receipt(receipt) if version == 0 || receipt.version == version => {
+                history.was_in_swarm |= receipt.hostname == DOCKER_SWARM;
+            }
+            _ => {}
+        }
+    }
+    history
 }
 
 impl Outcome {
@@ -189,6 +216,9 @@ impl Outcome {
             );
         }
         let left = match self.written_off {
+            0 if self.was_in_swarm => "and Docker reports it gone from its store and its containers; the Swarm's \
+                                       managers may keep it in their Raft log, which cannot be checked"
+                .to_owned(),
             0 => "no file contains it".to_owned(),
             files => format!("but no erasure was confirmed for {}", enum_names::count(files, "written-off file")),
         };
@@ -211,10 +241,11 @@ impl Outcome {
                 .hint("a container keeps its files until it stops, or until its node is switched off");
         }
         let revoked = format!("{typed} is revoked ({})", self.receipts);
+        let cause = if self.was_in_swarm { self.cause.as_str() } else { "" };
         let mut reports = Vec::new();
         // Without anything left, the managers have not answered.
         if !pending.is_empty() || self.left.is_complete() {
-            let text = format!("{revoked}, but the erasure is not confirmed yet: {owing}");
+            let text = format!("{revoked}, but the erasure is not confirmed yet: {owing}{cause}");
             let hint = format!("the erasure continues; follow it with `wardroom secret holders {}`", self.secret);
             reports.push(Report::new(Exit::Timeout, text).hint(hint));
         }

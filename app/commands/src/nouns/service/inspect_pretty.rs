@@ -136,9 +136,13 @@ fn task(page: &mut Page, spec: &v1::ServiceSpec, run: &v1::RunSpec) {
     let heading = match spec.executor() {
         Executor::Container => "ContainerSpec",
         Executor::Files => "FilesSpec",
+        Executor::Swarm => "SwarmSpec",
         _ => "ProcessSpec",
     };
     page.heading(heading);
+    if spec.executor() == Executor::Swarm {
+        page.fact(" Take over", if run.take_over { "yes" } else { "no" });
+    }
     if let Some(reload) = &run.reload {
         page.fact(" Reload", &reload_text(reload));
     }

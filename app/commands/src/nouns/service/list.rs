@@ -147,6 +147,7 @@ pub fn image(spec: &v1::ServiceSpec) -> &str {
     match spec.executor() {
         Executor::Container => image_name(spec.run.as_ref().map_or("", |run| &run.image)),
         Executor::Files => "(files)",
+        Executor::Swarm => "(swarm)",
         _ => "(process)",
     }
 }

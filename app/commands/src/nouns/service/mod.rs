@@ -98,6 +98,7 @@ const EXECUTORS: &[Choice<Executor>] = &[
     Choice { word: "container", help: "Run a container", value: Executor::Container },
     Choice { word: "process", help: "Run a program on the worker", value: Executor::Process },
     Choice { word: "files", help: "Provide only files, and run nothing", value: Executor::Files },
+    Choice { word: "swarm", help: "Sync the secrets and configs into a Docker Swarm", value: Executor::Swarm },
 ];
 
 #[derive(Debug, Default, Args)]
@@ -109,6 +110,9 @@ pub struct ServiceCreate {
     /// Set what runs the tasks (default: container, or process after --)
     #[arg(long, value_parser = choice(EXECUTORS))]
     pub executor: Option<Executor>,
+    /// Swarm executor: also replace the values of secrets that exist in the Docker Swarm
+    #[arg(long)]
+    pub take_over: bool,
     /// Read variables from a file, one a line (repeatable)
     #[arg(long = "env-file", value_name = "FILE")]
     pub env_files: Vec<PathBuf>,

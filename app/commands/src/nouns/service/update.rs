@@ -50,6 +50,9 @@ pub struct SpecChanges {
     /// Set the command of a process, or the arguments of a container
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     pub args: Option<String>,
+    /// Swarm executor: also replace the values of secrets that exist in the Docker Swarm
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    pub take_over: Option<bool>,
     #[command(flatten)]
     pub image: ImageOptions,
     #[command(flatten)]

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{HoldingState, LogStatus, ManagerStatus, NodeState};
+use wardroom_api::v1::{Holding, HoldingState, LogStatus, ManagerStatus, NodeState};
 use wardroom_report::sanitize;
 use wardroom_view::attention::{About, Severity, is_shown};
 use wardroom_view::due::{self, Due, Renewal};
@@ -52,7 +52,10 @@ pub fn page(read: &ClusterStatus) -> String {
     gauge(&mut page, "tasks_running", "Running tasks.", &[("", running)]);
     let present = view.holdings.values().filter(|file| file.state() == HoldingState::Present);
     let owed = view.holdings.values().filter(|file| file.owed).count();
-    let lost = view.open_copies.values().filter(|copy| !copies::is_rendered(copy)).count()
+    let is_lost = |copy: &&Holding| {
+        copies::swarm::copy_of(copy).is_some_and(copies::swarm::is_out_of_reach) || !copies::is_intended(copy)
+    };
+    let lost = view.open_copies.values().filter(is_lost).count()
         + copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)).count();
     let files =
         [("{state=\"present\"}", present.count()), ("{state=\"erasure_unproved\"}", owed), ("{state=\"lost\"}", lost)];

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor, RestartCondition, RestartPolicy, reload};
 use wardroom_engine::settings::{Form, SETTINGS, normalize};
 
 use super::networks::{self, NetworkUse};
 use super::secrets::{self, Kind, SecretUse};
 use super::{ports, unsupported, volumes};
-use crate::compose::fields::{At, Fields, pairs, text_or_texts};
+use crate::compose::fields::{At, Fields, is_true, pairs, text_or_texts};
 use crate::compose::problem::Problems;
 use crate::compose::settings::{self, Keys};
 use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
@@ -140,6 +141,7 @@ fn extension(fields: &mut Fields<'_, '_>, run: &mut v1::RunSpec) {
     run.set_executor(Executor::Container);
     let Some(mut fields) = fields.below("x-wardroom") else { return };
     run.set_executor(fields.choice("executor").unwrap_or(Executor::Container));
+    run.take_over = fields.read("take_over", is_true).unwrap_or(false);
     let node = fields.take("reload");
     run.reload = fields.below("reload").and_then(|reload| self::reload(reload, node?));
     if let Some(node) = node.filter(|_| run.reload.is_some() && run.executor() != Executor::Files) {
@@ -217,8 +219,9 @@ fn check(service: &Service, executor: Executor, entry: &Entry, problems: &mut Pr
         if OF_CONTAINERS.contains(&key) || settings.any(is_of_containers) {
             problems
                 .refuse(&field.place, format!("{what}: `{key}` needs a container; leave out this key or `executor`"));
-        } else if executor == Executor::Files && OF_PROGRAMS.contains(&key) {
-            problems.refuse(&field.place, format!("{what}: `{key}` needs a program; `executor: files` starts none"));
+        } else if matches!(executor, Executor::Files | Executor::Swarm) && OF_PROGRAMS.contains(&key) {
+            let text = format!("{what}: `{key}` needs a program; `executor: {}` starts none", executor.word());
+            problems.refuse(&field.place, text);
         }
     }
     if executor == Executor::Process {

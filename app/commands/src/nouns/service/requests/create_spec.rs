@@ -2,6 +2,7 @@
 //! in Docker. A command after two dashes without an image makes a process on the worker. A service without a name gets
 //! one of two words.
 
+use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
 use wardroom_spec::did_you_mean;
@@ -44,10 +45,16 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
             Err(Report::usage("a command is required")
                 .hint("name an image, or a command after two dashes: -- sleep 1000"))
         }
-        Executor::Files if !command.is_empty() => {
-            Err(Report::usage("the files executor runs no command").hint("remove the command"))
+        Executor::Files | Executor::Swarm if !command.is_empty() => {
+            Err(Report::usage(format!("the {} executor runs no command", executor.word())).hint("remove the command"))
         }
-        _ => Ok(v1::RunSpec { executor: executor.into(), image, command, ..v1::RunSpec::default() }),
+        _ => Ok(v1::RunSpec {
+            executor: executor.into(),
+            image,
+            command,
+            take_over: create.take_over,
+            ..v1::RunSpec::default()
+        }),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Applies the options of `service update` to a spec; removals come before additions. So one command can replace an
 //! element of a list.
 
+use wardroom_api::Word;
 use wardroom_api::v1::{self, Executor};
 use wardroom_report::Report;
 
@@ -29,6 +30,7 @@ pub fn changed(update: &ServiceUpdate, before: &v1::ServiceSpec, removed: &[v1::
         run.image.clone_from(image);
     }
     parse_options::reload(&changes.reload, run)?;
+    run.take_over = changes.take_over.unwrap_or(run.take_over);
     if let Some(text) = &changes.args {
         run.command = parse_options::words("--args", text)?;
         check_command(run)?;
@@ -59,7 +61,9 @@ fn take_grant(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secret) 
 
 fn check_command(run: &v1::RunSpec) -> Result<(), Report> {
     match run.executor() {
-        Executor::Files => Err(Report::usage("the files executor runs no command").hint("remove --args")),
+        executor @ (Executor::Files | Executor::Swarm) => {
+            Err(Report::usage(format!("the {} executor runs no command", executor.word())).hint("remove --args"))
+        }
         Executor::Process | Executor::Unspecified if run.command.is_empty() => {
             Err(Report::usage("a process needs a command").hint("use --args 'PROGRAM ARGUMENT...'"))
         }

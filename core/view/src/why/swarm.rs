@@ -1,0 +1,67 @@
+//! Checks what follows the delivery to a task of the swarm executor: Docker's store, and the Swarm's services.
+
+use std::collections::BTreeMap;
+
+use wardroom_api::ClusterView;
+use wardroom_api::audit::DOCKER_SWARM;
+use wardroom_api::host_files::SYNCING;
+use wardroom_api::v1::{Grant, Holding, Secret, Task};
+
+use super::{Link, Step, StepResult, TaskChain};
+use crate::copies::swarm::{self, SwarmUser};
+use crate::rotations;
+
+/// Whether Docker's store has the value of the task's file.
+pub(super) fn stored(view: &ClusterView, task: &Task, file: &Holding) -> Link {
+    let version = file.version;
+    let service = wardroom_api::service_of(&task.name);
+    let copies = view.open_copies.of(&file.secret_id).filter(|copy| copy.version == version).filter_map(swarm::copy_of);
+    let names: Vec<String> = copies.filter(|copy| copy.service == service).flat_map(|it| it.names.clone()).collect();
+    let command = format!("wardroom service ps --no-trunc {service}");
+    if !task.error.is_empty() && task.message.starts_with(SYNCING) {
+        Link::new(Step::File, StepResult::No, format!("the Docker Swarm cannot be synced: {}", task.error))
+            .command(command)
+    } else if names.is_empty() {
+        Link::new(Step::File, StepResult::NotYet, format!("Docker does not store v{version} yet")).command(command)
+    } else {
+        let text = format!("Docker stores it as {}, which is not verified", names.join(" and "));
+        Link::new(Step::Digest, StepResult::Open, text).short("in Docker")
+    }
+}
+
+/// A chain for each of the Swarm's services that has a version of the secret. `version` is the one that it should have.
+pub(super) fn chains(
+    view: &ClusterView,
+    synced_by: &str,
+    secret: &Secret,
+    (at, grant): (usize, &Grant),
+    version: u32,
+) -> Vec<TaskChain> {
+    let mut by_service: BTreeMap<&str, Vec<SwarmUser<'_>>> = BTreeMap::new();
+    for user in swarm::users_of(view, &secret.id, synced_by) {
+        by_service.entry(&user.service.name).or_default().push(user);
+    }
+    let is_rotated = view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running);
+    let chain = |(name, users): (&str, Vec<SwarmUser<'_>>)| {
+        let has: Vec<String> = users.iter().map(|it| format!("v{} in {}", it.holding.version, it.tasks())).collect();
+        let text = format!("Swarm service {name} has {}", has.join(", and "));
+        let has_version = users.iter().any(|user| user.holding.version == version);
+        let advice = format!("`docker service ps --no-trunc {name}` shows its tasks");
+        let links = if has_version && (users.len() == 1 || !is_rotated) {
+            let unverified = Link::new(Step::Digest, StepResult::Open, "Docker sends no receipts and reports no reads");
+            vec![Link::yes(Step::Assignment, text).short(DOCKER_SWARM), unverified.short("not verified")]
+        } else {
+            let holds = if is_rotated { StepResult::NotYet } else { StepResult::No };
+            vec![Link::new(Step::Assignment, holds, format!("{text}; it should have v{version}")).next(advice)]
+        };
+        TaskChain {
+            task_id: String::new(),
+            task: name.to_owned(),
+            node: DOCKER_SWARM.to_owned(),
+            target: grant.target.clone(),
+            grant: at,
+            links,
+        }
+    };
+    by_service.into_iter().map(chain).collect()
+}
