@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use nix::sys::signal::Signal;
 use rustix::stdio;
-use rustix::termios::{OptionalActions, Termios, isatty, tcgetattr, tcgetwinsize, tcsetattr};
+use rustix::termios::{OptionalActions, Termios, Winsize, tcgetattr, tcgetwinsize, tcsetattr};
 use serde_json::Value;
 use tokio::io::{AsyncWrite, AsyncWriteExt, stderr, stdout};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
@@ -31,6 +31,13 @@ const PIECE_BYTES: usize = 4096;
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of requests to stop after which the container is killed, as in Docker.
 const STOP_REQUESTS_MAX: u32 = 3;
+
+/// What a container gets besides the caller's output: `-i` and `-t` of `docker run`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attachment {
+    pub stdin: bool,
+    pub tty: bool,
+}
 
 /// Adds the registry's digest to an image. `None` if this machine has no engine that can ask.
 pub fn resolve_image<'a>(
@@ -62,29 +69,46 @@ pub fn fetch_image<'a>(engine: &'a Engine, image: &'a str) -> BoxFuture<'a, Resu
 pub fn run_attached<'a>(
     engine: &'a Engine,
     run: RunSpec,
+    attachment: Attachment,
     secrets_dir: PathBuf,
     signals: &'a mut UnboundedReceiver<i32>,
 ) -> BoxFuture<'a, Result<i32, ContainerError>> {
     Box::pin(async move {
         let docker = engine.connect().await?;
         let job = Job { run: Arc::new(run), secrets_dir, ..Job::default() };
-        let tty = isatty(stdio::stdin()) && isatty(stdio::stdout());
-        let created = docker.post("/containers/create", &attached_body(&job, tty)).await;
+        let created = docker.post("/containers/create", &create_request(&job, attachment)).await;
         // Its variables can be secret values. The program's allocator wipes them now instead of after the container's
         // end.
         drop(job);
         let Created { id } = json::read(&created.map_err(|error| engine.explain(error))?);
-        let container = Container { docker, id, tty };
+        let container = Container { docker, id, attachment };
         let ended = container.run(signals).await;
         container.remove().await;
         ended.map_err(|error| engine.explain(error).into())
     })
 }
 
+fn create_request(job: &Job, attachment: Attachment) -> Value {
+    let mut body = attached_body(job);
+    body["Tty"] = attachment.tty.into();
+    for field in ["OpenStdin", "StdinOnce", "AttachStdin"] {
+        body[field] = attachment.stdin.into();
+    }
+    // Engines before 23.0 ignore this. There the terminal gets its size just after the start.
+    if let Some(size) = terminal_size().filter(|_| attachment.tty) {
+        body["HostConfig"]["ConsoleSize"] = vec![size.ws_row, size.ws_col].into();
+    }
+    body
+}
+
+fn terminal_size() -> Option<Winsize> {
+    tcgetwinsize(stdio::stdout()).or_else(|_| tcgetwinsize(stdio::stdin())).ok()
+}
+
 struct Container {
     docker: Docker,
     id: String,
-    tty: bool,
+    attachment: Attachment,
 }
 
 impl Container {
@@ -92,23 +116,27 @@ impl Container {
         // The engine detaches the terminal when these keys are typed. Choose a sequence that is never typed, because
         // the container would be left without a terminal.
         let keys = escaped(&["ctrl-^"; 16].join(","));
-        let path = format!("/containers/{}/attach?stream=1&stdin=1&stdout=1&stderr=1&detachKeys={keys}", self.id);
+        let Attachment { stdin, tty } = self.attachment;
+        let path = format!("/containers/{}/attach?stream=1&stdin={stdin}&stdout=1&stderr=1&detachKeys={keys}", self.id);
         let (container_output, mut container_input) = tokio::io::split(self.docker.attach(&path).await?);
-        let mut container_output = ProgramOutput::new(container_output, self.tty);
-        let _raw = if self.tty { RawTerminal::take() } else { None };
+        let mut container_output = ProgramOutput::new(container_output, tty);
+        // Without input the terminal stays as it is, so that ctrl-c still sends a signal.
+        let _raw = if tty && stdin { RawTerminal::take() } else { None };
         self.docker.post(&format!("/containers/{}/start", self.id), &Value::Null).await?;
         self.resize().await;
         // Wait for the end only after the start. This also works if the container has ended already.
         let path = format!("/containers/{}/wait?condition=not-running", self.id);
         let mut ended = self.docker.objects(Method::POST, path, Vec::new());
         let input = async {
-            let mut pieces = read_stdin();
-            while let Some(bytes) = pieces.recv().await {
-                if container_input.write_all(&bytes).await.is_err() || container_input.flush().await.is_err() {
-                    break;
+            if stdin {
+                let mut pieces = read_stdin();
+                while let Some(bytes) = pieces.recv().await {
+                    if write(&mut container_input, &bytes).await.is_err() {
+                        break;
+                    }
                 }
+                let _ = container_input.shutdown().await;
             }
-            let _ = container_input.shutdown().await;
             std::future::pending::<()>().await;
         };
         let over = CancellationToken::new();
@@ -149,8 +177,8 @@ impl Container {
     }
 
     async fn resize(&self) {
-        if self.tty
-            && let Ok(size) = tcgetwinsize(stdio::stdout())
+        if self.attachment.tty
+            && let Some(size) = terminal_size()
         {
             let path = format!("/containers/{}/resize?h={}&w={}", self.id, size.ws_row, size.ws_col);
             // Ignore errors, because a wrong terminal size is harmless.

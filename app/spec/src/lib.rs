@@ -6,7 +6,7 @@
 //! |---|---|
 //! | [`compose`] | stack files and `.env` files |
 //! | [`setting_text`], [`executors`] | the values of a service's settings, and the executors that they apply to |
-//! | [`grant`], [`ports`], [`networks`], [`labels`] | the elements of a service's lists |
+//! | [`grant`], [`ports`], [`mounts`], [`networks`], [`labels`] | the elements of a service's lists |
 //! | [`duration`], [`size`], [`csv_option`] | the syntax of single values |
 //! | [`enum_names`], [`config_name`], [`did_you_mean`] | names for people |
 #![allow(unreachable_pub)] // in a private module, `pub` means "for the other modules"
@@ -20,6 +20,7 @@ pub mod enum_names;
 pub mod executors;
 pub mod grant;
 pub mod labels;
+pub mod mounts;
 pub mod networks;
 pub mod ports;
 pub mod setting_text;

@@ -97,7 +97,7 @@ pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
     let exposed: BTreeMap<&String, Value> = ports.keys().map(|port| (port, json!({}))).collect();
     let first = run.networks.first();
     let networks = first.map(|name| json!({ "EndpointsConfig": { name.as_str(): endpoint(job, name) } }));
-    let (mounts, binds) = mounts(job, relabels);
+    let (mounts, binds) = mounts(job, relabels, |mount| !mount.relabel.is_empty());
 
     let mut body = settings::container_request(run);
     if run.options.as_ref().is_some_and(|options| options.no_entrypoint) {
@@ -122,18 +122,19 @@ pub(super) fn body(job: &Job, labels: &Labels, relabels: bool) -> Value {
     without_empty(body)
 }
 
-/// The request for a container that belongs to no task. It is attached to the caller's input and output.
-pub(crate) fn attached_body(job: &Job, tty: bool) -> Value {
+/// The request for a container that belongs to no task, and whose output the caller reads.
+pub(crate) fn attached_body(job: &Job) -> Value {
     let mut body = body(job, &Labels::new("", ""), false);
     body["Labels"].take();
-    for (field, value) in [("Tty", tty), ("OpenStdin", true), ("StdinOnce", true), ("AttachStdin", true)] {
-        body[field] = value.into();
-    }
+    // As with `docker run -v`, the engine creates a missing directory. It does that only for binds.
+    let (mounts, binds) = mounts(job, false, |mount| !mount.source.is_empty());
+    body["HostConfig"]["Mounts"] = mounts.into();
+    body["HostConfig"]["Binds"] = binds.into();
     body
 }
 
 /// The mounts, also that of the secrets. Only binds can tell the engine to label a directory for `SELinux`.
-fn mounts(job: &Job, relabels: bool) -> (Vec<Value>, Vec<String>) {
+fn mounts(job: &Job, relabels: bool, is_bind: fn(&Mount) -> bool) -> (Vec<Value>, Vec<String>) {
     let dir = job.secrets_dir.display().to_string();
     // Only a service without secrets can have a mount of its own there, for example to share files with another one.
     let is_replaced = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(SEEN_AT));
@@ -141,7 +142,7 @@ fn mounts(job: &Job, relabels: bool) -> (Vec<Value>, Vec<String>) {
     let marked = (relabels && !is_replaced).then(|| format!("{dir}:{SEEN_AT}:ro,z"));
     let secrets = json!({ "Type": "bind", "Source": dir, "Target": SEEN_AT, "ReadOnly": true });
     let secrets = (!relabels && !is_replaced).then_some(secrets);
-    let (plain, binds): (Vec<&Mount>, Vec<&Mount>) = job.run.mounts.iter().partition(|mount| mount.relabel.is_empty());
+    let (binds, plain): (Vec<&Mount>, Vec<&Mount>) = job.run.mounts.iter().partition(|mount| is_bind(mount));
     let mounts = secrets.into_iter().chain(plain.into_iter().map(mount));
     (mounts.collect(), binds.into_iter().map(bind).chain(marked).collect())
 }
@@ -149,7 +150,9 @@ fn mounts(job: &Job, relabels: bool) -> (Vec<Value>, Vec<String>) {
 /// Formats a bind, such as `SOURCE:TARGET:ro,z`.
 fn bind(mount: &Mount) -> String {
     let access = if mount.read_only { "ro" } else { "rw" };
-    format!("{}:{}:{access},{}", mount.source, mount.target, mount.relabel)
+    let mut options = vec![access, &mount.relabel, &mount.propagation, if mount.no_copy { "nocopy" } else { "" }];
+    options.retain(|option| !option.is_empty());
+    format!("{}:{}:{}", mount.source, mount.target, options.join(","))
 }
 
 fn mount(mount: &Mount) -> Value {
@@ -248,7 +251,7 @@ mod tests {
             let own = Mount { kind: MountKind::Volume.into(), target: target.into(), ..Mount::default() };
             let job = job(RunSpec { mounts: vec![own], ..RunSpec::default() });
             for relabels in [false, true] {
-                let (mounts, binds) = mounts(&job, relabels);
+                let (mounts, binds) = mounts(&job, relabels, |_| false);
                 assert_eq!(mounts.len() + binds.len(), count, "{target}");
             }
         }

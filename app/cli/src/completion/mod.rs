@@ -82,7 +82,7 @@ impl Values {
             (_, "VAR=NAME") => Self::Variable,
             (Some("workdir"), "DIR") | (None, "PATH|IMAGE|-") => Self::Path,
             (None, "TEMPLATE:FILE[:COMMAND]") => Self::Template,
-            (None, "CMD" | "CMD [ARG...]" | "IMAGE [COMMAND] [ARG...]") => Self::Command,
+            (None, "CMD" | "IMAGE [COMMAND] [ARG...]") => Self::Command,
             _ => return None,
         })
     }

@@ -4,6 +4,7 @@
 
 pub mod build;
 mod child;
+mod container;
 mod grants;
 pub mod lender;
 pub mod render;
@@ -17,42 +18,38 @@ mod tests;
 mod unread_output;
 mod user;
 mod watch_secrets;
-use std::fmt::Display;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use child::{Child, ChildExit};
-use grants::{EnvVariable, RequiredSecrets};
+use container::Container;
+use grants::RequiredSecrets;
 use lender::{Lender, Lent, SecretFiles};
 use rustix::stdio::{stderr, stdout};
 use signals::{Signals, Termination};
 use start_program::ProgramLaunch;
-use wardroom_agent::executor::Engine;
-use wardroom_agent::one_off::{fetch_image, run_attached};
-use wardroom_api::v1;
 use wardroom_commands::arguments::{OnChange, Run};
-use wardroom_report::sanitize::clean_lines;
-use wardroom_report::{Exit, Report};
+use wardroom_report::Report;
 use watch_secrets::SecretWatcher;
 
 /// Returns the exit code of the program. If a signal has ended the program, it ends this process, too, once the files
 /// are erased.
 pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
-    let command: Vec<String> = arguments.words.iter().chain(&arguments.command).cloned().collect();
-    check(arguments, &command)?;
+    let container = Container::of(arguments)?;
+    check(arguments)?;
     let user = match &arguments.image {
         None => user::find(arguments.user.as_deref())?,
         Some(_) => user::of_image(arguments.user.as_deref()),
     };
     // From here on, signals no longer end this process, so that the files are always erased.
     let mut signals = Signals::begin()?;
-    let what = arguments.image.as_ref().or(command.first()).map_or("", String::as_str);
+    let what = arguments.image.as_ref().or(arguments.command.first()).map_or("", String::as_str);
     let (wanted, mut lent) = tokio::select! {
         lent = lender.lend(arguments, &user, what) => lent?,
         number = signals.next() => return Ok(Termination::Signalled(number).pass_to_caller()),
     };
     let copies = lent.rendered_copies(&arguments.renders);
-    let running = with_secrets(arguments, &command, &wanted, user, &mut lent, &mut signals);
+    let running = with_secrets(arguments, container, &wanted, user, &mut lent, &mut signals);
     let Some(mut copies) = copies else {
         let ended = running.await;
         lent.remove().await;
@@ -73,7 +70,7 @@ pub async fn run(arguments: &Run, lender: Lender<'_>) -> Result<u8, Report> {
 
 async fn with_secrets(
     arguments: &Run,
-    command: &[String],
+    container: Option<Container>,
     wanted: &RequiredSecrets,
     user: user::User,
     lent: &mut Lent<'_>,
@@ -86,15 +83,16 @@ async fn with_secrets(
     if wanted.exposes_env() {
         warn(wanted);
     }
-    if let Some(image) = &arguments.image {
+    if let Some(container) = container {
         let variables = grants::variables(wanted, &files, true)?;
-        return run_container(image, arguments, command, files.dir, variables, signals).await;
+        return container.run(files.dir, variables, signals).await;
     }
+    let command = &arguments.command;
     let builds = arguments.builds.as_ref();
     let begun = builds.map(|ssh| build::begin(command, &wanted.grants, ssh.as_deref(), &files));
     let (words, building) = match begun.transpose()? {
         Some((words, building)) => (words, Some(building)),
-        None => (command.to_vec(), None),
+        None => (command.clone(), None),
     };
     let mut changes = SecretWatcher::watch(&files.dir, arguments.on_change)?;
     let mut launch = ProgramLaunch {
@@ -131,14 +129,9 @@ async fn with_secrets(
     }
 }
 
-fn check(arguments: &Run, command: &[String]) -> Result<(), Report> {
-    if command.is_empty() && arguments.image.is_none() {
+fn check(arguments: &Run) -> Result<(), Report> {
+    if arguments.command.is_empty() && arguments.image.is_none() {
         return Err(Report::usage("a command is required").hint("usage: wardroom run --secret NAME -- CMD [ARG...]"));
-    }
-    if let Some(word) = arguments.words.first().filter(|word| word.starts_with('-')) {
-        return Err(Report::usage(format!("unexpected argument '{word}' found")).hint(
-            "write the command after two dashes, or name an image with --image; a container needs no --rm or -it",
-        ));
     }
     if arguments.on_change.is_some() && arguments.image.is_some() {
         return Err(Report::usage("--on-change applies only to programs, not to containers")
@@ -179,59 +172,4 @@ impl SecretFiles {
     fn seen_by_program(&self, target: &str, is_container: bool) -> PathBuf {
         if is_container || self.is_mounted { Path::new("/run/secrets").join(target) } else { self.path(target) }
     }
-}
-
-/// Waits until the container has ended, and returns its exit code.
-async fn run_container(
-    image: &str,
-    arguments: &Run,
-    args: &[String],
-    secrets_dir: PathBuf,
-    variables: Vec<EnvVariable>,
-    signals: &mut Signals,
-) -> Result<Termination, Report> {
-    let run = v1::RunSpec {
-        image: image.to_owned(),
-        command: args.to_vec(),
-        env: variables.iter().map(as_text).collect::<Result<_, _>>()?,
-        user: arguments.user.clone().unwrap_or_default(),
-        dir: arguments.workdir.clone().unwrap_or_default(),
-        ..v1::RunSpec::default()
-    };
-    drop(variables);
-    let engine = Engine::from_environment();
-    let fetched = tokio::select! {
-        biased;
-        // A request to stop counts even if the image has just arrived.
-        number = signals.next() => return Ok(Termination::Signalled(number)),
-        fetched = fetch_image(&engine, image) => fetched,
-    };
-    let (sender, mut for_container) = tokio::sync::mpsc::unbounded_channel();
-    // A container cannot inherit that a signal is ignored, so it does not get that signal.
-    let forward = async { while sender.send(signals.not_ignored().await).is_ok() {} };
-    fetched.map_err(|error| container_failed(&error))?;
-    let code = tokio::select! {
-        ended = run_attached(&engine, run, secrets_dir, &mut for_container) => ended,
-        () = forward => return Err(container_failed(&"signals can no longer be forwarded to the container")),
-    };
-    let code = code.map_err(|error| container_failed(&error))?;
-    Ok(Termination::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
-}
-
-fn container_failed(error: &dyn Display) -> Report {
-    let message = error.to_string();
-    let report = |exit| Report::new(exit, clean_lines(&message));
-    if message.contains("executable file not found") || message.contains("no such file or directory") {
-        return report(Exit::NoProgram).hint("choose a program that the image contains");
-    }
-    report(Exit::CannotRun).hint("check `docker images`, or select another engine with DOCKER_HOST")
-}
-
-/// Converts a variable to text, because the engine's API accepts only text.
-fn as_text(variable: &EnvVariable) -> Result<String, Report> {
-    let Some(value) = variable.value.to_str() else {
-        return Err(Report::failure(format!("the value for {} is not text, which the engine requires", variable.name))
-            .hint("use a file instead: --secret in place of --env"));
-    };
-    Ok(format!("{}={value}", variable.name))
 }

@@ -1,6 +1,7 @@
 //! Tests the grants and variables of a run, and the spec of its service.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+use wardroom_api::v1;
 use wardroom_report::Exit;
 
 use super::grants::{Variable, wanted};
@@ -92,9 +93,9 @@ fn invalid_arguments_are_refused() {
         let report = wanted(&arguments(secrets, env), &CALLER, &[]).unwrap_err();
         assert_eq!(report.exit, Exit::Usage, "{secrets:?} {env:?}");
     }
-    let no_command = check(&arguments(&["db"], &[]), &[]).unwrap_err();
+    let no_command = check(&arguments(&["db"], &[])).unwrap_err();
     assert_eq!(no_command.message, "a command is required");
-    assert!(check(&arguments(&[], &[]), &["true".to_owned()]).is_err());
+    assert!(check(&Run { command: vec!["true".to_owned()], ..Run::default() }).is_err());
 }
 
 #[test]

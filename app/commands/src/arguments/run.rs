@@ -44,15 +44,34 @@ pub struct Run {
     /// Run a container of this image instead of a program
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
+    #[command(flatten)]
+    pub container: ContainerOptions,
     /// Get the secrets with the runner's token in this file
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// Arguments of the container
-    #[arg(value_name = "CMD [ARG...]", allow_hyphen_values = true)]
-    pub words: Vec<String>,
-    /// Program and its arguments
-    #[arg(last = true, value_name = "CMD")]
+    /// Program and its arguments, or the command of the container
+    #[arg(value_name = "CMD", trailing_var_arg = true)]
     pub command: Vec<String>,
+}
+
+/// The options of `docker run` that go with `--image`.
+#[derive(Debug, Default, Args)]
+pub struct ContainerOptions {
+    /// Publish a port of the container: [IP:][HOSTPORT:]PORT[/udp] (repeatable)
+    #[arg(short, long, value_name = "PORT")]
+    pub publish: Vec<String>,
+    /// Mount a directory or volume: SOURCE:TARGET[:ro] (repeatable)
+    #[arg(short, long, value_name = "SPEC")]
+    pub volume: Vec<String>,
+    /// Pass standard input to the container
+    #[arg(short, long)]
+    pub interactive: bool,
+    /// Give the container a terminal
+    #[arg(short, long)]
+    pub tty: bool,
+    /// Remove the container when it exits (always done)
+    #[arg(long)]
+    pub rm: bool,
 }
 
 /// The target of the secret that is an SSH key, if the build has one.

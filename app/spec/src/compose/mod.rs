@@ -35,7 +35,7 @@ pub use merge::merge;
 pub use override_file::{Version, override_file};
 pub use parse_yaml::read;
 pub use problem::Problems;
-pub use resolve::OF_EVERY_ENGINE;
+pub use resolve::{OF_EVERY_ENGINE, absolute};
 pub use schema::{Origin, shape};
 pub use to_spec::{DeployContext, EnvFileError, Stack, StackSecret, convert, is_name};
 pub use write_yaml::{emit, emit_as_it_is};

@@ -8,10 +8,8 @@ use crate::compose::fields::{At, Fields, KeyReason, Reasons, at, text_or_texts};
 use crate::compose::problem::Problems;
 use crate::compose::settings::Keys;
 use crate::compose::yaml_tree::{Entry, Node, Value};
+use crate::mounts::{normal, short_mount};
 use crate::size;
-
-/// How mounts within a bind mount are propagated.
-const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 
 const IGNORED: Reasons<'static> = &[
     KeyReason { keys: "consistency bind.recursive", reason: "" },
@@ -93,29 +91,15 @@ fn put(mount: At<v1::Mount>, mounts: &mut Vec<At<v1::Mount>>, service: &str, pro
 fn short(node: &Node, service: &str, problems: &mut Problems) -> Option<At<v1::Mount>> {
     let what = format!("service {service}: volume");
     let written = at(node, &what, problems)?;
-    let parts: Vec<&str> = written.value.split(':').collect();
-    let (source, target, options) = match parts.as_slice() {
-        [target] => ("", *target, ""),
-        [source, target] => (*source, *target, ""),
-        [source, target, options] => (*source, *target, *options),
-        _ => {
-            problems.refuse(&node.place, format!("{what}: SOURCE:TARGET is expected, with :ro for a read-only mount"));
+    let (mount, unknown) = match short_mount(&written.value) {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            problems.refuse(&node.place, format!("{what}: {error}"));
             return None;
         }
     };
-    let kind = if source.starts_with(['/', '.', '~']) { MountKind::Bind } else { MountKind::Volume };
-    let source = source.to_owned();
-    let target = normal(target);
-    let mut mount = v1::Mount { kind: kind.into(), source, target, ..v1::Mount::default() };
-    for option in options.split(',').filter(|option| !option.is_empty()) {
-        match option {
-            "ro" => mount.read_only = true,
-            "rw" | "cached" | "delegated" | "consistent" => {}
-            "nocopy" => mount.no_copy = true,
-            "z" | "Z" => option.clone_into(&mut mount.relabel),
-            _ if PROPAGATIONS.contains(&option) => option.clone_into(&mut mount.propagation),
-            _ => problems.warn(&node.place, format!("{what}: the option `{option}` is unknown and ignored")),
-        }
+    for option in unknown {
+        problems.warn(&node.place, format!("{what}: the option `{option}` is unknown and ignored"));
     }
     Some(At { place: node.place.clone(), value: mount })
 }
@@ -135,10 +119,4 @@ fn long(node: &Node, service: &str, problems: &mut Problems) -> Option<At<v1::Mo
     };
     problems.refuse(&node.place, format!("{what}: {invalid}"));
     None
-}
-
-/// Removes a trailing slash, so that each folder has only one name.
-fn normal(target: &str) -> String {
-    let trimmed = target.trim_end_matches('/');
-    if trimmed.is_empty() { target.to_owned() } else { trimmed.to_owned() }
 }

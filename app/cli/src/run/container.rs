@@ -1,0 +1,171 @@
+//! Reads the options of `wardroom run --image`, which are those of `docker run`, and runs the container.
+
+use std::fmt::Display;
+use std::io::{IsTerminal, stdin, stdout};
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use wardroom_agent::executor::Engine;
+use wardroom_agent::one_off::{Attachment, fetch_image, run_attached};
+use wardroom_api::v1::{self, MountKind};
+use wardroom_commands::arguments::{ContainerOptions, Run};
+use wardroom_report::sanitize::clean_lines;
+use wardroom_report::{Exit, Report, sanitize};
+use wardroom_spec::compose::absolute;
+use wardroom_spec::mounts::short_mount;
+use wardroom_spec::ports::short_ports;
+
+use super::grants::EnvVariable;
+use super::signals::{Signals, Termination};
+
+pub struct Container {
+    run: v1::RunSpec,
+    attachment: Attachment,
+}
+
+impl Container {
+    /// Checks the options before any secret is requested. `None` without `--image`.
+    pub fn of(arguments: &Run) -> Result<Option<Self>, Report> {
+        let options = &arguments.container;
+        let Some(image) = &arguments.image else {
+            return refuse_options(options).map(|()| None);
+        };
+        let mut run = v1::RunSpec {
+            image: image.clone(),
+            command: arguments.command.clone(),
+            user: arguments.user.clone().unwrap_or_default(),
+            dir: arguments.workdir.clone().unwrap_or_default(),
+            ..v1::RunSpec::default()
+        };
+        for text in &options.publish {
+            run.ports.extend(ports(text)?);
+        }
+        for text in &options.volume {
+            run.mounts.push(mount(text)?);
+        }
+        Ok(Some(Self { run, attachment: attachment(options)? }))
+    }
+
+    /// Waits until the container has ended, and returns its exit code.
+    pub async fn run(
+        self,
+        secrets_dir: PathBuf,
+        variables: Vec<EnvVariable>,
+        signals: &mut Signals,
+    ) -> Result<Termination, Report> {
+        let Self { mut run, attachment } = self;
+        run.env = variables.iter().map(as_text).collect::<Result<_, _>>()?;
+        drop(variables);
+        let engine = Engine::from_environment();
+        let fetched = tokio::select! {
+            biased;
+            // A request to stop counts even if the image has just arrived.
+            number = signals.next() => return Ok(Termination::Signalled(number)),
+            fetched = fetch_image(&engine, &run.image) => fetched,
+        };
+        let (sender, mut for_container) = tokio::sync::mpsc::unbounded_channel();
+        // A container cannot inherit that a signal is ignored, so it does not get that signal.
+        let forward = async { while sender.send(signals.not_ignored().await).is_ok() {} };
+        fetched.map_err(|error| container_failed(&error))?;
+        let code = tokio::select! {
+            ended = run_attached(&engine, run, attachment, secrets_dir, &mut for_container) => ended,
+            () = forward => return Err(container_failed(&"signals can no longer be forwarded to the container")),
+        };
+        let code = code.map_err(|error| container_failed(&error))?;
+        Ok(Termination::Exited(u8::try_from(code & 0xff).unwrap_or(u8::MAX)))
+    }
+}
+
+fn refuse_options(options: &ContainerOptions) -> Result<(), Report> {
+    let given = [
+        ("--publish (-p)", !options.publish.is_empty()),
+        ("--volume (-v)", !options.volume.is_empty()),
+        ("--interactive (-i)", options.interactive),
+        ("--tty (-t)", options.tty),
+        ("--rm", options.rm),
+    ];
+    match given.into_iter().find(|(_, is_given)| *is_given) {
+        None => Ok(()),
+        Some((option, _)) => Err(Report::usage(format!("{option} applies only to containers"))
+            .hint("name the image with --image IMAGE; an option of a program goes after the program's name")),
+    }
+}
+
+fn attachment(options: &ContainerOptions) -> Result<Attachment, Report> {
+    let has_terminal = stdin().is_terminal();
+    match (options.interactive, options.tty) {
+        // Unlike `docker run`, so that a container is used in the same way as a program.
+        (false, false) => Ok(Attachment { stdin: true, tty: has_terminal && stdout().is_terminal() }),
+        // A terminal would echo the input, and never see its end.
+        (true, true) if !has_terminal => {
+            Err(Report::usage("the input device is not a TTY").hint("leave out -t when the input is a pipe or a file"))
+        }
+        (stdin, tty) => Ok(Attachment { stdin, tty }),
+    }
+}
+
+fn ports(text: &str) -> Result<Vec<v1::Port>, Report> {
+    let invalid = |cause: &dyn Display| Report::usage(format!("invalid --publish '{}': {cause}", sanitize(text)));
+    let ports = short_ports(text).map_err(|error| invalid(&error))?;
+    if ports.iter().any(|port| !port.address.is_empty() && port.address.parse::<IpAddr>().is_err()) {
+        return Err(invalid(&"expected an IP address before the ports, as in 127.0.0.1:8080:80"));
+    }
+    Ok(ports)
+}
+
+fn mount(text: &str) -> Result<v1::Mount, Report> {
+    let invalid = |cause: &str| Report::usage(format!("invalid --volume '{}': {cause}", sanitize(text)));
+    let (mut mount, unknown) = short_mount(text).map_err(|error| invalid(&error.to_string()))?;
+    if let Some(option) = unknown.first() {
+        return Err(invalid(&format!("unknown option '{}'", sanitize(option))).hint("write :ro for a read-only mount"));
+    }
+    // An unset variable in `-v "$DATA:/data"` must not send the data to a volume that is removed with the container.
+    if text.starts_with(':') {
+        return Err(invalid("the source is empty").hint("name a directory or a volume before the colon"));
+    }
+    if !mount.target.starts_with('/') {
+        return Err(invalid("the path in the container must be absolute").hint("for example: -v ./data:/data"));
+    }
+    if hides_secrets(Path::new(&absolute(&mount.target, "/"))) {
+        return Err(invalid("it would hide the secrets in /run/secrets").hint("mount it at another path"));
+    }
+    if mount.source.starts_with('~') {
+        return Err(invalid("the shell has not expanded ~").hint("write $HOME instead"));
+    }
+    if mount.kind() == MountKind::Volume && mount.source.contains('/') {
+        return Err(invalid("the name of a volume has no slash").hint("begin a relative path with ./"));
+    }
+    if mount.source.starts_with('.') {
+        let here = std::env::current_dir();
+        let here = here.map_err(|error| invalid(&format!("cannot find the current directory: {error}")))?;
+        mount.source = absolute(&mount.source, &here.to_string_lossy());
+    }
+    Ok(mount)
+}
+
+/// In most images `/var/run` is a link to `/run`. A mount at `/run` itself is harmless, because the engine mounts
+/// shorter paths first.
+fn hides_secrets(target: &Path) -> bool {
+    target.starts_with("/run/secrets") || target.starts_with("/var/run/secrets") || target == Path::new("/var/run")
+}
+
+fn container_failed(error: &dyn Display) -> Report {
+    let message = error.to_string();
+    let report = |exit| Report::new(exit, clean_lines(&message));
+    if message.contains("address already in use") || message.contains("port is already allocated") {
+        return report(Exit::CannotRun).hint("publish another port with -p, or stop what listens there (`ss -ltnp`)");
+    }
+    if message.contains("executable file not found") || message.contains("no such file or directory") {
+        return report(Exit::NoProgram).hint("choose a program that the image contains");
+    }
+    report(Exit::CannotRun).hint("check `docker images`, or select another engine with DOCKER_HOST")
+}
+
+/// Converts a variable to text, because the engine's API accepts only text.
+fn as_text(variable: &EnvVariable) -> Result<String, Report> {
+    let Some(value) = variable.value.to_str() else {
+        return Err(Report::failure(format!("the value for {} is not text, which the engine requires", variable.name))
+            .hint("use a file instead: --secret in place of --env"));
+    };
+    Ok(format!("{}={value}", variable.name))
+}

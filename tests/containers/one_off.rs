@@ -1,0 +1,127 @@
+//! Checks that `wardroom run --image` takes ports, volumes, input and a terminal as `docker run` does.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Stdio;
+
+use harness::engine::image_or_skip;
+use harness::ports::reserved_address;
+use harness::process::{CommandOutput, Demo};
+use harness::terminal::Terminal;
+use harness::until::{exit_of, until};
+
+use crate::binary;
+use crate::containers::docker;
+
+fn demo() -> Demo {
+    let demo = Demo::reused(&binary());
+    demo.feed(&["secret", "create", "pw", "-"], b"Zq8vT2mB").ok();
+    demo
+}
+
+fn line<'a>(options: &[&'a str], image: &'a str, script: &'a str) -> Vec<&'a str> {
+    [&["run", "--secret", "pw"], options, &["--image", image, "sh", "-c", script]].concat()
+}
+
+#[test]
+fn a_port_is_published_until_the_container_is_removed() {
+    let Some(image) = image_or_skip("a published port of run --image") else { return };
+    let demo = demo();
+    let address = reserved_address();
+    let port = format!("-ip{address}:80");
+    let mut run = demo.command(&line(&["--rm", &port], image, "httpd -h /run/secrets; read end"));
+    let mut run = run.stdin(Stdio::piped()).spawn().unwrap();
+    until("the container serves its secret", || {
+        let mut stream = TcpStream::connect(&address).ok()?;
+        stream.write_all(b"GET /pw HTTP/1.0\r\n\r\n").ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok()?;
+        answer.ends_with("Zq8vT2mB").then_some(())
+    });
+    let listed = docker(&["ps", "--format", "{{.ID}} {{.Ports}}"]);
+    let (id, _) = listed.lines().find(|it| it.contains(&address)).unwrap().split_once(' ').unwrap();
+    demo.run(&line(&["-p", &format!("{address}:80")], image, "true")).refused(126, &["publish another port"]);
+    run.stdin.take().unwrap().write_all(b"\n").unwrap();
+    assert!(exit_of(&mut run).success());
+    assert_eq!(docker(&["ps", "--all", "--quiet", "--filter", &format!("id={id}")]), "");
+}
+
+#[test]
+fn directories_and_volumes_are_mounted() {
+    let Some(image) = image_or_skip("volumes of run --image") else { return };
+    let demo = demo();
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("in"), "given ").unwrap();
+    let named = format!("{image}-data:/data");
+    let run = |options: &[&str], script| {
+        let output = demo.command(&line(options, image, script)).current_dir(folder.path()).output();
+        CommandOutput::from(output.unwrap())
+    };
+    run(&["-v", ".:/here:ro", "--volume", &named, "-v", "/scratch"], "cp /here/in /scratch; cp /scratch/in /data").ok();
+    let kept = run(&["-v", &named, "-v", "./new:/new", "-v", "/run"], "cat /data/in /run/secrets/pw");
+    docker(&["volume", "rm", &format!("{image}-data")]);
+    assert_eq!(kept.ok(), "given Zq8vT2mB");
+    assert!(folder.path().join("new").is_dir());
+    run(&["-v", &format!("{}:/here:ro", folder.path().display())], "rm /here/in").refused(1, &["Read-only"]);
+}
+
+#[test]
+fn wrong_options_are_refused_with_their_cause() {
+    let demo = demo();
+    for (options, cause) in [
+        ("-v /tmp:/run/secrets/", "would hide the secrets"),
+        ("-v data:/run/x/../secrets/pw", "would hide the secrets"),
+        ("-v /tmp:/var/run", "would hide the secrets"),
+        ("-v /tmp:tmp", "must be absolute"),
+        ("-v :/data", "the source is empty"),
+        ("-v a/b:/data", "begin a relative path with ./"),
+        ("-v /tmp:/tmp:readonly", "unknown option 'readonly'"),
+        ("-p 80:http", "invalid --publish '80:http'"),
+        ("-p localhost:80:80", "expected an IP address"),
+        ("-itp 80:80", "the input device is not a TTY"),
+    ] {
+        demo.line(&format!("run --secret pw {options} --image any true")).refused(2, &[cause]);
+    }
+    for option in ["-p 80", "-v /a:/a", "--rm", "-i", "-t"] {
+        demo.line(&format!("run --secret pw {option} true")).refused(2, &["only to containers", "--image"]);
+    }
+    assert_eq!(demo.line("run --secret pw echo a -v -p 1 --rm -- -t").ok(), "a -v -p 1 --rm -- -t\n");
+}
+
+#[test]
+fn piped_input_reaches_the_container_unless_only_a_terminal_is_asked_for() {
+    let Some(image) = image_or_skip("input of run --image") else { return };
+    let demo = demo();
+    let script = "if test -t 1; then read -t 1 got; echo terminal $got; else cat; fi";
+    let fed = |options| demo.feed(&line(options, image, script), b"piped\n").ok();
+    assert_eq!(fed(&[]), "piped\n");
+    assert_eq!(fed(&["-i"]), "piped\n");
+    assert_eq!(fed(&["-t"]), "terminal\r\n");
+}
+
+#[test]
+fn a_terminal_is_raw_follows_its_size_and_is_restored() {
+    let Some(image) = image_or_skip("a terminal of run --image") else { return };
+    let demo = demo();
+    let open = |arguments: &[&str]| {
+        let script = r#"before=$(stty -g); "$@"; echo "exit $?"; test "$before" = "$(stty -g)" && echo restored"#;
+        let program = binary().display().to_string();
+        let words = [&["-c", script, "sh", &program], arguments].concat();
+        Terminal::open(Path::new("/bin/sh"), &words, &[("WARDROOM_HOST", &demo.host())], 30, 100)
+    };
+    let sizes = "trap 'exit 3' INT; echo ready; while read line; do busybox stty size; done";
+    let mut terminal = open(&line(&["-it"], image, sizes));
+    terminal.shows("ready");
+    terminal.press_until("\r", "30 100");
+    terminal.resize(40, 120);
+    terminal.press_until("\r", "40 120");
+    // Outside of raw mode, this key would end the shell around the program.
+    terminal.keys("\x03");
+    assert!(terminal.shows("restored").contains("exit 3"));
+
+    let failed = open(&["run", "--secret", "pw", "-it", "--image", image, "missing"]);
+    assert!(failed.shows("restored").contains("exit 127"));
+    let without = open(&line(&["-i"], image, "test -t 0"));
+    assert!(without.shows("restored").contains("exit 1"));
+}
