@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::BoxFuture;
 use http::{Request, Uri};
 use hyper::body::Bytes;
 use jsonwebtoken::errors::ErrorKind as JwtError;
-use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
 use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -217,6 +219,13 @@ fn header(token: &SecretBytes) -> Result<Header, TokenError> {
     header.map_err(|_| TokenError::NotAToken)
 }
 
+fn decoding_key(key: &Jwk) -> Option<DecodingKey> {
+    let AlgorithmParameters::RSA(rsa) = &key.algorithm else { return DecodingKey::from_jwk(key).ok() };
+    // Jenkins publishes a modulus with a leading zero, which aws-lc refuses (see RFC 7518, 6.3.1.1).
+    let modulus: Vec<u8> = URL_SAFE_NO_PAD.decode(&rsa.n).ok()?.into_iter().skip_while(|byte| *byte == 0).collect();
+    Some(DecodingKey::from_rsa_raw_components(&modulus, &URL_SAFE_NO_PAD.decode(&rsa.e).ok()?))
+}
+
 /// The claims of a token that one of the keys has signed.
 fn signed_claims(issuer: &str, token: &SecretBytes, keys: &Keys) -> Result<Value, TokenError> {
     let Header { alg, kid, .. } = header(token)?;
@@ -226,7 +235,7 @@ fn signed_claims(issuer: &str, token: &SecretBytes, keys: &Keys) -> Result<Value
     validation.validate_exp = false;
     validation.validate_aud = false;
     let named = keys.with_id(kid.as_deref().unwrap_or_default()).filter(|_| ALGORITHMS.contains(&alg));
-    for key in named.filter_map(|key| DecodingKey::from_jwk(key).ok()) {
+    for key in named.filter_map(decoding_key) {
         match jsonwebtoken::decode(token.expose().trim_ascii(), &key, &validation) {
             Ok(decoded) => return Ok(decoded.claims),
             Err(error) if matches!(error.kind(), JwtError::Base64(_) | JwtError::Json(_)) => {
@@ -290,8 +299,6 @@ mod tests {
     use aws_lc_rs::hmac;
     use aws_lc_rs::rand::SystemRandom;
     use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
-    use base64::Engine;
-    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
