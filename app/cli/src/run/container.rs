@@ -155,6 +155,9 @@ fn container_failed(error: &dyn Display) -> Report {
     if message.contains("address already in use") || message.contains("port is already allocated") {
         return report(Exit::CannotRun).hint("publish another port with -p, or stop what listens there (`ss -ltnp`)");
     }
+    if ["invalid volume", "volume name", "mount point"].iter().any(|cause| message.contains(cause)) {
+        return report(Exit::CannotRun).hint("check the names and paths after -v");
+    }
     if message.contains("executable file not found") || message.contains("no such file or directory") {
         return report(Exit::NoProgram).hint("choose a program that the image contains");
     }
