@@ -170,7 +170,10 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
     assert!(matches!(serde_json::from_str(&mode.out).unwrap(), Value::Null | Value::Array(_)));
     swarm
         .run(&["secret", "create", "new", "--generate", "8", "--max-age", "9d"])
-        .refused(7, &["a Docker Swarm has no schedules"]);
+        .refused(7, &["a Docker Swarm has no schedules", "wardroom help docker"]);
+    for line in ["alert ls", "team ls", "backup create -", "run --secret db true", "service create --name a -- true"] {
+        swarm.run(&line.split(' ').collect::<Vec<_>>()).refused(7, &["a wardroom cluster beside it"]);
+    }
 }
 
 const STACK: &str = r#"

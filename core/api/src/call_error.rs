@@ -108,6 +108,14 @@ pub enum Cause {
     NoLeader,
 }
 
+/// The text for a feature that a Docker Swarm lacks, with the way to get it.
+pub fn not_on_docker_swarm(feature: &str) -> String {
+    format!(
+        "a Docker Swarm has no {feature}; a wardroom cluster beside it does, and can sync its secrets into the Swarm: \
+         see `wardroom help docker`"
+    )
+}
+
 /// The text of an error that comes from a source.
 pub fn source_error(source: &str, cause: impl Display) -> String {
     format!("source {source}: {cause}")

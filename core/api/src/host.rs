@@ -1,11 +1,14 @@
 //! Parses what `--host` may name: a socket, managers' addresses or a Docker Engine.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 /// Name of the socket in the directory of an embedded cluster.
 pub const SOCKET: &str = "wardroom.sock";
 pub const PORT: u16 = 2377;
+/// A node takes the first free one of these if [`PORT`] is taken, as it is on a manager of a Docker Swarm.
+pub const SPARE_PORTS: RangeInclusive<u16> = 2378..=2386;
 const ENGINE_PORT: u16 = 2376;
 
 /// The most managers that one host may name.

@@ -35,12 +35,14 @@ mod methods;
 
 pub use audit_filter::service_of;
 pub use backoff::Backoff;
-pub use call_error::{CallError, CallKind, Cause, LOCKED, NO_LEADER, WRONG_KEY, cause_at_source, source_error};
+pub use call_error::{
+    CallError, CallKind, Cause, LOCKED, NO_LEADER, WRONG_KEY, cause_at_source, not_on_docker_swarm, source_error,
+};
 pub use client::{CallFuture, Client};
 pub use encoded::list::EncodedList;
 pub use feeds::log::LogFeed;
 pub use feeds::watch::{FeedEvent, WatchFeed};
-pub use host::{EngineHost, Host, HostError, PORT, SOCKET, manager_address};
+pub use host::{EngineHost, Host, HostError, PORT, SOCKET, SPARE_PORTS, manager_address};
 pub use method::{Method, Outcome, Plaintext, RpcRequest, Written};
 pub use methods::{RequestRef, Rpc};
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};

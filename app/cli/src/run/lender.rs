@@ -104,7 +104,7 @@ impl<'a> Lender<'a> {
                 }
                 let node = temporary_service::node(session).await?;
                 let mut spec = temporary_service::spec(program, wanted.grants.clone(), node.as_deref())?;
-                if !arguments.renders.is_empty() {
+                if !arguments.renders.is_empty() && !session.target.is_swarm() {
                     if session.view(&[Kind::Cluster]).await?.cluster.is_some_and(|it| it.format < MONITORING_FORMAT) {
                         session.output.warn(
                             "until all managers are upgraded, the cluster keeps no record of rendered files, \

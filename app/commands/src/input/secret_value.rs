@@ -51,7 +51,8 @@ pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &Output) {
         output.warn(&format!("{}", sanitize(&warning)));
     }
     if is_swarm && ForeignCertificate::of(bytes).is_some() {
-        output.note("a Docker Swarm keeps no expiry date, so nothing will warn of this certificate's");
+        let lack = wardroom_api::not_on_docker_swarm("expiry dates");
+        output.note(&format!("nothing will warn before this certificate expires: {lack}"));
     } else if let Some(note) = date_note(bytes).filter(|_| !is_swarm) {
         output.note(&format!("{}", sanitize(&note)));
     }

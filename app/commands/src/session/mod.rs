@@ -259,8 +259,7 @@ impl Session {
     }
 
     pub fn not_on_docker_swarm(feature: &str) -> Report {
-        Report::new(Exit::Conflict, format!("a Docker Swarm has no {feature}"))
-            .hint("`wardroom help docker` lists what only a wardroom cluster can do")
+        Report::new(Exit::Conflict, wardroom_api::not_on_docker_swarm(feature))
     }
 
     /// A view that begins with the cluster. Fails unless that has a `feature` of format 6.

@@ -31,7 +31,7 @@ pub enum PageError {
     Lookup(#[from] LookupError),
     #[error("only the nodes of `wardroom demo` have faults on demand")]
     NotADemo,
-    #[error("a Docker Swarm does not have this feature")]
+    #[error("{}", wardroom_api::not_on_docker_swarm("such feature"))]
     NotOnDockerSwarm,
     #[error("no secret is selected")]
     NoSecretSelected,
@@ -57,7 +57,10 @@ pub enum PageError {
     NoReceiverSelected,
     #[error("{0} has no earlier value that is still kept")]
     NothingKept(String),
-    #[error("Docker never returns the value of a secret, so it cannot come back; rotate it with a file that has it")]
+    #[error(
+        "Docker never returns a value, so rotate with a file that has the earlier one: {}",
+        wardroom_api::not_on_docker_swarm("rollback of secrets")
+    )]
     ValueNotReadable,
     #[error("this works on one row only: esc removes the marks")]
     RowsAreMarked,

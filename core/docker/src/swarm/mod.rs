@@ -75,7 +75,7 @@ fn missing(noun: &str, reference: &str) -> Status {
 }
 
 fn unsupported_by_docker(what: &str) -> Status {
-    Status::failed_precondition(format!("a Docker Swarm has no {what}; this needs a wardroom cluster"))
+    Status::failed_precondition(wardroom_api::not_on_docker_swarm(what))
 }
 
 /// The shortest prefix of an id that finds an object that is only shown.
@@ -319,6 +319,9 @@ impl Control for Swarm {
     ) -> Result<Response<v1::CreateServiceResponse>, Status> {
         if request.get_ref().spec.as_ref().is_some_and(|spec| spec.one_off) {
             return Err(unsupported_by_docker("way to give secrets to a program outside a service"));
+        }
+        if request.get_ref().spec.as_ref().and_then(|spec| spec.run.as_ref()).is_some_and(|run| run.image.is_empty()) {
+            return Err(unsupported_by_docker("services without an image"));
         }
         Err(Status::failed_precondition(
             "wardroom does not create services on a Docker Swarm; use `docker service create`, or deploy a stack",

@@ -26,8 +26,7 @@ use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{SwarmSnapshot, held_secrets};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
-const NO_EARLIER_VALUE: &str = "Docker never returns the value of a secret, so only a config can be rolled back on a \
-                                Docker Swarm; rotate the secret with a file that has the earlier value";
+const ROLLBACK: &str = "rollback of secrets, as it never returns a value (rotate with a file that has the earlier one)";
 
 /// The bytes of a request, or as many random characters as it asks for.
 fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
@@ -42,7 +41,7 @@ fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
             Ok(password(&OsRandom, length))
         }
         Some(value::Source::From(_)) => Err(unsupported_by_docker("sources")),
-        Some(value::Source::Earlier(_)) => Err(Status::failed_precondition(NO_EARLIER_VALUE)),
+        Some(value::Source::Earlier(_)) => Err(unsupported_by_docker(ROLLBACK)),
         None => Err(Status::invalid_argument("a value is needed: bytes, or a length to generate")),
     }
 }
@@ -86,7 +85,7 @@ impl Swarm {
             return Err(unsupported_by_docker("schedules"));
         }
         if request.ends_at_ms != 0 {
-            return Err(unsupported_by_docker("dates for values"));
+            return Err(unsupported_by_docker("expiry dates"));
         }
         let value = bytes(request.value)?;
         let mut labels = request.labels;
@@ -275,7 +274,7 @@ impl Swarm {
             ..Default::default()
         };
         if policy != request {
-            return Err(unsupported_by_docker("schedules and leases"));
+            return Err(unsupported_by_docker("schedules, sources, leases or retention of old versions"));
         }
         let secret = self.snapshot().await?.secret(&request.reference)?;
         for version in secret.stored() {
@@ -354,7 +353,7 @@ impl Swarm {
 /// The data to which the rollback of a config returns.
 fn earlier_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
     if !secret.name.starts_with(CONFIG) {
-        return Err(Status::failed_precondition(NO_EARLIER_VALUE));
+        return Err(unsupported_by_docker(ROLLBACK));
     }
     let is_kept = |version: &&Version| version.number == number && !version.labels().contains_key(REVOKED);
     let version = secret.stored().find(is_kept);

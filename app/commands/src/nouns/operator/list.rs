@@ -15,7 +15,8 @@ use crate::{object, time};
 pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, &["id", "name"])?;
     if session.target.is_swarm() {
-        session.output.note("a Docker Swarm has no operators; whoever reaches a manager's engine is an admin");
+        session.output.note(&wardroom_api::not_on_docker_swarm("operators"));
+        session.output.note("whoever reaches the engine of a Swarm's manager is an admin");
     }
     let mut operators = session.operators().await?;
     operators.retain(|operator| filters.named(&operator.id, &operator.name, &BTreeMap::new()));

@@ -109,7 +109,7 @@ async fn creation_plan(
     plan.step(PlanAction::Create, name, format!("{value}, encrypted on every manager's disk"));
     plan.step(PlanAction::Keep, "services", "cannot read it until it is granted");
     if session.target.is_swarm() && (request.schedule.is_some() || request.max_age_ms > 0) {
-        plan.refuse("a Docker Swarm has no schedules; this needs a wardroom cluster");
+        plan.refuse(wardroom_api::not_on_docker_swarm("schedules"));
     }
     check_new_name(name, &mut plan, session).await?;
     Ok(plan)

@@ -113,7 +113,7 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
 /// Refuses `--expires` for a cluster that would ignore it.
 async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(), Report> {
     if end.is_some() {
-        session.monitoring("dates for values").await?;
+        session.monitoring("expiry dates").await?;
     }
     Ok(())
 }
