@@ -12,6 +12,7 @@ mod manual;
 mod page;
 mod people;
 mod readers;
+mod recipes;
 mod restarts;
 mod restrictions;
 mod site;
@@ -35,6 +36,8 @@ fn the_package_works_as_the_manual_says() {
     use_read_only_socket(m1);
     people::teams_are_apart(m1);
     people::monitoring_units_work(m1);
+    recipes::a_unit_gets_variables(m1);
+    recipes::one_compose_file_serves_development_and_production(m1);
     let recipes = readers::start_recipes(m1);
     readers::rotate(m1, w1, &recipes);
     readers::failed_restarts_are_failures(m1);

@@ -29,6 +29,10 @@ impl Manual {
         Self { page, done: RefCell::default() }
     }
 
+    pub(crate) fn section(name: &str, heading: &str) -> Self {
+        Self { page: Page::section(name, heading), done: RefCell::default() }
+    }
+
     /// Finds the first example that begins with these words, or the file with this name.
     #[track_caller]
     fn find(&self, beginning: &str) -> &Block {
@@ -41,11 +45,18 @@ impl Manual {
     /// Types each line of an example, or saves its file. Every line has to succeed.
     #[track_caller]
     pub(crate) fn follow(&self, machine: &Machine, beginning: &str) {
+        self.follow_in(machine, ".", beginning);
+    }
+
+    /// Does the same, and types the lines in this directory.
+    #[track_caller]
+    pub(crate) fn follow_in(&self, machine: &Machine, directory: &str, beginning: &str) {
         match self.find(beginning) {
             Block::File { name, text } => machine.write(name, text),
             Block::Lines(lines) => {
                 for line in lines {
-                    machine.ok(&REPLACED.iter().fold(line.clone(), |line, (said, typed)| line.replace(said, typed)));
+                    let line = REPLACED.iter().fold(line.clone(), |line, (said, typed)| line.replace(said, typed));
+                    machine.ok(&format!("cd {directory}; {line}"));
                 }
             }
         }

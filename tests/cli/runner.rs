@@ -1,12 +1,10 @@
 //! Checks runners: programs on a machine without a daemon get secrets with one token, and leave nothing behind.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use harness::issuer::Issuer;
 use harness::process::{CommandOutput, Demo};
 use harness::until::{exit_of, until};
 
@@ -132,55 +130,6 @@ fn a_killed_or_ended_runner_leaves_no_file() {
     run(&token, &["run", "--secret", "prod.db", "--", "true"]).refused(4, &["does not know this runner's token"]);
 }
 
-/// A CI system on this machine: an address with its public key, and a file with its private one.
-struct Issuer {
-    url: String,
-    folder: tempfile::TempDir,
-}
-
-impl Issuer {
-    fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let openssl = |arguments: &[&str]| {
-            let said = Command::new("openssl").args(arguments).current_dir(folder.path()).output().unwrap();
-            assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-            String::from_utf8_lossy(&said.stdout).trim().to_owned()
-        };
-        openssl(&["genrsa", "-out", "key.pem", "2048"]);
-        let modulus = openssl(&["rsa", "-in", "key.pem", "-noout", "-modulus"]);
-        let digits = modulus.strip_prefix("Modulus=").unwrap().as_bytes().chunks(2);
-        let modulus: Vec<u8> =
-            digits.map(|two| u8::from_str_radix(std::str::from_utf8(two).unwrap(), 16).unwrap()).collect();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let described = serde_json::json!({ "issuer": url, "jwks_uri": format!("{url}/keys") }).to_string();
-        let key = serde_json::json!({ "kid": "k1", "kty": "RSA", "n": URL_SAFE_NO_PAD.encode(modulus), "e": "AQAB" });
-        let keys = serde_json::json!({ "keys": [key] }).to_string();
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-                let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-                let body = if request[0].starts_with("GET /keys ") { &keys } else { &described };
-                write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
-            }
-        });
-        Self { url, folder }
-    }
-
-    /// The identity token of a job of that repository.
-    fn token(&self, repository: &str) -> String {
-        let expires = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs() + 600;
-        let claims =
-            serde_json::json!({ "iss": self.url, "aud": "wardroom", "exp": expires, "repository": repository });
-        let parts = [r#"{"alg":"RS256","kid":"k1"}"#.to_owned(), claims.to_string()];
-        let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
-        std::fs::write(self.folder.path().join("signed"), &signed).unwrap();
-        let mut sign = Command::new("openssl");
-        sign.args(["dgst", "-sha256", "-sign", "key.pem", "signed"]).current_dir(self.folder.path());
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(sign.output().unwrap().stdout))
-    }
-}
-
 #[test]
 fn a_job_proves_its_identity_instead_of_a_stored_secret() {
     let demo = demo();
@@ -193,10 +142,11 @@ fn a_job_proves_its_identity_instead_of_a_stored_secret() {
         job.env("WARDROOM_ID_TOKEN", identity).stdin(Stdio::null()).output().unwrap().into()
     };
     let get = |identity: &str| get_with(&token, identity);
-    let said = get(&issuer.token("org/app"));
+    let job_of = |repository: &str| serde_json::json!({ "aud": "wardroom", "repository": repository });
+    let said = get(&issuer.token(job_of("org/app")));
     assert!(said.out.ends_with("runner-canary-51c0") && !said.out.contains("ID_TOKEN"), "{}{}", said.out, said.err);
-    get(&issuer.token("other/app")).refused(4, &["may not use runner ci: its claim repository does not match"]);
-    get(&Issuer::start().token("org/app")).refused(4, &["no key of http://127.0.0.1"]);
+    get(&issuer.token(job_of("other/app"))).refused(4, &["may not use runner ci: its claim repository does not match"]);
+    get(&Issuer::start().token(job_of("org/app"))).refused(4, &["no key of http://127.0.0.1"]);
     get("").refused(4, &["this job has no identity token", "id-token: write", "id_tokens"]);
     let add = |issuer: &str, claim: &str| {
         demo.line(&format!("operator add other --role runner --secret prod.db --issuer {issuer} --claim {claim}"))
@@ -205,7 +155,7 @@ fn a_job_proves_its_identity_instead_of_a_stored_secret() {
         add(&format!("{}{typo}", issuer.url), "repository=org/app")
             .refused(7, &["cannot read the keys of", "says that"]);
     }
-    let key = issuer.folder.path().join("key.pem");
+    let key = issuer.private_key();
     add(&issuer.url, &format!("repository=org/app --ca-file {}", key.display())).refused(2, &["no private key"]);
     add(&issuer.url, "ref=refs/heads/main").refused(2, &["no claim fixes the owner"]);
     nothing_left(&demo);

@@ -1,10 +1,11 @@
 //! Runs the examples of the manual line by line in a shell, page after page in README's order, on one cluster.
 //!
-//! An example is a block of `sh`. A block of `yaml`, `toml` or `ini` that begins with `# NAME` is written to that file.
+//! An example is a block of `sh`. A script, or a block of another language, whose first comment is a name is that file.
 //! Every page removes what it created, so that a reader can begin with any page.
 
 mod page;
 mod picture;
+pub(crate) mod recipes;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -30,8 +31,8 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("docker ", "as the line before it"),
 ];
 
-/// These pages need machines with systemd; tests/booted follows them.
-const ON_MACHINES: [&str; 3] = ["install", "machines", "recovery"];
+/// These pages need machines with systemd, or other programs; tests/booted and [`recipes`] follow them.
+const ON_MACHINES: [&str; 4] = ["install", "machines", "recipes", "recovery"];
 
 /// The console needs a terminal; tests/console has one.
 const CONSOLE: &str = "wardroom";

@@ -22,23 +22,37 @@ pub(crate) enum Block {
 
 impl Page {
     fn read(path: &Path) -> Self {
-        let text = fs::read_to_string(path).unwrap();
+        Self::parse(&path.file_stem().unwrap().to_string_lossy(), &fs::read_to_string(path).unwrap())
+    }
+
+    /// The part of a page of the manual below this heading.
+    pub(crate) fn section(name: &str, heading: &str) -> Self {
+        let text = fs::read_to_string(format!("{ROOT}/assets/manual/{name}.md")).unwrap();
+        let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
+        Self::parse(name, section.unwrap_or_else(|| panic!("{name} has no section {heading:?}")))
+    }
+
+    fn parse(name: &str, text: &str) -> Self {
         let mut lines = text.lines();
         let mut blocks = Vec::new();
         while let Some(line) = lines.next() {
             let Some(kind) = line.strip_prefix("```") else { continue };
             let inside: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
-            match (kind, inside.first().and_then(|first| first.strip_prefix("# "))) {
-                ("sh", _) => blocks.push(Block::Lines(joined(&inside))),
-                ("yaml" | "toml" | "ini", Some(name)) => {
-                    blocks.push(Block::File { name: name.to_owned(), text: inside.join("\n") + "\n" });
+            let file_name = match (kind, inside.as_slice()) {
+                ("sh", ["#!/bin/sh", comment, ..]) | ("yaml" | "toml" | "ini", [comment, ..]) => {
+                    comment.strip_prefix("# ")
                 }
-                ("text", _) => {}
-                _ => panic!("{}: a block of {kind:?} is neither an example nor plain text", path.display()),
+                ("groovy", [comment, ..]) => comment.strip_prefix("// "),
+                _ => None,
+            };
+            match (kind, file_name) {
+                (_, Some(name)) => blocks.push(Block::File { name: name.to_owned(), text: inside.join("\n") + "\n" }),
+                ("sh", None) => blocks.push(Block::Lines(joined(&inside))),
+                ("text", None) => {}
+                _ => panic!("{name}: a block of {kind:?} is neither an example nor plain text"),
             }
         }
-        let name = path.file_stem().unwrap().to_string_lossy().into_owned();
-        Self { name, blocks }
+        Self { name: name.to_owned(), blocks }
     }
 
     pub(crate) fn lines(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<&str> {

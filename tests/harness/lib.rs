@@ -8,6 +8,7 @@ pub mod core_file;
 pub mod daemon;
 pub mod engine;
 pub mod holder;
+pub mod issuer;
 pub mod keyring;
 mod killed;
 pub mod memory;

@@ -1,6 +1,8 @@
 //! Starts real servers for tests: `PostgreSQL`, `MariaDB`, `OpenBao` and an AWS stand-in. Each listens on loopback, has
 //! its own folder, and is stopped and removed on drop.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -212,6 +214,28 @@ pub fn started(mut command: Command, port: u16) -> Server {
     };
     until("the server listens", || std::net::TcpStream::connect(server.address()).ok());
     server
+}
+
+/// Answers HTTP requests on loopback until this program ends, and returns the server's URL. `answer` gets that URL and
+/// the path of a request; `None` is a 404.
+pub fn serve_json(answer: impl Fn(&str, &str) -> Option<serde_json::Value> + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let own = url.clone();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let Some(path) = request.first().and_then(|line| line.split([' ', '?']).nth(1)) else { continue };
+            let (status, body) = match answer(&own, path) {
+                Some(body) => ("200 OK", body.to_string()),
+                None => ("404 Not Found", String::new()),
+            };
+            let headers = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+            let _ = write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\n{headers}\r\n\r\n{body}");
+        }
+    });
+    url
 }
 
 /// Starts moto, which stands in for AWS and checks signatures and names. Also requires Azure's library, which the same

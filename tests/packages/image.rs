@@ -1,4 +1,4 @@
-//! Builds the image with the recipe, and uses it as a CI job, a sidecar and a manager, as the manual describes.
+//! Builds the image with the recipe, and uses it as a CI job, a sidecar, an init container and a manager.
 
 use std::fs;
 use std::path::Path;
@@ -11,6 +11,7 @@ use harness::until::until;
 
 use super::{ASSETS, copy_libraries, found, run};
 use crate::binary;
+use crate::docs::recipes;
 
 const VALUE: &str = "image-canary-7a03";
 
@@ -85,6 +86,7 @@ fn a_job_a_sidecar_and_a_manager_run_in_a_container() {
         .output();
     assert_eq!(CommandOutput::from(job.unwrap()).ok(), VALUE);
     deploy_sidecar(&demo, context.path(), name, busybox);
+    recipes::an_init_container_goes_first(&demo, name, busybox);
 
     let options = ["--read-only", "--tmpfs", "/run", "--cap-drop", "ALL", "--cap-add", "IPC_LOCK", "--network", "none"];
     let state = ["--volume", "/var/lib/wardroom"];

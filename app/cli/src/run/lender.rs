@@ -26,7 +26,7 @@ use wardroom_commands::session::Session;
 pub const TOKEN: &str = "WARDROOM_TOKEN";
 /// The variable with the path of a file that contains the token.
 pub const TOKEN_FILE: &str = "WARDROOM_TOKEN_FILE";
-/// The variable with the identity token of a GitLab job. Programs do not inherit it.
+/// The variable with the identity token of a job that is not on GitHub. Programs do not inherit it.
 pub const ID_TOKEN: &str = "WARDROOM_ID_TOKEN";
 /// The variable with the audience of a GitHub job's identity token, if it is not `wardroom`.
 const AUDIENCE: &str = "WARDROOM_AUDIENCE";
@@ -136,7 +136,7 @@ impl<'a> Lender<'a> {
     }
 }
 
-/// The identity token of this CI job: from the variable that GitLab sets, or from GitHub.
+/// The identity token of this CI job: from its variable, or from GitHub.
 async fn job_identity() -> Result<SecretBytes, Report> {
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     if let Some(token) = variable(ID_TOKEN) {
@@ -149,7 +149,7 @@ async fn job_identity() -> Result<SecretBytes, Report> {
     own.ok_or_else(|| {
         Report::new(Exit::Permission, "this job has no identity token, which its runner's token needs").hint(
             "in GitHub, give the job `permissions: {contents: read, id-token: write}`; in GitLab, add `id_tokens: \
-             {WARDROOM_ID_TOKEN: {aud: wardroom}}`",
+             {WARDROOM_ID_TOKEN: {aud: wardroom}}`; for Jenkins and CircleCI, see `wardroom help recipes`",
         )
     })
 }

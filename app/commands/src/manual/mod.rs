@@ -29,6 +29,7 @@ pages!(
     "programs",
     "machines",
     "stacks",
+    "recipes",
     "docker",
     "install",
     "cluster",
