@@ -102,7 +102,14 @@ pub async fn join(
     let check = &check;
     in_turn(addresses, |address| async move {
         let stream = dial(net, &address).await?;
-        let (secured, root_pem) = tls.connect(stream).await.map_err(handshake)?;
+        let connected = tls.connect(stream).await;
+        if matches!(connected, Err(HandshakeError::Protocol(_)))
+            && let Ok(stream) = dial(net, &address).await
+            && tls.is_docker_swarm(stream).await
+        {
+            return Err(handshake(PeerRefusal::DockerSwarm.into()));
+        }
+        let (secured, root_pem) = connected.map_err(handshake)?;
         check(&root_pem).map_err(CallFailure::Refused)?;
         let channel = channel_over(Box::new(secured)).await?;
         let call = async { channel::join(channel).admit(request(message.clone(), CALL_DEADLINE)).await };

@@ -2,6 +2,7 @@
 //! are disconnected, killed, removed and restored. Needs root; otherwise the tests are skipped with a message.
 
 mod bad_input;
+mod beside_swarm;
 mod cores;
 mod key_residues;
 mod loss;

@@ -33,10 +33,16 @@ pub enum PeerRefusal {
     NotYetValid { not_before: u64, now: u64 },
     #[error(
         "remote CA does not match fingerprint. Expected: {0}. Nothing was sent. Check the address; if it is right, \
-         take a new token from `wardroom swarm join-token` on a manager, because the root may have been rotated. If \
-         that fails too, somebody may be intercepting the connection"
+         take a new token from `wardroom swarm join-token` on a manager, because the root may have been rotated. A \
+         token of a Docker Swarm looks the same, but does not work here. If a new token fails too, somebody may be \
+         intercepting the connection"
     )]
     OtherPin(RootPin),
+    #[error(
+        "a Docker Swarm listens there, not wardroom. Nothing was sent. Beside a Swarm, wardroom uses another port, \
+         usually 2378, and has its own tokens: `wardroom swarm join-token worker` on a manager shows both"
+    )]
+    DockerSwarm,
     #[error(
         "the other node sent the root {0}, but its own certificate is not from that root. Nothing was sent. If the \
          cluster is rotating its root, try again in a minute. If the error stays, somebody may be intercepting the \
@@ -89,7 +95,10 @@ pub enum HandshakeError {
     #[error("the other node did not finish the handshake in time: check that a wardroom manager listens there")]
     Timeout,
     /// The peer does not support TLS 1.3 with X25519MLKEM768, or violates the protocol.
-    #[error("the other end does not use TLS as wardroom does: check that a current wardroom manager listens there")]
+    #[error(
+        "the other end does not use TLS as wardroom does: check that a current wardroom manager listens there, and \
+         not a Docker Swarm"
+    )]
     Protocol(#[source] rustls::Error),
     #[error("the connection broke: check that the other node is running")]
     Stream(#[source] io::Error),

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use rustls::CertificateError;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client};
 
-use crate::certificate::certificate_pem;
+use crate::certificate::{certificate_pem, only, parse};
 use crate::clock::Clock;
 use crate::handshake_error::{HandshakeError, PeerRefusal};
 use crate::identity::Role;
@@ -50,12 +50,24 @@ impl JoinTls {
         let root_pem = certificate_pem(root);
         Ok((stream, root_pem))
     }
+
+    /// Whether a manager of a Docker Swarm is at the other end. Most of them lack the hybrid key exchange, and end the
+    /// handshake of [`Self::connect`] before they show a certificate. This connection is never used.
+    pub async fn is_docker_swarm<S: AsyncRead + AsyncWrite + Unpin>(&self, stream: S) -> bool {
+        let classic = Self { provider: Arc::new(aws_lc_rs::default_provider()), ..self.clone() };
+        matches!(classic.connect(stream).await, Err(HandshakeError::Refused(PeerRefusal::DockerSwarm)))
+    }
 }
 
 impl RootPin {
     fn find<'a, 'b>(self, shown: &'a [CertificateDer<'b>]) -> Option<&'a CertificateDer<'b>> {
         shown.iter().find(|certificate| self.is_of(certificate))
     }
+}
+
+fn is_of_docker_manager(der: &[u8]) -> bool {
+    let Ok(certificate) = parse(der) else { return false };
+    only("organizational unit", certificate.subject().iter_organizational_unit()).is_ok_and(|it| it == "swarm-manager")
 }
 
 /// Verifies a manager by the pinned root only.
@@ -74,6 +86,9 @@ impl ServerCertVerifier for PinVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        if is_of_docker_manager(end_entity) {
+            return Err(for_tls(PeerRefusal::DockerSwarm));
+        }
         let pinned = self.pin.find(intermediates);
         let pinned = pinned.ok_or_else(|| for_tls(PeerRefusal::OtherPin(self.pin)))?;
         let trust = Trust::in_roots(vec![pinned.clone().into_owned()], Arc::clone(&self.provider))

@@ -181,7 +181,7 @@ pub struct Addresses {
     /// Set the address that other nodes connect to
     #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
     pub advertise_addr: Option<String>,
-    /// Set the listen address (default 0.0.0.0:2377)
+    /// Set the listen address (default 0.0.0.0:2377, or the next free port)
     #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
     pub listen_addr: Option<String>,
 }

@@ -3,16 +3,15 @@
 //! administrator has to choose.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::Path;
 
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
+use wardroom_api::{PORT, SPARE_PORTS};
 
-/// Docker's default port for managers.
-pub const PORT: u16 = 2377;
-pub const LISTEN: &str = "0.0.0.0:2377";
+const EVERYWHERE: &str = "0.0.0.0";
 /// The advice in every error that asks the administrator to choose.
 const SPECIFY: &str = "specify one with --advertise-addr";
 /// Has a folder for each interface, with the link `device` if it is a hardware interface.
@@ -73,14 +72,51 @@ pub enum AddressError {
     Choice(String),
     #[error("could not find the system's IP address - {SPECIFY}")]
     NoAddress,
+    #[error(
+        "port {0} is in use by another program{swarm}: leave out the port to have a free one chosen, or give \
+         another one in --listen-addr and --advertise-addr",
+        swarm = if *.0 == PORT { ", such as a Docker Swarm" } else { "" }
+    )]
+    Taken(u16),
+    #[error(
+        "ports {PORT} to {} are all in use: choose a free port with --listen-addr 0.0.0.0:PORT",
+        SPARE_PORTS.end()
+    )]
+    AllTaken,
 }
 
 /// Returns the address to listen at. `given` is an address or an interface, with or without a port, or empty.
-pub fn listen(given: &str, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
-    let given = if given.is_empty() { LISTEN } else { given };
-    let (host, port) = split(given)?;
+pub fn listen(given: &str, default_port: u16, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
+    let (host, port) = split(if given.is_empty() { EVERYWHERE } else { given })?;
     let ip = resolve(host, interfaces, AddressError::Listen(given.to_owned()))?;
-    Ok(SocketAddr::new(ip, port.unwrap_or(PORT)))
+    Ok(SocketAddr::new(ip, port.unwrap_or(default_port)))
+}
+
+/// Returns a free address for a new node to listen at. A port that the administrator has given is never replaced.
+pub fn free_listen(
+    given: &str,
+    advertise: &str,
+    interfaces: &[Interface],
+    is_taken: impl Fn(SocketAddr) -> bool,
+) -> Result<SocketAddr, AddressError> {
+    let wanted = listen(given, PORT, interfaces)?;
+    if !is_taken(wanted) {
+        return Ok(wanted);
+    }
+    let Some(port) = split(given)?.1.or(split(advertise)?.1) else {
+        return spare(wanted.ip(), is_taken).ok_or(AddressError::AllTaken);
+    };
+    let named = SocketAddr::new(wanted.ip(), port);
+    if is_taken(named) { Err(AddressError::Taken(port)) } else { Ok(named) }
+}
+
+pub fn spare(ip: IpAddr, is_taken: impl Fn(SocketAddr) -> bool) -> Option<SocketAddr> {
+    SPARE_PORTS.map(|port| SocketAddr::new(ip, port)).find(|address| !is_taken(*address))
+}
+
+/// Whether another program listens there. Other errors are reported when the manager starts.
+pub fn is_taken(address: SocketAddr) -> bool {
+    TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
 pub fn named(given: &str, listen: SocketAddr, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
@@ -211,7 +247,7 @@ mod tests {
     }
 
     fn any() -> SocketAddr {
-        LISTEN.parse().unwrap()
+        at("0.0.0.0:2377")
     }
 
     fn at(text: &str) -> SocketAddr {
@@ -220,7 +256,7 @@ mod tests {
 
     #[test]
     fn the_listen_address_has_dockers_defaults() {
-        let listen = |given| listen(given, &machine());
+        let listen = |given| listen(given, PORT, &machine());
         assert_eq!(listen(""), Ok(any()));
         assert_eq!(listen("0.0.0.0"), Ok(any()));
         assert_eq!(listen("127.0.0.1:4000"), Ok(at("127.0.0.1:4000")));
@@ -233,6 +269,21 @@ mod tests {
         for wrong in ["0.0.0.0:0", "0.0.0.0:x", "0.0.0.0:", "0.0.0.0:65536"] {
             assert!(matches!(listen(wrong), Err(AddressError::Port(_))), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_taken_port_is_replaced_unless_it_was_given() {
+        let free = |listen, advertise, taken: &[u16]| {
+            free_listen(listen, advertise, &machine(), |address| taken.contains(&address.port()))
+        };
+        assert_eq!(free("", "", &[]), Ok(any()));
+        assert_eq!(free("", "192.0.2.9:4000", &[]), Ok(any()), "a router forwards the advertised port");
+        assert_eq!(free("", "eth0", &[2377]), Ok(at("0.0.0.0:2378")));
+        assert_eq!(free("eth0", "", &[2377, 2378]), Ok(at("192.0.2.2:2379")));
+        assert_eq!(free("", "eth0:4000", &[2377]), Ok(at("0.0.0.0:4000")));
+        assert_eq!(free("", "eth0:2377", &[2377]), Err(AddressError::Taken(2377)));
+        assert_eq!(free("eth0:4000", "eth0:5000", &[4000]), Err(AddressError::Taken(4000)));
+        assert_eq!(free_listen("", "", &machine(), |_| true), Err(AddressError::AllTaken));
     }
 
     #[test]

@@ -1,18 +1,22 @@
 //! Compares this node with what the managers want, and acts on the difference. This happens after every event. The next
 //! step is derived from the node's current state and not stored, so a crash loses nothing.
 
+use std::net::SocketAddr;
+
 use wardroom_agent::{Instructions, manager_client};
+use wardroom_api::PORT;
 use wardroom_ca::{KeyRequest, NodeFiles, NodeTls, Role};
 use wardroom_manager::issuer;
 use wardroom_manager::{FetchError, Manager, Seams, fetch_keys};
 use wardroom_report::Report;
 
+use super::address;
 use super::changes::resume::start_agent;
 use super::member::{Member, votes};
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use super::supervisor::{Node, Supervisor, stop_agent};
-use crate::files::manifest::{NodeRole, Phase};
+use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::refusal::Refusal;
 use crate::reports::explain;
 use crate::requests::NodeEvent;
@@ -101,6 +105,9 @@ impl Supervisor {
             start_agent(&self.environment, member);
         }
         if action == NeededAction::Renew && !member.is_waiting_for_manager && member.renewing.is_due() {
+            if member.role() == Role::Worker && member.instructions().desired_role == Some(Role::Manager) {
+                avoid_taken_port(&mut member.manifest);
+            }
             ask_for_certificate(member, &self.environment);
         }
     }
@@ -256,6 +263,21 @@ fn did_not_start(member: &mut Member, report: Report) {
     tracing::error!(%report, "the manager of this node could not be started; retrying");
     member.starting.last_error = Some(Refusal::from(report).text);
     member.retry_later(|member| &mut member.starting);
+}
+
+/// A worker does not listen, so a Docker Swarm may have taken the default port since it joined. The request for the
+/// manager's certificate reports the new address, and the manifest is saved with that certificate.
+fn avoid_taken_port(manifest: &mut Manifest) {
+    let Ok(listen) = manifest.listen.parse::<SocketAddr>() else { return };
+    let Some(host) = manifest.advertise.strip_suffix(&format!(":{PORT}")) else { return };
+    if listen.port() == PORT
+        && address::is_taken(listen)
+        && let Some(spare) = address::spare(listen.ip(), address::is_taken)
+    {
+        tracing::warn!("port {PORT} is in use, so this node becomes a manager at port {}", spare.port());
+        manifest.advertise = format!("{host}:{}", spare.port());
+        manifest.listen = spare.to_string();
+    }
 }
 
 /// Requests a certificate, with a new key each time.

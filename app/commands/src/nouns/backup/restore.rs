@@ -18,6 +18,7 @@ use super::credential::{self, BackupContents, BackupCredential};
 use crate::arguments::Addresses;
 use crate::input::Input;
 use crate::nouns::backup::credential::Opening;
+use crate::nouns::swarm::init_join_leave::note_chosen_port;
 use crate::output::Output;
 use crate::session::Session;
 use crate::{object, time};
@@ -118,6 +119,7 @@ pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), R
             .hint("nothing was restored; check the file, then try again"));
     }
     let answer = answer.map_err(|error| session.no_daemon(error))?;
+    note_chosen_port(&restore.addresses, session).await;
     print_result(&answer, session)
 }
 

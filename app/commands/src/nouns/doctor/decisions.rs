@@ -47,8 +47,15 @@ pub enum ExpectedListener {
     DockerSwarm,
 }
 
-/// `attempt` is the result of listening at the address.
-pub fn port(address: &str, expected: ExpectedListener, attempt: Result<(), io::ErrorKind>) -> Finding {
+/// `attempt` is the result of listening at the address. `spare` is the port that the daemon would choose instead.
+pub fn port(
+    address: &str,
+    expected: ExpectedListener,
+    attempt: Result<(), io::ErrorKind>,
+    spare: Option<u16>,
+) -> Finding {
+    let other =
+        if expected == ExpectedListener::DockerSwarm { "the Docker Swarm of this machine" } else { "another program" };
     match (attempt, expected) {
         (Ok(()), ExpectedListener::Nobody | ExpectedListener::DockerSwarm) => {
             Finding::Ok(format!("{address} is free here; firewalls were not tested"))
@@ -56,15 +63,16 @@ pub fn port(address: &str, expected: ExpectedListener, attempt: Result<(), io::E
         (Err(io::ErrorKind::AddrInUse), ExpectedListener::OwnManager) => {
             Finding::Ok(format!("{address} is in use, as it should be by the daemon; firewalls were not tested"))
         }
-        (Err(io::ErrorKind::AddrInUse), ExpectedListener::DockerSwarm) => Finding::problem(
-            format!("the Docker Swarm of this machine listens at {address}"),
-            "choose another port with --listen-addr when you create or join a cluster",
-        ),
-        (Err(io::ErrorKind::AddrInUse), ExpectedListener::Nobody) => Finding::problem(
-            format!("another program listens at {address}"),
-            "stop it (`ss -ltnp` names it), or choose another port with --listen-addr when you create or join a \
-             cluster",
-        ),
+        (Err(io::ErrorKind::AddrInUse), _) => match spare {
+            Some(port) => Finding::Ok(format!(
+                "{other} listens at {address}, so a new manager here uses port {port}; firewalls were not tested"
+            )),
+            None => Finding::problem(
+                format!("{other} listens at {address}"),
+                "stop it (`ss -ltnp` names it), or choose another port with --listen-addr when you create or join a \
+                 cluster",
+            ),
+        },
         (Ok(()), ExpectedListener::OwnManager) => Finding::problem(
             format!("the manager of this machine does not listen at {address}"),
             "see `wardroom swarm info` and `journalctl -u wardroom`",

@@ -28,6 +28,10 @@ fn a_clock_may_differ_by_ten_seconds() {
 fn a_port_is_free_or_ours() {
     let at = "0.0.0.0:2377";
     let used = Err(io::ErrorKind::AddrInUse);
+    let moves =
+        "another program listens at 0.0.0.0:2377, so a new manager here uses port 2378; firewalls were not tested";
+    assert_eq!(port(at, ExpectedListener::Nobody, used, Some(2378)), ok(moves));
+    let port = |at, expected, attempt| port(at, expected, attempt, None);
     assert_eq!(port(at, ExpectedListener::Nobody, Ok(())), ok("0.0.0.0:2377 is free here; firewalls were not tested"));
     let in_use = "0.0.0.0:2377 is in use, as it should be by the daemon; firewalls were not tested";
     assert_eq!(port(at, ExpectedListener::OwnManager, used), ok(in_use));

@@ -19,7 +19,7 @@ use rustix::process::geteuid;
 use wardroom_agent::executor::Engine;
 use wardroom_agent::self_test;
 use wardroom_api::v1::{self, Availability, LocalState, Role};
-use wardroom_api::{CallError, Client, ClusterObject};
+use wardroom_api::{CallError, Client, ClusterObject, SPARE_PORTS};
 use wardroom_ca::NodeFiles;
 use wardroom_keys::{KeyMemory, process_hardening};
 use wardroom_report::{Exit, Report};
@@ -206,7 +206,14 @@ impl MachineFacts {
             (false, true) => ExpectedListener::DockerSwarm,
             (false, false) => ExpectedListener::Nobody,
         };
-        decisions::port(address, expected, TcpListener::bind(address).map(drop).map_err(|error| error.kind()))
+        let attempt = |address: &str| TcpListener::bind(address).map(drop).map_err(|error| error.kind());
+        // A manager keeps its port. A new node and a promoted worker avoid a default port that is taken.
+        let can_move = info.is_none_or(|info| info.role() == Role::Worker && info.address.ends_with(":2377"));
+        let spare = match address.strip_suffix(":2377") {
+            Some(host) if can_move => SPARE_PORTS.into_iter().find(|port| attempt(&format!("{host}:{port}")).is_ok()),
+            _ => None,
+        };
+        decisions::port(address, expected, attempt(address), spare)
     }
 
     /// Asks the running manager, or else looks how the kernel protects a key of this process.

@@ -1,12 +1,13 @@
 //! `wardroom swarm init`, `join` and `leave`: call the daemon of this machine.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use wardroom_api::{Word, manager_address, v1};
+use wardroom_api::{Method, PORT, Word, manager_address, v1};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::duration;
 
@@ -84,7 +85,7 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         name: init.name.clone().unwrap_or_default(),
         autolock: init.autolock,
     };
-    let answer = session.call_daemon(message).await?;
+    let answer = enter_cluster(message, &init.addresses, session).await?;
     if session.output.is_json() {
         let token = answer.worker_token.as_ref().map(swarm::text_of).transpose()?;
         let document = json!({ "node_id": answer.node_id, "address": answer.address, "worker_token": token });
@@ -99,6 +100,31 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         show_unlock_key(answer.unlock_key.as_ref(), session).await?;
     }
     Ok(())
+}
+
+/// Makes the call that gives this machine its node.
+async fn enter_cluster<M: Method>(message: M, given: &Addresses, session: &Session) -> Result<M::Answer, Report> {
+    // A node that rejoins or recovers its cluster has its port already.
+    let is_new = listen_port(session).await.is_none();
+    let answer = session.call_daemon(message).await?;
+    if is_new {
+        note_chosen_port(given, session).await;
+    }
+    Ok(answer)
+}
+
+/// Reports the port of a new node, if the daemon has had to choose it.
+pub async fn note_chosen_port(given: &Addresses, session: &Session) {
+    let Some(port) = listen_port(session).await else { return };
+    let is_given = given.listen_addr.as_ref().is_some_and(|address| address.ends_with(&format!(":{port}")));
+    if port != PORT && !is_given {
+        session.output.note(&format!("port {PORT} is in use, so this node uses port {port}"));
+    }
+}
+
+async fn listen_port(session: &Session) -> Option<u16> {
+    let info = session.call(v1::InfoRequest {}).await.ok()?;
+    info.listen.parse().ok().map(|listen: SocketAddr| listen.port())
 }
 
 /// Prints the cluster's first unlock key, and activates it.
@@ -130,7 +156,7 @@ pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report>
         availability: join.availability.into(),
         token: Some(join_token(join.token.as_deref(), join.token_file.as_deref())?),
     };
-    let answer = session.call_daemon(message).await?;
+    let answer = enter_cluster(message, &join.addresses, session).await?;
     let role = answer.role().word();
     let document = json!({ "node_id": answer.node_id, "role": role });
     session.output.line_or_json(&format!("This node joined a swarm as a {role}."), &document)

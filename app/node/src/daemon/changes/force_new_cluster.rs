@@ -13,7 +13,7 @@ use wardroom_manager::state::model::node::{Node as StateNode, Role};
 use wardroom_manager::{Manager, NewClusterSource, force_new_cluster, open_root};
 use wardroom_report::Report;
 
-use super::init::{Addresses, response, restored_keyring};
+use super::init::{Addresses, ListenPort, response, restored_keyring};
 use super::resume::start_agent;
 use crate::daemon::supervisor::{Node, Supervisor, stop_agent};
 use crate::files::key_store::OpenManagerKeys;
@@ -44,7 +44,7 @@ impl Supervisor {
         let mut manifest = member.manifest.clone();
         if !request.listen.is_empty() || !request.advertise.is_empty() {
             let listen = if request.listen.is_empty() { &manifest.listen } else { &request.listen };
-            let moved = Addresses::resolve(listen, &request.advertise)?;
+            let moved = Addresses::resolve(listen, &request.advertise, ListenPort::of(&manifest))?;
             manifest.listen = moved.listen.to_string();
             manifest.advertise = moved.advertise.to_string();
         }
@@ -169,7 +169,7 @@ impl Supervisor {
             return Err(Refusal::state(messages::RESTORE_ELSEWHERE));
         }
         self.home.check_empty()?;
-        let addresses = Addresses::resolve(&restore.head.listen, &restore.head.advertise)?;
+        let addresses = Addresses::resolve(&restore.head.listen, &restore.head.advertise, ListenPort::Free)?;
         let key = key(restore.head)?;
         let file = restore.file;
         // Decrypting with a passphrase takes about a second, so it runs on a separate thread.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use wardroom_api::v1;
+use wardroom_api::{PORT, v1};
 use wardroom_ca::{JoinToken, Root};
 use wardroom_keys::{Keyring, SealingRoot, UnlockKey};
 use wardroom_manager::issuer::{Issuer, recorded};
@@ -44,20 +44,39 @@ pub struct GivenAddresses {
     interfaces: Vec<address::Interface>,
 }
 
+/// The port of a listen address that is given without one.
+#[derive(Clone, Copy)]
+pub enum ListenPort {
+    /// For a new node. A worker needs one too, because it can be promoted.
+    Free,
+    /// That of an existing node, whose own manager may be listening there.
+    Current(u16),
+}
+
+impl ListenPort {
+    pub fn of(manifest: &Manifest) -> Self {
+        Self::Current(manifest.listen.parse().map_or(PORT, |listen: SocketAddr| listen.port()))
+    }
+}
+
 impl Addresses {
     /// Resolves the addresses by Docker's rules. Empty texts stand for the defaults.
-    pub fn resolve(listen: &str, advertise: &str) -> Result<Self, Refusal> {
-        let GivenAddresses { listen, advertise, interfaces } = Self::given(listen, advertise)?;
+    pub fn resolve(listen: &str, advertise: &str, port: ListenPort) -> Result<Self, Refusal> {
+        let GivenAddresses { listen, advertise, interfaces } = Self::given(listen, advertise, port)?;
         let advertise = advertise.map_or_else(|| address::chosen(listen, &interfaces), Ok);
         Ok(Self { listen, advertise: advertise.map_err(|error| Refusal::invalid(error.to_string()))? })
     }
 
     /// Resolves the addresses, and does not choose one to advertise.
-    pub fn given(listen: &str, advertise: &str) -> Result<GivenAddresses, Refusal> {
+    pub fn given(listen: &str, advertise: &str, port: ListenPort) -> Result<GivenAddresses, Refusal> {
         let known = address::interfaces()
             .map_err(|error| Refusal::failure(format!("cannot list the addresses of this machine: {error}")))?;
         let refused = |error: address::AddressError| Refusal::invalid(error.to_string());
-        let listen = address::listen(listen, &known).map_err(refused)?;
+        let listen = match port {
+            ListenPort::Free => address::free_listen(listen, advertise, &known, address::is_taken),
+            ListenPort::Current(port) => address::listen(listen, port, &known),
+        };
+        let listen = listen.map_err(refused)?;
         let advertise = match advertise {
             "" => (!listen.ip().is_unspecified()).then_some(listen),
             given => Some(address::named(given, listen, &known).map_err(refused)?),
@@ -90,7 +109,7 @@ impl Supervisor {
         }
         self.home.check_empty()?;
         validate::hostname(&self.environment.hostname).map_err(|refusal| Refusal::invalid(refusal.to_string()))?;
-        let addresses = Addresses::resolve(&request.listen, &request.advertise)?;
+        let addresses = Addresses::resolve(&request.listen, &request.advertise, ListenPort::Free)?;
         let founded = self.found(&request, &addresses, actor).await;
         if founded.is_err() {
             self.undo().await;

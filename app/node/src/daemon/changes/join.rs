@@ -10,7 +10,7 @@ use wardroom_ca::{JoinTls, JoinToken, KeyRequest, NodeFiles};
 use wardroom_keys::SecretBytes;
 use wardroom_report::Report;
 
-use super::init::{Addresses, GivenAddresses};
+use super::init::{Addresses, GivenAddresses, ListenPort};
 use crate::daemon::reconcile::managers_to_ask;
 use crate::daemon::start_node::VERSION;
 use crate::daemon::supervisor::{Node, Supervisor};
@@ -49,7 +49,7 @@ impl Supervisor {
             let key = KeyRequest::with_key(self.own_files()?.key).map_err(|error| explain(&error))?;
             (manifest.listen.clone(), manifest.advertise.clone(), key)
         } else {
-            let (listen, address) = addresses(&request.listen, &request.advertise)?;
+            let (listen, address) = addresses(&request.listen, &request.advertise, ListenPort::Free)?;
             (listen, address, self.home.joining_key(&*self.environment.random)?)
         };
         let message = v1::AdmitRequest {
@@ -181,8 +181,8 @@ impl Supervisor {
 
 /// Returns the address at which this machine listens, and the one for the managers. Without a host in the latter, they
 /// use the one that they see.
-fn addresses(listen: &str, advertise: &str) -> Result<(String, String), Refusal> {
-    let GivenAddresses { listen, advertise, .. } = Addresses::given(listen, advertise)?;
+fn addresses(listen: &str, advertise: &str, port: ListenPort) -> Result<(String, String), Refusal> {
+    let GivenAddresses { listen, advertise, .. } = Addresses::given(listen, advertise, port)?;
     let address = advertise.map_or_else(|| format!(":{}", listen.port()), |address| address.to_string());
     Ok((listen.to_string(), address))
 }
@@ -195,7 +195,8 @@ mod tests {
 
     #[test]
     fn the_advertise_address_is_given_or_detected_by_the_managers() {
-        let address = |listen, advertise| addresses(listen, advertise).map(|(_, address)| address);
+        let address =
+            |listen, advertise| addresses(listen, advertise, ListenPort::Current(2377)).map(|(_, address)| address);
         assert_eq!(address("", "").unwrap(), ":2377", "the managers see where the call comes from");
         assert_eq!(address("0.0.0.0:4000", "").unwrap(), ":4000");
         assert_eq!(address("127.0.0.2:4000", "").unwrap(), "127.0.0.2:4000");

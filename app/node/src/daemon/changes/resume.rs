@@ -2,7 +2,7 @@
 
 use wardroom_report::Report;
 
-use super::init::Addresses;
+use super::init::{Addresses, ListenPort};
 use crate::daemon::member::Member;
 use crate::daemon::start_node::DaemonEnvironment;
 use crate::daemon::supervisor::{Node, Supervisor};
@@ -42,7 +42,7 @@ impl Supervisor {
     /// Sets the new advertise address, if the administrator has given one. The manager reports it to the cluster.
     fn move_address(&self, manifest: &mut Manifest) -> Result<(), Report> {
         let Some(given) = &self.advertise else { return Ok(()) };
-        let moved = Addresses::resolve(&manifest.listen, given).map_err(|refusal| {
+        let moved = Addresses::resolve(&manifest.listen, given, ListenPort::of(manifest)).map_err(|refusal| {
             Report::usage(refusal.text).hint("name an address of this machine with --advertise-addr")
         })?;
         manifest.advertise = moved.advertise.to_string();
