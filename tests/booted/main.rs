@@ -15,6 +15,7 @@ mod readers;
 mod recipes;
 mod restarts;
 mod restrictions;
+mod scans;
 mod site;
 
 use machine::Machine;
@@ -38,6 +39,7 @@ fn the_package_works_as_the_manual_says() {
     people::monitoring_units_work(m1);
     recipes::a_unit_gets_variables(m1);
     recipes::one_compose_file_serves_development_and_production(m1);
+    scans::the_timers_unit_fails_while_a_value_is_found(m1);
     let recipes = readers::start_recipes(m1);
     readers::rotate(m1, w1, &recipes);
     readers::failed_restarts_are_failures(m1);

@@ -4,6 +4,7 @@ mod access;
 pub(crate) mod backup;
 mod bad_input;
 mod cloud_sources;
+mod commits;
 pub(crate) mod daemons;
 mod databases;
 mod deks;

@@ -46,7 +46,13 @@ pub fn run<'a>(command: &'a Noun, arguments: &'a Arguments) -> LocalBoxFuture<'a
             return run_program(command, Lender::Runner(token)).await;
         }
         let target = nouns::target(command, arguments)?;
-        let mut session = Session::connect(target, output)?;
+        let mut session = match target.client() {
+            Ok(client) => Session::new(client, target, Input::Standard, output),
+            Err(error) => {
+                nouns::not_connected(command, &target, error, &output)?;
+                return output.flush().map(|()| Exit::Ok as u8);
+            }
+        };
         session.stale = arguments.stale;
         session.read_only = arguments.read_only;
         let ran = match command {

@@ -1,4 +1,4 @@
-//! Finds git repositories, what they lack, and the commit of an object.
+//! Finds git repositories, what they lack, the commit of an object, and whether a file can get into a commit.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -62,4 +62,33 @@ pub fn in_history(place: &str) -> Option<String> {
             "{path} blob {id}{form}, which is in no commit; `git gc --prune=now` removes it unless it is staged"
         ),
     })
+}
+
+/// What git does with a file of a work tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GitStatus {
+    Tracked,
+    Untracked,
+    Ignored,
+}
+
+/// `None` if the file is in no work tree, or if git cannot tell. For a link, this is the status of its target.
+pub fn git_status(file: &Path) -> Option<GitStatus> {
+    let file = fs::canonicalize(file).ok()?;
+    // A name that begins with a colon would be a pattern.
+    let name = Path::new(".").join(file.file_name()?);
+    let exit_code = |arguments: &[&str]| {
+        let mut git = Command::new("git");
+        // The place of the file selects the repository, whose settings must not start a program.
+        git.current_dir(file.parent()?).env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+        git.args(["-c", "core.fsmonitor="]).args(arguments).arg(&name).output().ok()?.status.code()
+    };
+    if exit_code(&["--literal-pathspecs", "ls-files", "--error-unmatch"])? == 0 {
+        return Some(GitStatus::Tracked);
+    }
+    match exit_code(&["check-ignore", "--no-index"])? {
+        0 => Some(GitStatus::Ignored),
+        1 => Some(GitStatus::Untracked),
+        _ => None,
+    }
 }

@@ -5,6 +5,8 @@ mod encodings;
 mod expansion;
 mod git;
 mod passages;
+mod program;
+mod staged;
 mod walk;
 
 use std::io;
@@ -12,8 +14,9 @@ use std::io;
 use aho_corasick::AhoCorasick;
 
 pub use encodings::each as each_encoding;
-pub use git::in_history;
+pub use git::{GitStatus, git_status, in_history};
 pub use passages::{Marks, PassagePlaces, find_passages};
+pub use staged::{StagedFile, staged_files};
 pub use walk::Search;
 
 pub struct ImageSearch {

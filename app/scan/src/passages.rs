@@ -9,6 +9,7 @@ use std::path::Path;
 use wardroom_api::scan::{CONTEXT_BYTES, PASSAGES_MAX, WINDOW, mark};
 
 use crate::encodings;
+use crate::staged::StagedFile;
 use crate::walk::Search;
 
 /// The most places that are stored for one passage.
@@ -116,11 +117,12 @@ pub struct PassagePlaces {
     pub named: Vec<String>,
 }
 
-/// Searches paths, images and `input` (`-`), and sends the passages that match a mark, at most `PASSAGES_MAX` at
-/// a time.
+/// Searches paths, images, `input` (`-`) and staged files, and sends the passages that match a mark, at most
+/// `PASSAGES_MAX` at a time.
 pub fn find_passages<'a>(
     marks: Marks,
     places: &[String],
+    staged: Option<&[StagedFile]>,
     input: &mut dyn io::Read,
     send: &'a mut Send<'a>,
 ) -> io::Result<PassagePlaces> {
@@ -129,6 +131,10 @@ pub fn find_passages<'a>(
     let mut search = Search::new(&mut look);
     let mut named = Vec::new();
     let mut has_unknown_name = false;
+    if let Some(files) = staged {
+        search.staged(files)?;
+        named.push(if files.is_empty() { "no file is staged" } else { "the staged files" }.to_owned());
+    }
     for place in places {
         let (kind, found) = match Path::new(place) {
             _ if place == "-" => ("", search.input("standard input", input)),

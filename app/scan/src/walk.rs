@@ -1,17 +1,19 @@
-//! Reads files, folders, archives, git history and image layers in overlapping pieces. Because of the overlap, a value
+//! Reads files, folders, archives, git objects and image layers in overlapping pieces. Because of the overlap, a value
 //! across two pieces is found, too.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use flate2::read::MultiGzDecoder;
 use tar::Archive;
 
 use crate::expansion::{Expansion, Headers};
 use crate::git;
+use crate::program::{ended, started};
+use crate::staged::StagedFile;
 
 const PIECE: usize = 1024 * 1024;
 /// Longer than the longest encoded passage.
@@ -111,39 +113,61 @@ impl<'a> Search<'a> {
     /// Searches all objects of a repository, including those that no branch contains any more.
     fn history(&mut self, path: &Path) -> io::Result<()> {
         let objects = ["cat-file", "--batch-all-objects", "--unordered", "--buffer", "--batch"];
-        let mut git = started(Command::new("git").arg("--git-dir").arg(path).args(objects))?;
+        let mut git = started(Command::new("git").arg("--git-dir").arg(path).args(objects), Stdio::null())?;
         let mut out = BufReader::new(git.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
-        let mut line = String::new();
-        while out.read_line(&mut line)? > 0 {
-            let mut words = line.split_whitespace();
-            let (Some(id), Some(kind), Some(size)) = (words.next(), words.next(), words.next()) else {
-                return Err(io::Error::other("unexpected output of git"));
-            };
-            let size: u64 = size.parse().map_err(io::Error::other)?;
-            let mut object = (&mut out).take(size);
-            if kind != "tree" {
-                let place = format!("{} {kind} {id}", path.display());
-                let found = self.input(&place, &mut object);
-                self.skip_on_error(&place, found)?;
-            }
-            io::copy(&mut object, &mut io::sink())?;
-            // Git writes a newline after each object.
-            out.read_exact(&mut [0])?;
-            line.clear();
+        while !out.fill_buf()?.is_empty() {
+            self.object(&mut out, |kind, id| format!("{} {kind} {id}", path.display()))?;
         }
-        ended(git, "git")
+        ended(git, "git").map(drop)
+    }
+
+    /// Searches the contents that these files have in the index.
+    pub(crate) fn staged(&mut self, files: &[StagedFile]) -> io::Result<()> {
+        let mut git = started(Command::new("git").args(["cat-file", "--batch"]), Stdio::piped())?;
+        let mut ids = git.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        let mut out = BufReader::new(git.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
+        for StagedFile { name, blob } in files {
+            let Some(blob) = blob else {
+                self.skip_on_error(name, Err(io::Error::other("it has a merge conflict")))?;
+                continue;
+            };
+            writeln!(ids, "{blob}")?;
+            self.object(&mut out, |_, _| name.clone())?;
+        }
+        drop(ids);
+        ended(git, "git").map(drop)
+    }
+
+    /// Searches the next object in the output of `git cat-file --batch`. `place` names it, given its type and id.
+    fn object(&mut self, out: &mut impl BufRead, place: impl Fn(&str, &str) -> String) -> io::Result<()> {
+        let mut line = String::new();
+        out.read_line(&mut line)?;
+        let mut words = line.split_whitespace();
+        let (Some(id), Some(kind), Some(size)) = (words.next(), words.next(), words.next()) else {
+            return Err(io::Error::other("git cannot read an object; `git fsck` shows why"));
+        };
+        let size: u64 = size.parse().map_err(io::Error::other)?;
+        let mut object = out.by_ref().take(size);
+        if kind != "tree" {
+            let place = place(kind, id);
+            let found = self.input(&place, &mut object);
+            self.skip_on_error(&place, found)?;
+        }
+        io::copy(&mut object, &mut io::sink())?;
+        // Git writes a newline after each object.
+        out.read_exact(&mut [0])
     }
 
     /// Searches an image as the engine exports it: its history and every layer, including files that a later layer has
     /// deleted.
     pub(crate) fn image(&mut self, engine: &[String], image: &str) -> io::Result<()> {
         let (docker, options) = engine.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-        let mut saving = started(Command::new(docker).args(options).args(["save", image]))?;
+        let mut saving = started(Command::new(docker).args(options).args(["save", image]), Stdio::null())?;
         let mut out = saving.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
         let found = self.input(image, &mut out);
         // Closes the pipe, because the program would otherwise wait for a reader.
         drop(out);
-        found.and_then(|()| ended(saving, docker))
+        found.and_then(|()| ended(saving, docker).map(drop))
     }
 
     /// Searches a stream. Fails if the text has a format that cannot be opened.
@@ -243,28 +267,9 @@ fn skip_zeros(reader: &mut impl BufRead) -> io::Result<()> {
     }
 }
 
-fn started(command: &mut Command) -> io::Result<Child> {
-    let name = command.get_program().to_string_lossy().into_owned();
-    let started = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-    started.map_err(|error| io::Error::other(format!("cannot run {name}: {error}")))
-}
-
-/// Waits for the program. If it failed, the error contains its own message.
-fn ended(program: Child, name: &str) -> io::Result<()> {
-    let output = program.wait_with_output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    match said.lines().next() {
-        _ if output.status.success() => Ok(()),
-        Some(line) => Err(io::Error::other(format!("{name}: {line}"))),
-        None => Err(io::Error::other(format!("{name} ended with {}", output.status))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
-    use std::io::Write;
 
     use flate2::Compression;
     use flate2::write::GzEncoder;

@@ -25,7 +25,7 @@ mod why;
 use wardroom_report::Report;
 
 use crate::arguments::{Demo, DemoCommand};
-use crate::connection::endpoint::{self, ClusterEndpoint};
+use crate::connection::endpoint::{self, ClusterEndpoint, EndpointKind};
 use crate::input::Input;
 use crate::nouns::backup::Backup;
 use crate::nouns::context::Context;
@@ -75,6 +75,17 @@ pub fn target(command: &Noun, arguments: &Arguments) -> Result<ClusterEndpoint, 
     }
 }
 
+/// The result of a command for which [`ClusterEndpoint::client`] has failed.
+pub fn not_connected(command: &Noun, target: &ClusterEndpoint, error: Report, output: &Output) -> Result<(), Report> {
+    match (command, &target.place) {
+        // For other clusters the error is in the user's settings, such as a missing bundle.
+        (Noun::Scan { staged: true, .. }, EndpointKind::Socket(_) | EndpointKind::Own(_)) => {
+            scan::skip(&error.message, output)
+        }
+        _ => Err(error),
+    }
+}
+
 pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Report> {
     match command {
         Noun::Status(it) => status::run(it, session).await,
@@ -83,7 +94,8 @@ pub async fn on_cluster(command: &Noun, session: &mut Session) -> Result<(), Rep
         Noun::Version => status::version::version(session).await,
         Noun::Info => status::version::info(session).await,
         Noun::Why { of, secret } => why::run(of, secret, session).await,
-        Noun::Scan { places } => scan::run(places, session).await,
+        Noun::Scan { staged: true, .. } => scan::staged(session).await,
+        Noun::Scan { places, .. } => scan::run(places, session).await,
         Noun::Context(Context::Import(it)) => Box::pin(context::import::run(it, session)).await,
         Noun::Raft(Raft::Status) => status::raft(session).await,
         Noun::Swarm(command) => Box::pin(swarm::dispatch(command, session)).await,

@@ -4,19 +4,23 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
-use wardroom_api::{Word, v1};
+use wardroom_api::{CallError, CallKind, Cause, Word, v1};
 use wardroom_report::Report;
-use wardroom_scan::{Marks, PassagePlaces};
+use wardroom_scan::{Marks, PassagePlaces, StagedFile};
 use zeroize::Zeroizing;
 
 use crate::input::Input;
 use crate::object;
-use crate::output::Outcome;
-use crate::output::Table;
+use crate::output::{Outcome, Output, Table};
 use crate::session::Session;
+
+/// How long a commit waits for a sign of life from the cluster.
+const REACH_DEADLINE: Duration = Duration::from_secs(3);
+const NO_VALUES: &str = "the cluster has no value that can be searched for";
 
 /// A place with a value. Sorts as the table does.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -30,8 +34,68 @@ struct Leak {
 pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report> {
     let begun = check_passages(Vec::new(), session).await?;
     if begun.marks.is_empty() {
-        return Err(Report::failure("the cluster has no value that can be searched for"));
+        return Err(Report::failure(NO_VALUES));
     }
+    let (rows, seen) = search(&begun, places, None, session).await?;
+    verdict(&rows, &seen).map(|clean| session.output.note(&clean))
+}
+
+/// `scan --staged`. It runs before every commit, so what the committer cannot fix is only a warning.
+pub async fn staged(session: &mut Session) -> Result<(), Report> {
+    let files = wardroom_scan::staged_files().map_err(|error| {
+        Report::failure(format!("cannot list the staged files: {error}"))
+            .hint("run the command in a git work tree where `git status` works")
+    })?;
+    // A call of its own, because a large cluster may need longer for its marks.
+    let probe = v1::ListRequest { kind: v1::Kind::Cluster.into(), ..Default::default() };
+    match session.client.call_within(REACH_DEADLINE, probe).await {
+        Ok(_) => {}
+        Err(error) if is_unreachable(&error) => return skip(&error.to_string(), &session.output),
+        Err(error) => return Err(error.into()),
+    }
+    let begun = check_passages(Vec::new(), session).await?;
+    if begun.marks.is_empty() {
+        return skip(NO_VALUES, &session.output);
+    }
+    let (rows, seen) = search(&begun, &[], Some(files), session).await?;
+    match verdict(&rows, &seen) {
+        Ok(clean) => session.output.note(&clean),
+        Err(unsearched) if rows.is_empty() => session.output.warn(&unsearched.message),
+        Err(found) => {
+            return Err(found.hint(
+                "remove the values from these files and stage them again; rotate a secret if its value was committed \
+                 before",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A refusal does not count: it would turn the check off until somebody notices.
+fn is_unreachable(error: &CallError) -> bool {
+    if let CallError::Socket(failure) = error {
+        return !failure.is_denied;
+    }
+    matches!(error.kind(), CallKind::Unavailable | CallKind::Timeout | CallKind::NoQuorum | CallKind::Locked)
+        || error.cause() == Some(Cause::NotAManager)
+}
+
+/// Lets a commit pass unchecked. The JSON has no `leaks`, because an empty list would mean that there are none.
+pub fn skip(reason: &str, output: &Output) -> Result<(), Report> {
+    output.warn(&format!("the staged files were not scanned: {reason}"));
+    if output.is_json() {
+        output.json(&json!({ "skipped": reason }))?;
+    }
+    Ok(())
+}
+
+/// Searches for the values whose marks are in `begun`, and shows what was found.
+async fn search(
+    begun: &v1::ScanResponse,
+    places: &[String],
+    staged: Option<Vec<StagedFile>>,
+    session: &mut Session,
+) -> Result<(BTreeSet<Leak>, PassagePlaces), Report> {
     let (sender, mut passages) = mpsc::channel(2);
     let marks = Marks::new(&begun.marks, begun.key, begun.bits);
     let places = places.to_vec();
@@ -42,9 +106,10 @@ pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report>
     let searching = tokio::task::spawn_blocking(move || {
         // Nobody receives the passages after an error of the cluster, so the search ends.
         let mut send = |some| sender.blocking_send(some).map_err(|_| io::ErrorKind::Interrupted.into());
+        let staged = staged.as_deref();
         match typed {
-            Some(typed) => wardroom_scan::find_passages(marks, &places, &mut typed.as_slice(), &mut send),
-            None => wardroom_scan::find_passages(marks, &places, &mut io::stdin().lock(), &mut send),
+            Some(typed) => wardroom_scan::find_passages(marks, &places, staged, &mut typed.as_slice(), &mut send),
+            None => wardroom_scan::find_passages(marks, &places, staged, &mut io::stdin().lock(), &mut send),
         }
     });
     let mut leaks = Vec::new();
@@ -72,7 +137,8 @@ pub async fn run(places: &[String], session: &mut Session) -> Result<(), Report>
         .output
         .frontend
         .report(Outcome::Leaks(rows.iter().map(|leak| (leak.secret.clone(), leak.version)).collect()));
-    show(&rows, &seen, &begun.too_plain, session)
+    show(&rows, &seen, &begun.too_plain, session)?;
+    Ok((rows, seen))
 }
 
 async fn check_passages(passages: Vec<Vec<u8>>, session: &Session) -> Result<v1::ScanResponse, Report> {
@@ -110,7 +176,7 @@ fn show(
             session.output.note(&format!("public, too short or too simple to search for: {names}"));
         }
     }
-    verdict(rows, seen).map(|clean| session.output.note(&clean))
+    Ok(())
 }
 
 /// The result in words: an error if a value was found, or if a place was not searched completely.

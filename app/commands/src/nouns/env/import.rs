@@ -1,7 +1,7 @@
 //! `wardroom env import`: creates or rotates a secret for each variable of a `.env` file.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::ValueEnum;
@@ -10,6 +10,7 @@ use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_docker::earlier_values::{Replaced, last_deployed, replaced, restored};
 use wardroom_report::{Exit, Report};
+use wardroom_scan::GitStatus;
 use wardroom_spec::compose::dotenv::{self, Dollar, Variable};
 use wardroom_spec::compose::{Problems, is_name};
 use zeroize::Zeroizing;
@@ -109,6 +110,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         return Err(Report::usage(format!("{file} contains no variables"))
             .hint("check that it is the right file, and that the command that writes it has not failed"));
     }
+    warn_unless_ignored(&import.file, &session.output);
 
     let existing = session.secrets_below(&format!("{}.", import.name)).await?;
     let kept = kept(&import.name, &variables, &existing);
@@ -173,6 +175,24 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     batch::combine_errors(missed)?;
     session.output.done(format!("imported environment {}", import.name));
     Ok(())
+}
+
+/// Warns if the file's values can get into a git commit.
+fn warn_unless_ignored(path: &Path, output: &Output) {
+    if path.as_os_str() == "-" {
+        return;
+    }
+    let file = path.display();
+    match wardroom_scan::git_status(path) {
+        Some(GitStatus::Untracked) => output.warn(&format!(
+            "{file} is in a git work tree and is not ignored; add it to .gitignore, or delete it after the import"
+        )),
+        Some(GitStatus::Tracked) => output.warn(&format!(
+            "{file} is tracked by git; untrack it with `git rm --cached` and add it to .gitignore; if its values \
+             were ever committed, rotate them, because the history keeps them"
+        )),
+        Some(GitStatus::Ignored) | None => {}
+    }
 }
 
 /// Returns the index of the change, if the secret has got a value.

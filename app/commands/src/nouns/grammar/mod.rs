@@ -120,8 +120,11 @@ pub enum Noun {
     Render(Render),
     Scan {
         /// Files, folders, repositories, local images, or - for stdin
-        #[arg(value_name = "PATH|IMAGE|-", required = true)]
+        #[arg(value_name = "PATH|IMAGE|-", required_unless_present = "staged")]
         places: Vec<String>,
+        /// Scan the files staged for the next git commit; warn and pass if no cluster is reachable
+        #[arg(long, conflicts_with = "places")]
+        staged: bool,
     },
     #[command(subcommand)]
     Env(Env),
