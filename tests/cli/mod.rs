@@ -22,6 +22,7 @@ mod outcomes;
 mod plans;
 mod programs;
 mod reads;
+mod retire_hook;
 mod rotation;
 mod run;
 mod runner;

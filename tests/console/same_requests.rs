@@ -28,6 +28,7 @@ const LINES: &[&str] = &[
     "swarm step-down",
     "secret create --label a=b --max-age 9d new DIR/value",
     "secret update --label-add a=b --keep 2 spare",
+    "secret update --retire-hook drop spare",
     "secret rm spare",
     "secret rotate --trim --erase-old spare DIR/value",
     "secret rollback --to 1 spare",

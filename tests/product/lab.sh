@@ -118,7 +118,9 @@ start() {
   local state=$LAB/$1/state
   mkdir -p -m 700 "$state" "$state/hooks"
   printf '#!/bin/sh\ncat "%s/source/$WARDROOM_SECRET" >&3\n' "$LAB" >"$state/hooks/store"
-  chmod 700 "$state/hooks/store"
+  printf '#!/bin/sh\necho "$WARDROOM_SECRET $WARDROOM_SECRET_VERSION $(cat)" >>"%s/retired"\n' "$LAB" \
+    >"$state/hooks/retire"
+  chmod 700 "$state/hooks/store" "$state/hooks/retire"
   # With NOTIFY_SOCKET, the daemon takes SIGHUP for a restart by systemd.
   NOTIFY_SOCKET=$LAB/no-systemd exec_on $1 $1 "$WARDROOM" daemon --hostname $1 --state-dir "$state" \
     --socket "$LAB/$1/socket" >>"$LAB/$1/log" 2>&1 &

@@ -1,7 +1,7 @@
 //! Runs hook programs and asks outside stores for the next value of a secret. A hook writes the value to its file
 //! descriptor 3. Its standard output is discarded, and no value is ever in an argument. If a hook fails, the error
 //! contains the end of its standard error, in which everything that may be a value is masked.
-//! A hook for alerts gets one as JSON on its standard input.
+//! A hook for alerts gets one as JSON on its standard input, and a retire hook gets the old value there.
 //!
 //! A hook runs with the rights of this process. Therefore the hooks folder and the program must belong to root or to
 //! this user, and no other user may write to them.
@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use wardroom_agent::executor::{ProcessGroup, host_command};
 use wardroom_agent::output::{excerpt, read_end};
 use wardroom_keys::SecretBytes;
-use wardroom_manager::{AlertError, AlertRequest, Hooks, JobIssuer, SourceOperation, SourceReply};
+use wardroom_manager::{AlertError, AlertRequest, Hooks, JobIssuer, OldValue, SourceOperation, SourceReply};
 use wardroom_sources::job_identity::{Issuer, Issuers};
 use wardroom_sources::{Definition, Key, Kind, NewValueRequest, SourceError, Sources, TRIMMED, Webhook, trimmed};
 use zeroize::Zeroizing;
@@ -71,7 +71,20 @@ impl FolderHooks {
         let child =
             host_command(self.program(hook)?).stdin(Stdio::piped()).spawn().map_err(|error| not_started(&error))?;
         let mut running = Running::of(child);
-        let outcome = tokio::time::timeout(self.timeout, running.take(alert)).await;
+        let outcome = tokio::time::timeout(self.timeout, running.take(format!("{alert}\n").as_bytes())).await;
+        running.explained(outcome.unwrap_or_else(|_elapsed| Err(self.late(" and was killed")))).await
+    }
+
+    async fn retired(&self, hook: &str, value: OldValue<'_>) -> io::Result<()> {
+        let child = host_command(self.program(hook)?)
+            .env("WARDROOM_SECRET", value.secret)
+            .env("WARDROOM_SECRET_VERSION", value.version.to_string())
+            .stdin(Stdio::piped())
+            .spawn()
+            .map_err(|error| not_started(&error))?;
+        let mut running = Running::of(child);
+        running.written = Zeroizing::new(value.bytes.expose().to_vec());
+        let outcome = tokio::time::timeout(self.timeout, running.take(value.bytes.expose())).await;
         running.explained(outcome.unwrap_or_else(|_elapsed| Err(self.late(" and was killed")))).await
     }
 
@@ -151,6 +164,10 @@ impl FolderHooks {
 impl Hooks for FolderHooks {
     fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
         self.made(hook, secret).boxed()
+    }
+
+    fn retire<'a>(&'a self, hook: &'a str, value: OldValue<'a>) -> BoxFuture<'a, io::Result<()>> {
+        self.retired(hook, value).boxed()
     }
 
     fn makes(&self, source: &SecretBytes) -> bool {
@@ -240,7 +257,7 @@ fn trusted(path: &Path, found: &Metadata) -> io::Result<()> {
 struct Running {
     child: Child,
     group: ProcessGroup,
-    /// What the hook has written to descriptor 3.
+    /// What the hook has written to descriptor 3, or the value that it was given. It is masked in errors.
     written: Zeroizing<Vec<u8>>,
     /// Reads the end of its standard error.
     errors: JoinHandle<SecretBytes>,
@@ -266,11 +283,11 @@ impl Running {
         }
     }
 
-    /// Gives the hook a line of input, and waits for its success.
-    async fn take(&mut self, line: &str) -> io::Result<()> {
+    /// Gives the hook its input, and waits for its success.
+    async fn take(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some(mut input) = self.child.stdin.take() {
             // A hook need not read its input.
-            let _ = input.write_all(format!("{line}\n").as_bytes()).await;
+            let _ = input.write_all(bytes).await;
         }
         let status = self.child.wait().await?;
         if status.success() { Ok(()) } else { Err(io::Error::other(format!("it ended with {status}"))) }

@@ -18,6 +18,11 @@ pub trait Hooks: Send + Sync {
     /// Runs the named hook for a secret and returns its output. Dropping the future ends the hook.
     fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>>;
 
+    /// Runs the named hook with a value of a secret on its standard input, to revoke that value at its provider.
+    fn retire<'a>(&'a self, _hook: &'a str, _value: OldValue<'a>) -> BoxFuture<'a, io::Result<()>> {
+        ready(Err(io::Error::other("this manager has no hooks folder"))).boxed()
+    }
+
     /// Whether the source generates a new value for each request, as a database does. Other sources store one value.
     fn makes(&self, source: &SecretBytes) -> bool;
 
@@ -69,6 +74,14 @@ pub trait Hooks: Send + Sync {
     fn is_backup_gone(&self, _path: &Path) -> bool {
         false
     }
+}
+
+/// What a retire hook gets.
+#[derive(Clone, Copy)]
+pub struct OldValue<'a> {
+    pub secret: &'a str,
+    pub version: u32,
+    pub bytes: &'a SecretBytes,
 }
 
 /// One request to a receiver of alerts.

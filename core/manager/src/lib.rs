@@ -69,7 +69,7 @@ mod wire;
 mod worklist;
 
 pub use config::{ManagerConfig, Seams, Timing};
-pub use hooks::{AlertError, AlertRequest, Hooks, JobIssuer, NoHooks, SourceOperation, SourceReply};
+pub use hooks::{AlertError, AlertRequest, Hooks, JobIssuer, NoHooks, OldValue, SourceOperation, SourceReply};
 pub use manager::{Manager, StartError};
 pub use net::Peer;
 pub use net::local_socket::{LocalConnection, LocalUser, SocketGroup};

@@ -55,6 +55,9 @@ pub fn reason(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<St
         RotationPhase::Done => {
             let secret = view.secrets.get(&rotation.secret_id)?;
             Some(match obstacles(view, secret, from, now_ms).as_slice() {
+                [] if secrets::unretired(secret).iter().any(|it| it.number == from) => {
+                    format!("v{from} stays until it is retired")
+                }
                 [] => format!("v{from} has not been erased yet"),
                 several => format!("v{from} stays until {}", all(several)),
             })

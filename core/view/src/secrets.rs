@@ -2,7 +2,8 @@
 
 use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{
-    Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, Version, VersionState,
+    Executor, Grant, Holding, HoldingState, Secret, SecretFile, Service, Task, TaskState, UnretiredVersion, Version,
+    VersionState,
 };
 use wardroom_api::{ClusterView, Grouped};
 
@@ -96,6 +97,21 @@ pub fn rollback_target(secret: &Secret) -> Option<&Version> {
     };
     let kept = secret.versions.iter().rev().filter(|version| version.state() == VersionState::Superseded);
     kept.filter(is_other).find(|version| !is_withdrawn(version))
+}
+
+/// The old versions that the secret's retire hook still has to retire.
+pub fn unretired(secret: &Secret) -> &[UnretiredVersion] {
+    secret.retire_hook.as_ref().map_or(&[], |hook| &hook.pending)
+}
+
+/// The warning that the retire hook will not get the versions that are lost, if they are current or wait for it.
+pub fn never_retired(secret: &Secret, is_lost: impl Fn(u32) -> bool) -> Option<String> {
+    let hook = &secret.retire_hook.as_ref()?.name;
+    let numbers = unretired(secret).iter().map(|version| version.number).chain([secret.current]);
+    let lost = version_names(numbers.filter(|number| *number > 0 && is_lost(*number)));
+    let name = &secret.name;
+    (!lost.is_empty())
+        .then(|| format!("hook {hook} will not retire {name} {lost}: revoke that at the provider yourself"))
 }
 
 /// `v1 and v3`.

@@ -73,6 +73,8 @@ pub struct States {
     pub unproved: BTreeSet<String>,
     pub(crate) with_old_value: BTreeSet<String>,
     pub(crate) not_begun: BTreeSet<String>,
+    /// The secrets with old values that wait for their retire hook.
+    pub(crate) unretired: BTreeSet<String>,
     /// When the current value of a secret ends, by its id, and the same ordered by time.
     end_of: BTreeMap<String, i64>,
     ends: BTreeSet<(i64, String)>,
@@ -244,7 +246,10 @@ impl States {
         let changed = std::mem::take(&mut self.changed);
         for id in &changed {
             self.settle(view, id);
-            self.by_state.values_mut().chain([&mut self.not_begun]).for_each(|ids| _ = ids.remove(id));
+            self.by_state
+                .values_mut()
+                .chain([&mut self.not_begun, &mut self.unretired])
+                .for_each(|ids| _ = ids.remove(id));
             if let Some(at_ms) = self.end_of.remove(id) {
                 self.ends.remove(&(at_ms, id.clone()));
             }
@@ -260,6 +265,9 @@ impl States {
         self.by_state.entry(self.state(secret, now_ms)).or_default().insert(id.clone());
         if !secret.schedule_error.is_empty() {
             self.not_begun.insert(id.clone());
+        }
+        if !secrets::unretired(secret).is_empty() {
+            self.unretired.insert(id.clone());
         }
         if let Some(at_ms) = secrets::ends_at_ms(secret) {
             self.end_of.insert(id.clone(), at_ms);

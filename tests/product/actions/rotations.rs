@@ -1,11 +1,11 @@
-//! Gives secrets and configs new values, or earlier ones.
+//! Gives secrets and configs new values, or earlier ones, and has their old values retired.
 
 use super::{Action, any_version, is_secret, next_text, noun_and_name};
 use crate::random_choices::Dice;
 use crate::scenario::Sketch;
 use crate::step::{Erases, Offer, Step};
 
-pub(super) const ACTIONS: &[(usize, Action)] = &[(16, rotate), (7, roll_back), (1, cancel)];
+pub(super) const ACTIONS: &[(usize, Action)] = &[(16, rotate), (7, roll_back), (1, cancel), (8, set_retire_hook)];
 
 fn rotate(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, |_, _| true)?;
@@ -50,4 +50,10 @@ fn cancel(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     sketch.objects.secrets.get_mut(&name)?.values.push(text.clone());
     let line = format!("w secret rotate {name} - --yes --detach && w rotation cancel {name}");
     Some(Step::shell(line).with_value(&name, &text))
+}
+
+fn set_retire_hook(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+    let name = sketch.secret(dice, is_secret)?;
+    let option = if dice.one_in(8) { "--retire-off" } else { "--retire-hook retire" };
+    Some(Step::wardroom(format!("secret update {option} {name}")).about(&name))
 }

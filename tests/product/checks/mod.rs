@@ -12,6 +12,7 @@ mod plans;
 mod records;
 mod refusals;
 mod restarts;
+mod retired;
 mod status;
 mod survivors;
 
@@ -82,6 +83,7 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
     vec![
         ("converged", Box::new(converged::Converged)),
         ("new values", Box::<new_values::NewValues>::default()),
+        ("retired", Box::<retired::Retired>::default()),
         ("exact files", Box::new(exact_files::ExactFiles)),
         ("closed files", Box::new(closed_files::ClosedFiles)),
         ("leases", Box::new(leases::Leases)),

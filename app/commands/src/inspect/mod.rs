@@ -33,6 +33,7 @@ pub fn secret(secret: &v1::Secret) -> Value {
         "LeaseMs": secret.lease_ms,
         "TemplateDriver": secret.template_driver,
         "Schedule": schedule(secret),
+        "RetireHook": secret.retire_hook.as_ref().map(retire_hook),
         "Versions": secret.versions.iter().map(version).collect::<Value>(),
     })
 }
@@ -51,6 +52,11 @@ fn schedule(secret: &v1::Secret) -> Value {
         value["ErrorAt"] = json!(time::rfc3339(secret.schedule_error_at_ms));
     }
     value
+}
+
+fn retire_hook(hook: &v1::RetireHook) -> Value {
+    let pending = hook.pending.iter().map(|version| json!({ "Number": version.number, "Error": version.error }));
+    json!({ "Name": hook.name, "Pending": pending.collect::<Value>() })
 }
 
 fn version(version: &v1::Version) -> Value {

@@ -31,7 +31,8 @@ impl VersionChange {
             return None;
         }
         let old = Self::of_versions(secret, vec![secret.current], plan, view);
-        Some(Self { destroys_old: rotated.erases_old, new: Some(secrets::next_version(view, secret)), ..old })
+        let destroys_old = rotated.erases_old || secret.retire_hook.is_some();
+        Some(Self { destroys_old, new: Some(secrets::next_version(view, secret)), ..old })
     }
 
     fn of_revocation(plan: &Plan, view: &ClusterView) -> Option<Self> {

@@ -94,8 +94,13 @@ fn facts(model: &Model, secret: &Secret) -> Text {
         (None, 0) => {}
         (None, age) => facts.push(format!("rotate it manually {}", time::every(age))),
     }
+    facts.extend(secret.retire_hook.as_ref().map(|hook| format!("hook {} retires old values", hook.name)));
     facts.extend(Some(format::labels(&secret.labels)).filter(|labels| labels != "-"));
-    let facts = dim(facts.join(", "));
+    let mut facts = dim(facts.join(", "));
+    let unretired = secrets::version_names(secrets::unretired(secret).iter().map(|version| version.number));
+    if !unretired.is_empty() {
+        facts = warning(format!("{unretired} not retired yet  ")) + facts;
+    }
     match secret.schedule_error.as_str() {
         "" => facts,
         error => warning(format!("the next value could not be created: {error}  ")) + facts,

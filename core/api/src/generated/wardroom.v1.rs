@@ -829,6 +829,25 @@ pub struct Secret {
     /// on a Docker Swarm: the plugin that gives each task its value
     #[prost(string, tag = "17")]
     pub driver: ::prost::alloc::string::String,
+    /// absent: replaced values are not revoked at their provider
+    #[prost(message, optional, tag = "18")]
+    pub retire_hook: ::core::option::Option<RetireHook>,
+}
+/// The hook that revokes the replaced values of a secret at their provider. A retired version is destroyed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RetireHook {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub pending: ::prost::alloc::vec::Vec<UnretiredVersion>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnretiredVersion {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    /// of the last run of the hook; empty if none has failed
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
 }
 /// How the next value is created once the current version has reached its maximum age.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4507,6 +4526,9 @@ pub struct CreateSecretRequest {
     /// when the value stops working; 0: as its certificate says, or not known
     #[prost(int64, tag = "7")]
     pub ends_at_ms: i64,
+    /// empty: none
+    #[prost(string, tag = "8")]
+    pub retire_hook: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateSecretResponse {
@@ -4984,6 +5006,9 @@ pub struct UpdateSecretRequest {
     /// of the current version; 0: not known
     #[prost(int64, optional, tag = "10")]
     pub ends_at_ms: ::core::option::Option<i64>,
+    /// empty: removes it
+    #[prost(string, optional, tag = "11")]
+    pub retire_hook: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateSecretResponse {

@@ -1,8 +1,8 @@
 //! Gets new values for the secrets that are due, and proposes their rotations. The leader generates a value, runs a
 //! hook on its machine or asks a source. It encrypts and proposes the value like an operator's. It also closes old
-//! database logins that no program uses any more.
+//! database logins and retires old values that no program uses any more.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::replica::{Changes, next_change};
 use crate::secret_values;
 use crate::sources::database_logins::{Closed, closable_at_ms, open_login};
 use crate::sources::due_secrets::{LastRequests, due_at};
-use crate::sources::requests;
+use crate::sources::{requests, retirements};
 use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
 use crate::worklist::{Scope, Timetable};
@@ -71,6 +71,10 @@ async fn renew_logins(context: &Context) {
 /// created.
 enum Work {
     Make(SecretId),
+    Retire {
+        secret: SecretId,
+        version: u32,
+    },
     /// Closes the login before the version with the number `newest`, at the source `from`.
     Close {
         secret: SecretId,
@@ -82,13 +86,14 @@ enum Work {
 impl Work {
     fn secret(&self) -> &SecretId {
         match self {
-            Self::Make(secret) | Self::Close { secret, .. } => secret,
+            Self::Make(secret) | Self::Retire { secret, .. } | Self::Close { secret, .. } => secret,
         }
     }
 
     async fn is_done(&self, context: &Context) -> bool {
         match self {
             Self::Make(secret) => make(context, secret).await,
+            Self::Retire { secret, version } => retirements::run(context, secret, *version).await,
             Self::Close { secret, from, .. } => {
                 let closed = requests::close_before(context, secret, from).await;
                 closed
@@ -99,11 +104,13 @@ impl Work {
     }
 }
 
-/// When there is work for each secret with a schedule.
+/// When there is work for each secret with a schedule or a retire hook.
 #[derive(Default)]
 struct DueWork {
     values: Timetable<SecretId>,
     logins: Timetable<SecretId>,
+    /// The secrets with old values to retire. They are few, and almost any change may end their wait.
+    unretired: BTreeSet<SecretId>,
     requests: LastRequests,
     closed: Closed,
 }
@@ -114,6 +121,7 @@ impl DueWork {
         if changes.everything {
             self.values = Timetable::default();
             self.logins = Timetable::default();
+            self.unretired.extend(state.retire_hooks().keys().cloned());
         }
         let mut scope = Scope::default();
         scope.add(state, changes);
@@ -122,6 +130,8 @@ impl DueWork {
             self.values.set(id, secret.and_then(|secret| due_at(state, secret, &self.requests)));
             self.logins.set(id, secret.and_then(|secret| closable_at_ms(state, &self.closed, secret)));
         }
+        self.unretired.extend(scope.secrets.into_iter().filter(|id| state.retire_hooks().contains_key(id)));
+        self.unretired.retain(|id| !state.unretired(id).is_empty());
     }
 
     fn close(&self, state: &State, id: &SecretId) -> Option<Work> {
@@ -169,8 +179,14 @@ async fn get_values(context: &Context) {
             due.update(state, &std::mem::take(&mut changes));
             let to_make = due.values.due(now_ms).filter(|_| make_at <= now).cloned().map(Work::Make);
             let to_close = due.logins.due(now_ms).filter(|_| close_at <= now).filter_map(|id| due.close(state, id));
-            let work = to_make.chain(to_close).map(|work| (provider_of(state, work.secret()), work));
-            let next_ms = [due.values.next_ms(now_ms), due.logins.next_ms(now_ms)].into_iter().flatten().min();
+            let runs = due.unretired.iter().filter_map(|id| Some((id, retirements::next(state, id)?)));
+            let (to_retire, later): (Vec<_>, Vec<_>) = runs.partition(|(_, (at_ms, _))| *at_ms <= now_ms);
+            let to_retire = to_retire.into_iter().filter(|_| make_at <= now);
+            let to_retire = to_retire.map(|(id, (_, version))| Work::Retire { secret: id.clone(), version });
+            // An old key goes first, because many providers allow only two.
+            let work = to_retire.chain(to_make).chain(to_close).map(|work| (provider_of(state, &work), work));
+            let next_ms = [due.values.next_ms(now_ms), due.logins.next_ms(now_ms)].into_iter().flatten();
+            let next_ms = next_ms.chain(later.into_iter().map(|(_, (at_ms, _))| at_ms)).min();
             Round { work: work.collect(), again_at_ms: next_ms, now_ms }
         });
         for (provider, work) in work {
@@ -199,8 +215,8 @@ async fn get_values(context: &Context) {
                 match work {
                     Work::Close { secret, newest, .. } if is_done => drop(due.closed.insert(secret, newest)),
                     Work::Close { .. } => close_at = Instant::now() + CLOSE_RETRY,
-                    Work::Make(_) if is_done => {}
-                    Work::Make(_) => make_at = Instant::now() + PAUSE,
+                    Work::Make(_) | Work::Retire { .. } if is_done => {}
+                    Work::Make(_) | Work::Retire { .. } => make_at = Instant::now() + PAUSE,
                 }
             }
             open = changes.next(&mut applied) => if !open { return },
@@ -210,8 +226,12 @@ async fn get_values(context: &Context) {
     }
 }
 
-/// The source or the hook that creates the values of a secret.
-fn provider_of(state: &State, secret: &SecretId) -> String {
+/// The source or the hook that does the work.
+fn provider_of(state: &State, work: &Work) -> String {
+    let secret = work.secret();
+    if let (Work::Retire { .. }, Some(hook)) = (work, state.retire_hooks().get(secret)) {
+        return format!("hook {}", hook.name);
+    }
     let schedule = state.secrets().get(secret).and_then(|secret| secret.schedule.as_deref());
     match schedule {
         Some(Schedule::Follow { from, .. }) => from.split(':').next().unwrap_or_default().to_lowercase(),

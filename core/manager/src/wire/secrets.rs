@@ -22,7 +22,17 @@ pub(crate) fn secret(state: &State, secret: &Secret) -> v1::Object {
             version.certificate_names.clone_from(&end.names);
         }
     }
+    shown.retire_hook = retire_hook(state, &secret.id);
     shown.into()
+}
+
+pub(crate) fn retire_hook(state: &State, id: &SecretId) -> Option<v1::RetireHook> {
+    let hook = state.retire_hooks().get(id)?;
+    let pending = state.unretired(id).into_iter().map(|number| v1::UnretiredVersion {
+        number,
+        error: hook.attempts.get(&number).map(|attempt| attempt.error.clone()).unwrap_or_default(),
+    });
+    Some(v1::RetireHook { name: hook.name.clone(), pending: pending.collect() })
 }
 
 pub(crate) fn secret_without_ends(secret: &Secret) -> v1::Secret {
@@ -38,6 +48,7 @@ pub(crate) fn secret_without_ends(secret: &Secret) -> v1::Secret {
         schedule_error: secret.schedule_failure.as_deref().map(|(_, reason)| reason.clone()).unwrap_or_default(),
         schedule_error_at_ms: secret.schedule_failure.as_deref().map_or(0, |(at_ms, _)| *at_ms),
         driver: String::new(),
+        retire_hook: None,
     })
 }
 

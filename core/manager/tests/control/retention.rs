@@ -92,6 +92,10 @@ async fn only_an_admin_can_set_a_hook() {
     let update = |schedule| v1::UpdateSecretRequest { reference: "db".into(), schedule, ..Default::default() };
     let refused = hers.update_secret(update(hook("make-db"))).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
+    let retire = v1::UpdateSecretRequest { retire_hook: Some("drop-db".into()), ..update(None) };
+    assert_eq!(hers.update_secret(retire).await.unwrap_err().code(), Code::PermissionDenied);
+    let retire = v1::CreateSecretRequest { retire_hook: "drop-db".into(), ..create("key", b"one") };
+    assert_eq!(hers.create_secret(retire).await.unwrap_err().code(), Code::PermissionDenied);
     let broken = control.update_secret(update(hook("../make-db"))).await.unwrap_err();
     assert_eq!(broken.code(), Code::InvalidArgument);
     control.update_secret(update(hook("make-db"))).await.unwrap();

@@ -180,6 +180,7 @@ fn dispatch(step: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal
         Command::WriteOffMachines { nodes, values, reason } => {
             suspect_machine::write_off(step, nodes, values.as_ref(), reason);
         }
+        Command::Retire { secret, change } => secret::retire::apply(step, secret, change)?,
     }
     Ok(())
 }

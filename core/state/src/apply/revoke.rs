@@ -5,6 +5,7 @@ use wardroom_records::audit::{Event, Versions};
 
 use super::audit::counted;
 use super::rotation::end;
+use super::secret::retire;
 use super::transaction::Transaction;
 use super::{check_unchanged, holding, manager_keys, open_copy, version};
 use crate::model::holding::HoldingKey;
@@ -121,6 +122,7 @@ fn withdraw(step: &mut Transaction<'_>, id: &SecretId, live: &[u32], is_affected
         owing += usize::from(holding::cut(step, key));
         open_copy::swarm::revoke(step, key);
     }
+    retire::note_lost(step, id, |number| live.contains(&number), "revoked");
     let now_ms = step.now_ms;
     step.edit(id, |secret| {
         for number in live {

@@ -26,6 +26,7 @@ pub(super) fn rotate(step: &mut Transaction<'_>, command: &RotateSecret) -> Resu
     let secret = step.state.known(id)?;
     check_unchanged(secret.version_index, command.expected)?;
     check_size(&secret.name, new)?;
+    step.state.check_is_not_being_retired(secret, new.fingerprint)?;
     let (number, name) = step.state.next_version(secret)?;
     if secret.versions.values().any(|version| version.id == new.id) {
         return Err(Refusal::IdTaken { noun: Noun::Secret, id: new.id.to_string() });

@@ -134,6 +134,12 @@ fn destroy(step: &mut Transaction<'_>, id: &SecretId, number: u32, why: &str) {
 impl State {
     /// Why the version's value is still needed; `None` if it can be destroyed.
     pub fn reason_to_keep(&self, id: &SecretId, number: u32) -> Option<String> {
+        let is_owed = || self.unretired(id).contains(&number).then(|| "its retire hook has not retired it".to_owned());
+        self.use_of(id, number).or_else(is_owed)
+    }
+
+    /// What uses the version, or may return to it.
+    pub(super) fn use_of(&self, id: &SecretId, number: u32) -> Option<String> {
         if self.secrets().get(id).is_some_and(|secret| secret.current == Some(number)) {
             return Some("it is the current version".to_owned());
         }

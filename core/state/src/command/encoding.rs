@@ -40,6 +40,7 @@ impl Command {
         let needs_4 = match self {
             Self::WriteOffMachines { .. }
             | Self::ReportWithSwarms { .. }
+            | Self::Retire { .. }
             | Self::Monitoring(MonitoringChange::NoteDelivery { delivery: Delivery::Refused { .. }, .. }) => return 7,
             Self::CloseCopies { .. }
             | Self::SetIssuerCa { .. }

@@ -227,6 +227,18 @@ pub enum Command {
         inventory: bool,
         swarms: Vec<SwarmReport>,
     },
+    /// Sets the retire hook of a secret, or records a run of it.
+    Retire { secret: SecretId, change: RetireChange },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RetireChange {
+    /// Sets the hook and forgets its failures. `None` removes it, and gives up what it has not retired.
+    SetHook(Option<String>),
+    /// The leader is about to run the hook. Refused while anything may use the value.
+    Begin { version: u32 },
+    /// The hook has ended. Without an error, the value is destroyed.
+    End { version: u32, error: Option<String> },
 }
 
 /// The values that a task of the swarm executor has found in its Docker Swarm.

@@ -1,6 +1,6 @@
 //! Defines secrets: a name, a policy, and immutable versions with sealed values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compact_str::CompactString;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -188,4 +188,26 @@ pub struct ValueEnd {
     pub at_ms: i64,
     /// If the value is a certificate: the names that it is for.
     pub names: Vec<String>,
+}
+
+/// The hook that revokes the replaced values of a secret at their provider. Since format 7.
+///
+/// What it still has to do is not stored: a retired value is destroyed, so every old one that is left is owed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetireHook {
+    pub name: String,
+    /// The versions that had been replaced before the secret got a hook.
+    pub exempt: BTreeSet<u32>,
+    /// The last run of the hook for each version.
+    pub attempts: BTreeMap<u32, RetireAttempt>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetireAttempt {
+    /// While the hook runs, the value can neither become current nor be pinned.
+    pub is_running: bool,
+    pub failures: u32,
+    /// The time and the reason of the last failure.
+    pub failed_at_ms: i64,
+    pub error: String,
 }

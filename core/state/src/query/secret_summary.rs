@@ -90,6 +90,8 @@ impl State {
             let previous = service.previous.iter().flat_map(|spec| &spec.grants).map(|grant| &grant.secret);
             previous.filter(|secret| !service.spec.grants.iter().any(|grant| grant.secret == **secret))
         });
-        self.indexes.secrets.with_problems.iter().chain(rotations).chain(owed).chain(copied).chain(dropped)
+        let unretired = self.retire_hooks().keys().filter(|id| !self.unretired(id).is_empty());
+        let others = rotations.chain(owed).chain(copied).chain(dropped).chain(unretired);
+        self.indexes.secrets.with_problems.iter().chain(others)
     }
 }

@@ -195,6 +195,13 @@ refusals! {
         VersionGone { secret: String, version: u32 },
         #[error("version {version} of secret '{secret}' stays: {need}")]
         VersionNeeded { secret: String, version: u32, need: String },
+        #[error("the retire hook of secret '{secret}' is revoking the value of version {version}; wait until it ends")]
+        BeingRetired { secret: String, version: u32 },
+        #[error(
+            "version {version} of secret '{secret}' is not retired yet; wait for its retire hook, or give that up \
+             with `wardroom secret update --retire-off {secret}`"
+        )]
+        NotRetired { secret: String, version: u32 },
         #[error("service {service} does not have a previous spec")]
         NoPreviousSpec { service: String },
         #[error(

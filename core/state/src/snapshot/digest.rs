@@ -46,7 +46,7 @@ impl State {
             runners_refused_since_ms,
         } = &self.format5;
         let Format6 { open_copies: _, issuer_cas: _, value_ends: _, monitoring: _, teams: _, refusals } = &self.format6;
-        let Format7 { suspect_machines: _, access: _ } = &self.format7;
+        let Format7 { suspect_machines: _, access: _, retire_hooks: _ } = &self.format7;
         let EarlierChanges { records: _, base, head } = earlier_changes;
         let policies = (operators_on_managers, outside_held_since_ms, runners_refused_since_ms);
         let settings = (cluster, retired_raft_ids, keys, policies);

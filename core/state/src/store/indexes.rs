@@ -123,6 +123,7 @@ pub(crate) fn hash_of(state: &State) -> SetHash {
     hash_part(&mut hash, MONITORING, &format6.monitoring, true);
     hash_part(&mut hash, TEAMS, &format6.teams, true);
     hash_all(&mut hash, SUSPECT_MACHINES, &format7.suspect_machines);
+    hash_all(&mut hash, RETIRE_HOOKS, &format7.retire_hooks);
     hash_all(&mut hash, OPEN_ACCESS, &format7.access.open);
     hash_all(&mut hash, ENDED_ACCESS, &format7.access.ended);
     hash_part(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, true);
@@ -153,6 +154,7 @@ pub(crate) const SUSPECT_MACHINES: &str = "suspect machines";
 pub(crate) const OPEN_COPIES: &str = "open_copies";
 pub(crate) const ISSUER_CAS: &str = "issuer_cas";
 pub(crate) const VALUE_ENDS: &str = "value_ends";
+pub(crate) const RETIRE_HOOKS: &str = "retire_hooks";
 pub(crate) const MONITORING: &str = "monitoring";
 pub(crate) const TEAMS: &str = "teams";
 pub(crate) const OPEN_ACCESS: &str = "open_access";

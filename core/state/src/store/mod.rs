@@ -27,7 +27,7 @@ use crate::model::open_copy::{OpenCopy, SuspectMachine};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
-use crate::model::secret::{ExpiringVersion, Secret, ValueEnd};
+use crate::model::secret::{ExpiringVersion, RetireHook, Secret, ValueEnd};
 use crate::model::service::Service;
 use crate::model::task::Task;
 use crate::model::team::{GROUP_ADMIN, Teams};
@@ -125,6 +125,7 @@ pub(crate) struct Format7 {
     /// Also of nodes that were removed.
     pub(crate) suspect_machines: BTreeMap<NodeId, SuspectMachine>,
     pub(crate) access: AccessHistory,
+    pub(crate) retire_hooks: BTreeMap<SecretId, RetireHook>,
 }
 
 impl State {
@@ -184,6 +185,10 @@ impl State {
 
     pub fn access_history(&self) -> &AccessHistory {
         &self.format7.access
+    }
+
+    pub fn retire_hooks(&self) -> &BTreeMap<SecretId, RetireHook> {
+        &self.format7.retire_hooks
     }
 
     /// The number of calls that were refused since the state has format 6.

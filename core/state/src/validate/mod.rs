@@ -19,7 +19,7 @@ pub use members::{
     hostname, lease, new_team, operator_name, secret_patterns, snapshot_every, team_patterns, unix_user,
 };
 pub use run_spec::{STOP_SIGNALS, stop_signal};
-pub use schedule::{FOLLOW_MAX_MS, FOLLOW_MIN_MS, HOOK_NAME_MAX, schedule};
+pub use schedule::{FOLLOW_MAX_MS, FOLLOW_MIN_MS, HOOK_NAME_MAX, hook, schedule};
 pub use target::{SECRETS_DIR, grants, target};
 
 /// Values of this many bytes or more are refused (500 KiB, Docker's limit).

@@ -30,7 +30,7 @@ fn follow(from: &str, every_ms: u64) -> Result<(), Refusal> {
 }
 
 /// Checks the name of a file in the hooks folder. Paths and hidden files are refused.
-fn hook(name: &str) -> Result<(), Refusal> {
+pub fn hook(name: &str) -> Result<(), Refusal> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let begins_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     require(begins_well && name.len() <= HOOK_NAME_MAX && name.bytes().all(fits), "hook", || {

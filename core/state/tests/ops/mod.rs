@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use wardroom_state::State;
-use wardroom_state::command::{Command, CreateSecret, NewTask, RotateSecret, ServiceUpdate, TaskChange};
+use wardroom_state::command::{Command, CreateSecret, NewTask, RetireChange, RotateSecret, ServiceUpdate, TaskChange};
 use wardroom_state::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::{Availability, NodeState};
 use wardroom_state::model::rotation::{RotationCause, RotationPhase};
@@ -38,6 +38,7 @@ enum Action {
     Revoke,
     RevokeVersion,
     RemoveSecret,
+    Retire,
     CreateService,
     UpdateService,
     UpdateServices,
@@ -70,6 +71,7 @@ pub(crate) fn op() -> impl Strategy<Value = Op> {
         3 => prop_oneof![Just(CreateTask), Just(CreateUnplaced), Just(Place), Just(Desire), Just(Orphan), Just(Reap)],
         3 => prop_oneof![Just(Rotate), Just(Advance)],
         1 => prop_oneof![Just(Revoke), Just(RevokeVersion), Just(RemoveSecret), Just(RemoveService), Just(Node)],
+        2 => Just(Retire),
         2 => members::action().prop_map(Member),
         1 => keys::action().prop_map(Key),
         4 => prop_oneof![
@@ -103,6 +105,7 @@ impl Op {
                 Command::ChangeTasks { changes: vec![self.on_task(state)] }
             }
             Action::Receipt | Action::GoodReceipts | Action::Inventory | Action::Status => self.report(state),
+            Action::Retire => self.on_retire_hook(state),
             Action::Advance => self.on_rotation(state),
             Action::Node => self.on_node(state),
             Action::Member(action) => self.picks(state, index).command(action),
@@ -142,6 +145,22 @@ impl Op {
             Action::Revoke => Command::RevokeSecret { secret, version: None, expected: None },
             _ => Command::RemoveSecret { secret },
         }
+    }
+
+    fn on_retire_hook(&self, state: &State) -> Command {
+        let Some(secret) = nth(state.secrets().keys(), self.pick).filter(|_| state.format() >= 7) else {
+            return note();
+        };
+        let is_running = |version| state.retire_attempt(&secret, version).is_some_and(|attempt| attempt.is_running);
+        let change = match nth(state.unretired(&secret).iter(), self.other) {
+            _ if self.other < 4 => RetireChange::SetHook(None),
+            Some(version) if is_running(version) => {
+                RetireChange::End { version, error: self.other.is_multiple_of(3).then(|| "it failed".to_owned()) }
+            }
+            Some(version) => RetireChange::Begin { version },
+            None => RetireChange::SetHook(Some("retire".to_owned())),
+        };
+        Command::Retire { secret, change }
     }
 
     fn on_service(&self, state: &State, index: u64) -> Command {

@@ -107,6 +107,10 @@ checks! {
     Schedule "schedule" Own "scheduled rotations begin" {
         Warning "scheduled rotations did not begin" "secret ls" About::Secrets("");
     };
+    Retire "retire" Own "retire hooks have revoked every replaced value" {
+        Warning "secrets have old values that are not retired" "status --all" About::Secrets("");
+        Notice "secrets have old values that are about to be retired" "status --all" About::Secrets("");
+    };
     OldCluster "old-cluster" Own "nothing waits after a restore";
     Source "source" Own "the logins of sources can be renewed";
     OldValue "old-value" Every "values that a rotation should erase are gone" {

@@ -96,6 +96,7 @@ pub fn findings(view: &ClusterView, states: &States, now_ms: i64) -> Vec<Attenti
     rotations::about_paused(view, &mut findings);
     services::add_findings(view, now_ms, &mut findings);
     secrets::add_findings(view, states, now_ms, &mut findings);
+    rotations::about_unretired(view, states, now_ms, &mut findings);
     sources::add_findings(view, &mut findings);
     docker_swarm::add_findings(view, &mut findings);
     synced_swarms::add_findings(view, now_ms, &mut findings);

@@ -63,6 +63,8 @@ const VERBS: &[(&str, &str)] = &[
     ("secret.erase", "erased"),
     ("secret.read", "read"),
     ("secret.remove", "removed"),
+    ("secret.retire", "retired a value of"),
+    ("secret.retire.failed", "could not retire a value of"),
     ("secret.revoke", "revoked"),
     ("secret.rotate", "rotated"),
     ("secret.scan", "searched for values in"),

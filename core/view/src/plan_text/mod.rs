@@ -174,12 +174,11 @@ fn rotation(plan: &Plan, rotated: &Rotated, view: &ClusterView, now_ms: i64) -> 
     if let [one] = found.as_slice()
         && one.current > 0
     {
-        lines.push(line(
-            CheckLevel::Ok,
-            &format!("v{}", one.current),
-            "",
-            &old_value(plan, secrets::next_version(view, one), rotated.erases_old),
-        ));
+        let text = match &one.retire_hook {
+            Some(hook) => format!("hook {} retires it once nothing uses it; no rollback after that", hook.name),
+            None => old_value(plan, secrets::next_version(view, one), rotated.erases_old),
+        };
+        lines.push(line(CheckLevel::Ok, &format!("v{}", one.current), "", &text));
     }
     let stays = rotated.erases_old.then(|| old_values::stay(view, &found, now_ms)).flatten();
     (stays, lines)

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_spec::duration;
 
-use super::{check_can_expire, note_past};
+use super::{check_can_expire, check_can_retire, note_past};
 use crate::arguments::Source;
 use crate::input::secret_value;
 use crate::nouns::secret::requests::create_request;
@@ -40,6 +41,9 @@ pub struct SecretCreate {
     pub expires: Option<End>,
     #[command(flatten)]
     pub next: RotationSchedule,
+    /// Revoke replaced values at their provider with this hook
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub retire_hook: Option<String>,
 }
 
 /// The source of the next value: a generated one or a hook when the current version reaches its maximum age, or an
@@ -63,6 +67,7 @@ pub struct RotationSchedule {
 pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
     let request = create_request(create)?;
     check_can_expire(create.expires, session).await?;
+    check_can_retire(create.retire_hook.is_some(), session).await?;
     if create.next.from.is_some() && session.target.is_swarm() {
         return Err(Session::not_on_docker_swarm("sources"));
     }

@@ -118,6 +118,18 @@ async fn check_can_expire(end: Option<time::End>, session: &Session) -> Result<(
     Ok(())
 }
 
+/// A Docker Swarm has no hooks, and a manager of an earlier release would ignore this one.
+async fn check_can_retire(has_hook: bool, session: &Session) -> Result<(), Report> {
+    if has_hook && session.target.is_swarm() {
+        return Err(Session::not_on_docker_swarm("hooks"));
+    }
+    if has_hook && session.cluster().await?.format < 7 {
+        return Err(Report::new(Exit::Conflict, "a retire hook can be set only once every manager runs this release")
+            .hint("`wardroom node ls` shows the release of each node"));
+    }
+    Ok(())
+}
+
 fn note_past(end: Option<time::End>, output: &Output) {
     if let Some(at_ms) = end.map(time::End::at_ms).filter(|at_ms| (1..time::now_ms()).contains(at_ms)) {
         output.note(&format!("{} UTC is in the past", wardroom_view::time::date(at_ms)));
@@ -258,6 +270,10 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
     if !secret.schedule_error.is_empty() {
         let ago = time::ago(secret.schedule_error_at_ms, now).to_lowercase();
         session.output.info(&format!("the scheduled rotation did not start ({ago}): {}", secret.schedule_error));
+    }
+    for version in wardroom_view::secrets::unretired(&secret) {
+        let error = if version.error.is_empty() { String::new() } else { format!(": {}", version.error) };
+        session.output.info(&format!("v{} is not retired yet{error}", version.number));
     }
     if secret.lease_ms > 0 {
         let lease = duration::text(secret.lease_ms);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, schedule};
@@ -11,10 +12,11 @@ use wardroom_spec::duration;
 use wardroom_view::copies;
 use wardroom_view::copies::Copies;
 use wardroom_view::format::count;
+use wardroom_view::secrets::never_retired;
 
 use super::create::RotationSchedule;
 use super::requests::update_request;
-use super::{check_can_expire, holders, note_past, whole_secret};
+use super::{check_can_expire, check_can_retire, holders, note_past, whole_secret};
 use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
 use crate::output::Plan;
@@ -47,6 +49,12 @@ pub struct SecretUpdate {
     /// Turn automatic rotation off
     #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "from"])]
     pub rotate_off: bool,
+    /// Revoke replaced values at their provider with this hook
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub retire_hook: Option<String>,
+    /// Remove the retire hook, and give up what it has not retired
+    #[arg(long, conflicts_with = "retire_hook")]
+    pub retire_off: bool,
     /// Erase it on a worker that is disconnected for this long
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub lease: Option<Duration>,
@@ -168,6 +176,14 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
         let rotation = if request.schedule_off { "off".to_owned() } else { rotates(&after) };
         plan.step(PlanAction::Swap, "automatic rotation", rotation);
     }
+    match request.retire_hook.as_deref() {
+        None => {}
+        Some("") => plan.step(PlanAction::Swap, "retire hook", "none"),
+        Some(name) => plan.step(PlanAction::Swap, "retire hook", format!("{name} revokes each replaced value")),
+    }
+    if let Some(text) = given_up(secret, request) {
+        plan.warn(text);
+    }
     for (key, value) in &request.label_add {
         plan.step(PlanAction::Swap, format!("label {key}"), value);
     }
@@ -178,14 +194,24 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     plan
 }
 
+/// The warning about the old values that stay valid because the request removes the retire hook.
+fn given_up(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Option<String> {
+    never_retired(secret, |number| request.retire_hook.as_deref() == Some("") && number != secret.current)
+}
+
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
     check_can_expire(update.expires, session).await?;
+    check_can_retire(update.retire_hook.is_some(), session).await?;
     let message = update_request(update)?;
     let secret = whole_secret(&update.reference, session).await?;
     if !session.approve_plan(Ask::Never, update_plan(&secret, &message)).await? {
         return Ok(());
     }
+    let given_up = given_up(&secret, &message);
     let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
+    if let Some(text) = given_up {
+        session.output.warn(&text);
+    }
     session.output.done(format!("the settings of {} are saved", secret.name));
     note_past(update.expires, &session.output);
     for (what, span) in

@@ -7,6 +7,7 @@ use wardroom_spec::config_name::CONFIG;
 use wardroom_spec::config_name::shown;
 use wardroom_view::copies::{self, Copies};
 use wardroom_view::format::{count, service_name};
+use wardroom_view::secrets::{never_retired, unretired};
 use wardroom_view::{backups, time};
 
 use super::open_copies::{self, RemovedSecret};
@@ -30,6 +31,9 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
         let answer = session.call_about(message, Kind::Secret, reference).await?;
         session.output.done(format!("{} is removed", secret.name));
+        if let Some(text) = never_retired(&secret, |_| true) {
+            session.output.warn(&text);
+        }
         if !before.is_empty() {
             session
                 .output
@@ -60,6 +64,10 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
         if !left.is_empty() {
             plan.warn(format!("its erasure is not confirmed: {}", copies::list(&left)));
         }
+        if let Some(version) = unretired(secret).first() {
+            let number = version.number;
+            plan.refuse(format!("v{number} is not retired yet: wait for the retire hook, or remove the hook first"));
+        }
     } else {
         let advice =
             if is_config(secret) { "remove it from them first" } else { "revoke it, or remove it from them first" };
@@ -89,6 +97,9 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
         format!("a secret, {versions}{origin}; {backup}")
     };
     plan.step(PlanAction::Destroy, name, detail);
+    if let Some(text) = never_retired(secret, |number| number == secret.current) {
+        plan.warn(text);
+    }
 }
 
 /// The services that use the secret and are not `removed_too`. They prevent its removal.

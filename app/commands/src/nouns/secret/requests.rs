@@ -32,6 +32,7 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
         template_driver: create.template_driver.clone().unwrap_or_default(),
         schedule,
         ends_at_ms: create.expires.map_or(0, End::at_ms),
+        retire_hook: create.retire_hook.clone().unwrap_or_default(),
     })
 }
 
@@ -54,12 +55,14 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
         schedule: schedule(&update.next),
         schedule_off: update.rotate_off,
         ends_at_ms: update.expires.map(End::at_ms),
+        retire_hook: update.retire_hook.clone().or_else(|| update.retire_off.then(String::new)),
     };
     let unchanged = v1::UpdateSecretRequest { reference: update.reference.clone(), ..Default::default() };
     if request == unchanged {
         return Err(Report::usage("nothing to change").hint(
             "give --label-add, --label-rm, --max-age, --expires, --keep, --keep-for, --from, --rotate-generate, \
-             --rotate-hook, --rotate-off or --lease; to set a new value, use `secret rotate`",
+             --rotate-hook, --rotate-off, --retire-hook, --retire-off or --lease; to set a new value, use \
+             `secret rotate`",
         ));
     }
     Ok(request)

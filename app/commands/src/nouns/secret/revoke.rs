@@ -13,6 +13,7 @@ use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::{self, Copies, Erasure, swarm};
 use wardroom_view::reads;
+use wardroom_view::secrets::never_retired;
 
 use super::{holders, open_copies};
 use crate::follow;
@@ -62,6 +63,9 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
         return Ok(());
     }
     let answer = session.call(request).await?;
+    if let Some(text) = never_retired(&secret, |number| version == 0 || number == version) {
+        session.output.warn(&text);
+    }
     session.output.accepted(
         answer.index,
         Change::Erasure {

@@ -1,4 +1,5 @@
-//! Changes the labels of a secret, its maximum age, its expiry date, and how many old versions it keeps.
+//! Changes the labels of a secret, its maximum age, its expiry date, its retire hook, and how many old versions it
+//! keeps.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
@@ -20,6 +21,7 @@ struct PolicyFields {
     /// Only for a secret that has a schedule, or whose value was generated.
     is_automatic: Option<FieldRef<Switch>>,
     keep: FieldRef<Line>,
+    retire_hook: FieldRef<Line>,
 }
 
 fn age_text(secret: &Secret) -> String {
@@ -28,6 +30,10 @@ fn age_text(secret: &Secret) -> String {
 
 fn end_text(secret: &Secret) -> String {
     secrets::ends_at_ms(secret).map(time::date).unwrap_or_default()
+}
+
+fn hook_text(secret: &Secret) -> &str {
+    secret.retire_hook.as_ref().map_or("", |hook| &hook.name)
 }
 
 impl PolicyFields {
@@ -42,7 +48,8 @@ impl PolicyFields {
         let is_automatic = renewal.map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions, for a rollback"));
         let ends = form.add(proposal("Expires", &end_text(secret)).hint("such as 2027-03-01; empty: not known"));
-        Self { max_age, ends, is_automatic, keep }
+        let retire_hook = form.add(proposal("Retire hook", hook_text(secret)).hint("revokes old values; empty: none"));
+        Self { max_age, ends, is_automatic, keep, retire_hook }
     }
 
     /// The options for what the user has changed.
@@ -63,6 +70,11 @@ impl PolicyFields {
             (Some(true), false) => line.extend(words(["--rotate-generate", &length.to_string()])),
             (Some(false), true) => line.extend(words(["--rotate-off"])),
             _ => {}
+        }
+        match self.retire_hook.text(form) {
+            same if same == hook_text(secret) => {}
+            "" => line.extend(words(["--retire-off"])),
+            name => line.extend(words(["--retire-hook", name])),
         }
         if self.keep.text(form) != secret.keep_versions.to_string() {
             line.extend(words(["--keep", self.keep.text(form)]));

@@ -4,19 +4,21 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{Insertion, USED_BEFORE};
+use wardroom_api::{Insertion, NEW_VALUE, USED_BEFORE};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
 use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState};
 use wardroom_state::model::task::Task;
 use wardroom_state::refusal::Refusal;
+use wardroom_view::secrets::never_retired;
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::{
     Health, Holders, Plan, check, counted, hostnames, nodes_of, parts_of_secret, services, step, swarms, tasks,
 };
 use crate::sources::logins;
+use crate::wire;
 use crate::wire::error::Failure;
 
 /// `fingerprint` is that of the new value, if the value is already known. With `erase_old`, the current version is
@@ -56,7 +58,10 @@ pub(crate) fn rotation(
         let targets: Vec<&str> = auto_targets.iter().map(String::as_str).collect();
         plan.0.steps.extend(services::reader_steps(state, service, &service.spec, &targets));
     }
-    plan.0.steps.extend(kept_and_destroyed(secret, erase_old));
+    plan.0.steps.extend(match state.retire_hooks().get(&secret.id) {
+        Some(hook) => retired(state, secret, &hook.name),
+        None => kept_and_destroyed(secret, erase_old),
+    });
 
     let holders = Holders::of(state, &secret.id, |version| Some(version) == secret.current);
     plan.0.checks.push(holders.check());
@@ -69,6 +74,13 @@ pub(crate) fn rotation(
     }
     plan.0.checks.extend(running(state, secret));
     plan.0.checks.extend(fingerprint.and_then(|fingerprint| same_value(secret, fingerprint)));
+    let may_be_retired = |version: &Version| {
+        let is_gone = version.sealed.is_none() || state.retire_attempt(&secret.id, version.number).is_some();
+        is_gone && Some(version.fingerprint) == fingerprint
+    };
+    if state.retire_hooks().contains_key(&secret.id) && secret.versions.values().any(may_be_retired) {
+        plan.check(CheckLevel::Warn, format!("{NEW_VALUE}may have been revoked at its provider by the retire hook"));
+    }
     plan.0.leaves = holders.connected;
     plan.0.stays = holders.silent;
     plan.0.arrives = hostnames(state, &arrives);
@@ -111,6 +123,12 @@ fn grant_step(state: &State, service: &Service, grant: &Grant) -> v1::PlanStep {
             step(PlanAction::Restart, subject, format!("{count}{on} replaced, {speed}"))
         }
     }
+}
+
+fn retired(state: &State, secret: &Secret, hook: &str) -> Vec<v1::PlanStep> {
+    let detail = format!("hook {hook} retires it once nothing uses it; no rollback after that");
+    let versions = secret.current.into_iter().chain(state.unretired(&secret.id));
+    versions.map(|number| step(PlanAction::Destroy, format!("version {number}"), detail.clone())).collect()
 }
 
 fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
@@ -232,6 +250,8 @@ pub(crate) fn revocation(
     plan.0.checks.extend(unconfirmed);
     plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, is_revoked));
     plan.0.checks.extend(version.and_then(|number| stays_elsewhere(secret, number)));
+    let shown = v1::Secret { retire_hook: wire::retire_hook(state, &secret.id), ..wire::secret_without_ends(secret) };
+    plan.0.checks.extend(never_retired(&shown, is_revoked).map(|text| check(CheckLevel::Warn, text)));
     if version.is_some() && version == secret.current {
         plan.check(CheckLevel::Warn, "it is the current version, so new tasks wait until the secret is rotated");
     }

@@ -32,14 +32,14 @@ pub(super) fn number(value: &v1::Value) -> Option<u32> {
 }
 
 pub(super) fn open(context: &Context, secret: &SecretId, number: u32) -> Result<KeptValue, Failure> {
-    let version = context.replica.read(|state| kept(state.find_secret(secret.as_str())?, number).cloned())?;
+    let version = context.replica.read(|state| kept(state, state.find_secret(secret.as_str())?, number).cloned())?;
     let sealed = version.sealed.as_ref().expect("a kept version has its value");
     let value = secret_values::open(context, secret, &version.id, sealed)?;
     Ok(KeptValue { value, origin: ValueOrigin::of_version(&version.id) })
 }
 
 /// The version, if its value may become current again.
-fn kept(secret: &Secret, number: u32) -> Result<&Version, Failure> {
+fn kept<'a>(state: &State, secret: &'a Secret, number: u32) -> Result<&'a Version, Failure> {
     let name = &secret.name;
     let missing = || Refusal::VersionNotFound { secret: name.to_string(), version: number };
     let version = secret.versions.get(&number).ok_or_else(missing)?;
@@ -47,7 +47,9 @@ fn kept(secret: &Secret, number: u32) -> Result<&Version, Failure> {
         Err(Failure::precondition(format!("{why}; `wardroom secret versions {name}` shows which versions are kept")))
     };
     if version.sealed.is_none() {
-        return refuse(format!("version {number} of {name} was revoked or destroyed, and its value cannot come back"));
+        let retired = if state.retire_hooks().contains_key(&secret.id) { "retired, " } else { "" };
+        let gone = format!("version {number} of {name} was {retired}revoked or destroyed");
+        return refuse(format!("{gone}, and its value cannot come back"));
     }
     let same = || secret.versions.values().filter(|other| other.fingerprint == version.fingerprint);
     if let Some(current) = same().find(|other| secret.current == Some(other.number)) {
@@ -71,6 +73,10 @@ pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, numbe
     creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
     if was_rolled_back(secret, number) {
         let text = format!("{NEW_VALUE}is that of version {number}, from which the last rollback went away");
+        plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
+    }
+    if state.retire_attempt(&secret.id, number).is_some() {
+        let text = format!("{NEW_VALUE}may be revoked at its provider, even though the retire hook has failed for it");
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
     let names = known_to(state, secret, number);

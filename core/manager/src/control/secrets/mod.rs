@@ -38,6 +38,7 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     if request.max_age_ms == 0 && schedule.as_ref().is_some_and(Schedule::needs_age) {
         return Err(Refusal::ScheduleWithoutAge.into());
     }
+    rotations::check_retire_hook(&call, &request.retire_hook)?;
     source_checks::check_may_define(&call, &request.name)?;
     // Check the name first. A source may create a login for this value, which would stay open if the secret cannot be
     // created.
@@ -60,7 +61,8 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
         schedule,
         version,
     });
-    let index = call.propose_all(std::iter::once(command).chain(end).collect()).await?;
+    let hook = (!request.retire_hook.is_empty()).then(|| rotations::set_retire_hook(&id, &request.retire_hook));
+    let index = call.propose_all(std::iter::once(command).chain(end).chain(hook).collect()).await?;
     Ok(v1::CreateSecretResponse { id: id.to_string(), version_id, index })
 }
 
@@ -335,6 +337,7 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
     check_may_change(&call, &request.reference)?;
     request.lease_ms.map_or(Ok(()), validate::lease)?;
     request.ends_at_ms.map_or(Ok(()), |at_ms| check_new_end(&call, &request.reference, at_ms))?;
+    rotations::check_retire_hook(&call, request.retire_hook())?;
     if request.schedule_off && request.schedule.is_some() {
         return Err(Failure::invalid("a schedule can be set or removed, not both at once"));
     }
@@ -412,7 +415,8 @@ fn changes(
         expected: None,
     });
     // The policy sets the maximum age, which the schedule needs.
-    let commands = [has_policy.then_some(policy), has_retention.then_some(retention)];
+    let hook = request.retire_hook.as_ref().map(|name| rotations::set_retire_hook(&secret.id, name));
+    let commands = [hook, has_policy.then_some(policy), has_retention.then_some(retention)];
     Ok(commands.into_iter().flatten().collect())
 }
 

@@ -1,11 +1,11 @@
-//! Prunes old versions of secrets, and pauses, resumes or cancels rotations.
+//! Prunes old versions of secrets, sets their retire hooks, and pauses, resumes or cancels rotations.
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::command::Command;
+use wardroom_state::command::{Command, RetireChange};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationSteer};
-use wardroom_state::validate::SOURCE;
+use wardroom_state::validate::{self, SOURCE};
 
 use crate::auth::authorize;
 use crate::auth::member::Member;
@@ -62,6 +62,24 @@ pub(crate) async fn prune(call: Call, request: v1::PruneVersionsRequest) -> Call
         }
     }
     Ok(answer)
+}
+
+/// As with the hook of a schedule, only an admin may set one, and whoever may change the secret may remove it.
+pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> {
+    if name.is_empty() {
+        return Ok(());
+    }
+    call.check_admin("set a hook")?;
+    if call.replica.read(State::format) < 7 {
+        return Err(Failure::precondition("a retire hook can be set only once every manager runs this release"));
+    }
+    Ok(validate::hook(name)?)
+}
+
+/// An empty name removes the hook.
+pub(super) fn set_retire_hook(secret: &SecretId, name: &str) -> Command {
+    let hook = (!name.is_empty()).then(|| name.to_owned());
+    Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(hook) }
 }
 
 /// Pauses, resumes or cancels a running rotation.

@@ -17,6 +17,7 @@ mod node_removal;
 mod node_role;
 mod report;
 mod retention;
+mod retire;
 mod root;
 mod rotation;
 mod rotation_steering;

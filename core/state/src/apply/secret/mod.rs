@@ -1,6 +1,8 @@
 //! Creates and removes secrets, and changes how they are kept: labels, ages, lease, old versions, and how new values
 //! are made.
 
+pub(super) mod retire;
+
 use std::collections::BTreeSet;
 
 use super::audit::{Outcome, changed_setting, counted, duration, shorten};
@@ -77,7 +79,7 @@ pub(super) fn version_of(step: &Transaction<'_>, new: &NewVersion, number: u32, 
 
 /// Removes a secret. Refused while a spec uses it, while a running update may return to a spec that does, or while a
 /// task still runs with such a spec. Services whose update is over lose their previous spec if it has the secret, so
-/// that a later rollback is refused as a whole.
+/// that a later rollback is refused as a whole. Also refused while an old value waits for the retire hook.
 pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
     let secret = step.state.known(id)?;
     let name = secret.name.to_string();
@@ -85,6 +87,7 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
     if let Some(refusal) = in_use(step.state, secret) {
         return Err(refusal);
     }
+    retire::remove_with_secret(step, id)?;
     let lost = drop_previous_specs(step, id);
     let tasks: Vec<TaskId> = step.state.tasks_with(id).map(|task| task.id.clone()).collect();
     for task in tasks {

@@ -1,0 +1,218 @@
+//! Decides which old values a secret's retire hook has to revoke at their provider, and records its runs.
+//!
+//! The leader records the beginning of a run before it starts the hook. That is refused while anything may use the
+//! value, and from then on nothing can begin to use it. So the hook never gets a value that is in use.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::apply::audit::{Outcome, shorten};
+use crate::apply::revoke;
+use crate::apply::transaction::Transaction;
+use crate::apply::version::{discard, prune};
+use crate::command::RetireChange;
+use crate::event::ObjectKey;
+use crate::model::holding::{HoldingKey, Reading};
+use crate::model::ids::SecretId;
+use crate::model::rotation::RotationPhase;
+use crate::model::secret::{RetireAttempt, RetireHook, Secret, Version};
+use crate::refusal::Refusal;
+use crate::store::State;
+use crate::store::indexes::RETIRE_HOOKS;
+use crate::validate;
+
+const FAILED: &str = "secret.retire.failed";
+
+impl State {
+    /// The versions that the secret's hook still has to retire: the newest of each old value.
+    pub fn unretired(&self, id: &SecretId) -> BTreeSet<u32> {
+        let found = self.retire_hooks().get(id).and_then(|hook| Some((hook, self.secrets().get(id)?)));
+        let Some((hook, secret)) = found else { return BTreeSet::new() };
+        let old = secret.versions.values().filter(|it| it.is_old() && !hook.exempt.contains(&it.number));
+        let mut by_value: BTreeMap<_, _> = old.map(|version| (version.fingerprint, version.number)).collect();
+        if let Some(current) = secret.current.and_then(|number| secret.versions.get(&number)) {
+            by_value.remove(&current.fingerprint);
+        }
+        by_value.into_values().collect()
+    }
+
+    pub fn retire_attempt(&self, id: &SecretId, number: u32) -> Option<&RetireAttempt> {
+        self.retire_hooks().get(id)?.attempts.get(&number)
+    }
+
+    /// Whether the hook may run for this version now.
+    pub fn may_retire(&self, id: &SecretId, number: u32) -> bool {
+        let Some(secret) = self.secrets().get(id) else { return false };
+        if self.outside_held_since_ms().is_some() || !self.unretired(id).contains(&number) {
+            return false;
+        }
+        // An earlier leader has begun the run, and nothing could use the value since.
+        if self.retire_attempt(id, number).is_some_and(|attempt| attempt.is_running) {
+            return true;
+        }
+        // After a rotation that has failed, the old value may be the only one that works.
+        let last = self.rotations_of(id).max_by_key(|rotation| rotation.to);
+        let is_settled = last.is_some_and(|it| matches!(it.phase, RotationPhase::Done | RotationPhase::RolledBack));
+        let is_unused = |version: &Version| {
+            let mut holdings = self.holdings_of_version(id, version.number);
+            self.use_of(id, version.number).is_none() && !holdings.any(|(key, _)| self.may_be_in_program(key))
+        };
+        is_settled && secret.current.is_some() && with_value_of(secret, number).all(is_unused)
+    }
+
+    /// Whether a running program has read this version last, or may have, even though its file is gone.
+    fn may_be_in_program(&self, key: &HoldingKey) -> bool {
+        if self.tasks().get(&key.task).is_none_or(|task| task.status.state.is_final()) {
+            return false;
+        }
+        let versions = self.holdings_of_task(&key.task).filter(|(other, _)| other.target == key.target);
+        let reads = versions.filter_map(|(other, holding)| match self.reading(other)? {
+            Reading::Read(at_ms) => Some((at_ms, holding.is_live(), other)),
+            Reading::Watched => None,
+        });
+        reads.max().map_or_else(|| self.reading(key).is_none(), |(.., last)| last == key)
+    }
+
+    /// The versions for which the hook runs now.
+    fn being_retired<'a>(&'a self, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
+        let attempts = self.retire_hooks().get(&secret.id).into_iter().flat_map(|hook| &hook.attempts);
+        let running = attempts.filter(|(_, attempt)| attempt.is_running);
+        running.filter_map(|(number, _)| secret.versions.get(number)).filter(|version| version.is_old())
+    }
+
+    pub(in crate::apply) fn check_is_not_being_retired(
+        &self,
+        secret: &Secret,
+        fingerprint: [u8; 32],
+    ) -> Result<(), Refusal> {
+        let same = self.being_retired(secret).find(|version| version.fingerprint == fingerprint);
+        same.map_or(Ok(()), |it| Err(Refusal::BeingRetired { secret: secret.name.to_string(), version: it.number }))
+    }
+}
+
+fn with_value_of(secret: &Secret, number: u32) -> impl Iterator<Item = &Version> {
+    let fingerprint = secret.versions.get(&number).map(|version| version.fingerprint);
+    secret.versions.values().filter(move |version| Some(version.fingerprint) == fingerprint)
+}
+
+pub(in crate::apply) fn apply(step: &mut Transaction<'_>, id: &SecretId, change: &RetireChange) -> Result<(), Refusal> {
+    step.state.known(id)?;
+    match change {
+        RetireChange::SetHook(Some(name)) => set_hook(step, id, name),
+        RetireChange::SetHook(None) => remove_hook(step, id),
+        RetireChange::Begin { version } if step.state.may_retire(id, *version) => {
+            edit_attempt(step, id, *version, |attempt| attempt.is_running = true);
+            Ok(())
+        }
+        RetireChange::End { version, error }
+            if step.state.retire_attempt(id, *version).is_some_and(|attempt| attempt.is_running) =>
+        {
+            end(step, id, *version, error.as_deref())
+        }
+        RetireChange::Begin { .. } | RetireChange::End { .. } => Err(Refusal::OutOfSequence),
+    }
+}
+
+fn set_hook(step: &mut Transaction<'_>, id: &SecretId, name: &str) -> Result<(), Refusal> {
+    validate::hook(name)?;
+    let secret = step.state.known(id)?;
+    let mut hook = step.state.retire_hooks().get(id).cloned().unwrap_or_else(|| {
+        let rotation = step.state.running_rotation(id);
+        let is_rotating = |number: &u32| rotation.is_some_and(|it| it.from == Some(*number) || it.to == *number);
+        let old = secret.versions.values().filter(|version| version.is_old()).map(|version| version.number);
+        let exempt = old.filter(|number| !is_rotating(number)).collect();
+        RetireHook { name: String::new(), exempt, attempts: BTreeMap::new() }
+    });
+    name.clone_into(&mut hook.name);
+    hook.attempts.retain(|_, attempt| attempt.is_running);
+    if store(step, id, Some(hook)) {
+        step.audit("secret.update", step.state.secret_name(id).to_owned(), format!("retire hook {name}"));
+    }
+    Ok(())
+}
+
+fn remove_hook(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    let secret = step.state.known(id)?;
+    let name = secret.name.to_string();
+    // In a restored cluster the run is that of the old one, and would not end here.
+    let running = step.state.being_retired(secret).next().filter(|_| step.state.outside_held_since_ms().is_none());
+    if let Some(version) = running {
+        return Err(Refusal::BeingRetired { secret: name, version: version.number });
+    }
+    let current = secret.current;
+    note_lost(step, id, |number| Some(number) != current, "given up");
+    if store(step, id, None) {
+        step.audit("secret.update", name, "no retire hook");
+        prune(step, id);
+    }
+    Ok(())
+}
+
+fn end(step: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&str>) -> Result<(), Refusal> {
+    let secret = step.state.known(id)?;
+    let name = secret.name.to_string();
+    let same: Vec<u32> = with_value_of(secret, number).filter(|it| it.is_old()).map(|it| it.number).collect();
+    let mut hook = step.state.retire_hooks().get(id).cloned().ok_or(Refusal::OutOfSequence)?;
+    if let Some(error) = error {
+        let error = shorten(error, 500);
+        step.audit_outcome(FAILED, name, Outcome::Failed, format!("v{number}: hook {}: {error}", hook.name));
+        let failed_at_ms = step.now_ms;
+        edit_attempt(step, id, number, |attempt| {
+            let failures = attempt.failures.saturating_add(1);
+            *attempt = RetireAttempt { is_running: false, failures, failed_at_ms, error };
+        });
+        return Ok(());
+    }
+    step.audit("secret.retire", name, format!("v{number}, by hook {}", hook.name));
+    // Without the hook in between, so that these versions do not count as lost.
+    store(step, id, None);
+    for number in same {
+        // A worker may have reported the file again meanwhile.
+        if step.state.use_of(id, number).is_some() {
+            revoke::apply(step, id, Some(number), None)?;
+        } else {
+            discard(step, id, number, "retired at its provider");
+        }
+    }
+    hook.attempts.retain(|number, _| step.state.version(id, *number).is_some_and(Version::is_old));
+    store(step, id, Some(hook));
+    Ok(())
+}
+
+/// Refuses to remove a secret with old values that are not retired.
+pub(super) fn remove_with_secret(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Refusal> {
+    if let Some(version) = step.state.unretired(id).pop_first() {
+        return Err(Refusal::NotRetired { secret: step.state.secret_name(id).to_owned(), version });
+    }
+    note_lost(step, id, |_| true, "removed");
+    store(step, id, None);
+    Ok(())
+}
+
+/// Records that the hook will not get these versions, if they are current or wait for it.
+pub(in crate::apply) fn note_lost(step: &mut Transaction<'_>, id: &SecretId, is_lost: impl Fn(u32) -> bool, how: &str) {
+    let Some(secret) = step.state.secrets().get(id).filter(|_| step.state.retire_hooks().contains_key(id)) else {
+        return;
+    };
+    let name = secret.name.to_string();
+    for number in step.state.unretired(id).into_iter().chain(secret.current).filter(|number| is_lost(*number)) {
+        let detail = format!("v{number}: {how} before it was retired, and may still be valid at its provider");
+        step.audit_outcome(FAILED, name.clone(), Outcome::Failed, detail);
+    }
+}
+
+fn edit_attempt(step: &mut Transaction<'_>, id: &SecretId, number: u32, edit: impl FnOnce(&mut RetireAttempt)) {
+    let Some(mut hook) = step.state.retire_hooks().get(id).cloned() else { return };
+    edit(hook.attempts.entry(number).or_default());
+    store(step, id, Some(hook));
+}
+
+/// Returns whether anything has changed. The secret's `version_index` stays, so that a retry does not invalidate the
+/// plan that an operator is reading.
+fn store(step: &mut Transaction<'_>, id: &SecretId, hook: Option<RetireHook>) -> bool {
+    let is_changed = step.state.retire_hooks().get(id) != hook.as_ref();
+    if is_changed {
+        step.set_entry(RETIRE_HOOKS, |state| &mut state.format7.retire_hooks, id, hook);
+        step.put(ObjectKey::Secret(id.clone()));
+    }
+    is_changed
+}

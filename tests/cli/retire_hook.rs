@@ -1,0 +1,123 @@
+//! Checks that a retire hook revokes replaced keys. The provider is a file to which the hook adds what it gets.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use harness::process::Demo;
+use harness::until::until;
+use serde_json::Value;
+
+use crate::binary;
+
+/// A cluster with the secret `key` and its hook `drop`, which fails as long as the file `down` exists.
+fn demo() -> Demo {
+    let demo = Demo::empty(&binary());
+    let script = format!(
+        r#"cd "{}"
+        if [ -e down ]; then echo "the provider is down, and cannot revoke $(cat)" >&2; exit 1; fi
+        echo "$WARDROOM_SECRET v$WARDROOM_SECRET_VERSION $(cat)" >>retired"#,
+        demo.dir.display()
+    );
+    put_hook(&demo, "drop", &script);
+    demo.feed(&["secret", "create", "--retire-hook", "drop", "key", "-"], b"alpha").ok();
+    demo
+}
+
+fn put_hook(demo: &Demo, name: &str, script: &str) {
+    let hooks = demo.dir.join("hooks");
+    fs::create_dir_all(&hooks).unwrap();
+    fs::write(hooks.join(name), format!("#!/bin/sh\n{script}\n")).unwrap();
+    fs::set_permissions(hooks.join(name), fs::Permissions::from_mode(0o700)).unwrap();
+}
+
+fn rotate(demo: &Demo, value: &str) -> harness::process::CommandOutput {
+    demo.feed(&["secret", "rotate", "key", "-", "--yes"], value.as_bytes())
+}
+
+fn retired(demo: &Demo) -> String {
+    fs::read_to_string(demo.dir.join("retired")).unwrap_or_default()
+}
+
+fn state(demo: &Demo, version: usize) -> Value {
+    demo.line("secret inspect key").json()[0]["Versions"][version - 1]["State"].clone()
+}
+
+fn await_destroyed(demo: &Demo, version: usize) {
+    until("the retired version is destroyed", || (state(demo, version) == "destroyed").then_some(()));
+}
+
+/// The finding about a version as JSON text, or nothing.
+fn finding(demo: &Demo, version: usize) -> String {
+    let status = demo.line("status --format json").json();
+    let mut findings = status["findings"].as_array().unwrap().iter();
+    findings.find(|it| it["name"] == format!("retire/key/v{version}")).map(Value::to_string).unwrap_or_default()
+}
+
+fn await_finding(demo: &Demo, version: usize, text: &str) -> String {
+    until(text, || Some(finding(demo, version)).filter(|finding| finding.contains(text)))
+}
+
+#[test]
+fn the_old_key_is_retired_after_a_rotation_and_the_new_one_after_a_rollback() {
+    let demo = demo();
+    let service = "service create --name web --update-monitor 1s --restart-delay 1s --secret key -- sh -c";
+    let script = "case $(cat $WARDROOM_SECRETS_DIR/key) in alpha|bravo) exec sleep 1000;; esac; exit 3";
+    demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
+    let plan = demo.line("secret rotate key --plan").ok();
+    assert!(plan.contains("hook drop retires"), "{plan}");
+
+    rotate(&demo, "bravo").ok();
+    await_destroyed(&demo, 1);
+    assert_eq!(retired(&demo), "key v1 alpha\n");
+    demo.line("secret rollback --to 1 key --yes").refused(7, &["version 1 of key was retired"]);
+
+    rotate(&demo, "wrong").refused(1, &["rolled back"]);
+    await_destroyed(&demo, 3);
+    assert_eq!(retired(&demo), "key v1 alpha\nkey v3 wrong\n");
+    let audit = demo.line("audit ls --format json").ok();
+    assert!(audit.contains("v1, by hook drop") && audit.contains("v3, by hook drop"), "{audit}");
+}
+
+#[test]
+fn a_scheduled_rotation_creates_a_key_and_then_retires_the_old_one() {
+    let demo = demo();
+    put_hook(&demo, "make", "printf 'made %s' $$ >&3");
+    demo.line("secret update --max-age 2s --rotate-hook make key").ok();
+    await_destroyed(&demo, 2);
+    assert!(retired(&demo).starts_with("key v1 alpha\nkey v2 made "), "{}", retired(&demo));
+}
+
+#[test]
+fn a_failing_hook_is_a_finding_and_is_retried_until_it_succeeds() {
+    let demo = demo();
+    fs::write(demo.dir.join("down"), "").unwrap();
+    demo.line("secret update --keep 0 key").ok();
+    rotate(&demo, "bravo").ok();
+    let found = await_finding(&demo, 1, "the provider is down");
+    assert!(found.contains("warning") && !found.contains("alpha"), "{found}");
+    assert_eq!(state(&demo, 1), "superseded");
+    demo.line("secret rm key").refused(7, &["not retired yet"]);
+
+    fs::remove_file(demo.dir.join("down")).unwrap();
+    await_destroyed(&demo, 1);
+    assert_eq!((retired(&demo).as_str(), finding(&demo, 1).as_str()), ("key v1 alpha\n", ""));
+    let removed = demo.line("secret rm key");
+    assert!(removed.code == 0 && removed.err.contains("hook drop will not retire key v2"), "{}", removed.err);
+}
+
+#[test]
+fn a_pinned_key_waits_and_can_be_given_up() {
+    let demo = demo();
+    demo.line("service create --name old --secret source=key,version=1 -- sleep 1000").ok();
+    rotate(&demo, "bravo").ok();
+    await_finding(&demo, 1, "until old no longer pins it");
+    rotate(&demo, "charlie").ok();
+    await_destroyed(&demo, 2);
+    assert_eq!(retired(&demo), "key v2 bravo\n");
+
+    let plan = demo.line("secret revoke key@1 --plan").ok();
+    assert!(plan.contains("will not retire key v1"), "{plan}");
+    let off = demo.line("secret update --retire-off key");
+    assert!(off.code == 0 && off.err.contains("hook drop will not retire key v1:"), "{}", off.err);
+    assert_eq!(finding(&demo, 1), "");
+}
