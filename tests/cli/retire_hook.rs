@@ -92,7 +92,8 @@ fn a_failing_hook_is_a_finding_and_is_retried_until_it_succeeds() {
     let demo = demo();
     fs::write(demo.dir.join("down"), "").unwrap();
     demo.line("secret update --keep 0 key").ok();
-    rotate(&demo, "bravo").ok();
+    demo.feed(&["secret", "rotate", "key", "-", "--yes", "--erase-old"], b"bravo")
+        .refused(124, &["stays until the retire hook drop succeeds"]);
     let found = await_finding(&demo, 1, "the provider is down");
     assert!(found.contains("warning") && !found.contains("alpha"), "{found}");
     assert_eq!(state(&demo, 1), "superseded");
@@ -108,7 +109,7 @@ fn a_failing_hook_is_a_finding_and_is_retried_until_it_succeeds() {
 #[test]
 fn a_pinned_key_waits_and_can_be_given_up() {
     let demo = demo();
-    demo.line("service create --name old --secret source=key,version=1 -- sleep 1000").ok();
+    demo.line("service create --name old --secret source=key@1 -- sleep 1000").ok();
     rotate(&demo, "bravo").ok();
     await_finding(&demo, 1, "until old no longer pins it");
     rotate(&demo, "charlie").ok();

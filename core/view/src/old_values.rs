@@ -55,9 +55,6 @@ pub fn reason(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<St
         RotationPhase::Done => {
             let secret = view.secrets.get(&rotation.secret_id)?;
             Some(match obstacles(view, secret, from, now_ms).as_slice() {
-                [] if secrets::unretired(secret).iter().any(|it| it.number == from) => {
-                    format!("v{from} stays until it is retired")
-                }
                 [] => format!("v{from} has not been erased yet"),
                 several => format!("v{from} stays until {}", all(several)),
             })
@@ -90,7 +87,7 @@ pub fn stay(view: &ClusterView, secrets: &[&Secret], now_ms: i64) -> Option<Stri
     }
 }
 
-/// What keeps a version of a secret from being erased. Each has the name of a service or node, and `Display` writes
+/// What keeps a version of a secret from being erased. Each has the name of a service, node or hook, and `Display` writes
 /// what has to happen, as the end of "until".
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
@@ -98,6 +95,7 @@ pub enum Obstacle {
     PinnedBy(String),
     PausedUpdate(String),
     UnreachableNode(String),
+    FailingRetireHook(String),
 }
 
 impl fmt::Display for Obstacle {
@@ -107,6 +105,7 @@ impl fmt::Display for Obstacle {
             Self::PinnedBy(service) => write!(f, "{service} no longer pins it"),
             Self::PausedUpdate(service) => write!(f, "the paused update of {service} is resumed"),
             Self::UnreachableNode(node) => write!(f, "{node} answers"),
+            Self::FailingRetireHook(hook) => write!(f, "the retire hook {hook} succeeds"),
         }
     }
 }
@@ -146,6 +145,9 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
     };
     let silent = view.nodes.values().filter(|node| members::is_down(node) && holds(&node.id));
     found.extend(silent.map(|node| Obstacle::UnreachableNode(format::node_name(view, node))));
+    let has_failed = secrets::unretired(secret).iter().any(|it| it.number == version && !it.error.is_empty());
+    let failing = secret.retire_hook.iter().filter(|_| has_failed);
+    found.extend(failing.map(|hook| Obstacle::FailingRetireHook(hook.name.clone())));
     found
 }
 

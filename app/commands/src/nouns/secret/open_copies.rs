@@ -128,7 +128,8 @@ impl OldValue {
             for version in secret.versions.iter().filter(|version| version.number < rotation.to) {
                 if left.versions.contains(&version.number) {
                     obstacles.extend(old_values::obstacles(view, secret, version.number, time::now_ms()));
-                } else if version.has_value() {
+                } else if version.has_value() && secrets::unretired(secret).iter().all(|it| it.number != version.number)
+                {
                     kept.push(version.number);
                 }
             }

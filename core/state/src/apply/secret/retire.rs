@@ -163,9 +163,14 @@ fn end(step: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&st
         return Ok(());
     }
     step.audit("secret.retire", name, format!("v{number}, by hook {}", hook.name));
-    // Without the hook in between, so that these versions do not count as lost.
-    store(step, id, None);
+    // First, so that these versions do not count as lost below.
+    hook.exempt.extend(&same);
+    store(step, id, Some(hook.clone()));
+    let is_old = |state: &State, number: u32| state.version(id, number).is_some_and(Version::is_old);
     for number in same {
+        if !is_old(step.state, number) {
+            continue;
+        }
         // A worker may have reported the file again meanwhile.
         if step.state.use_of(id, number).is_some() {
             revoke::apply(step, id, Some(number), None)?;
@@ -173,7 +178,8 @@ fn end(step: &mut Transaction<'_>, id: &SecretId, number: u32, error: Option<&st
             discard(step, id, number, "retired at its provider");
         }
     }
-    hook.attempts.retain(|number, _| step.state.version(id, *number).is_some_and(Version::is_old));
+    hook.exempt.retain(|number| is_old(step.state, *number));
+    hook.attempts.retain(|number, _| is_old(step.state, *number));
     store(step, id, Some(hook));
     Ok(())
 }
