@@ -98,22 +98,11 @@ pub(crate) fn user_of_earlier<'a>(state: &'a State, secret: &SecretId) -> Option
     })
 }
 
-/// A service of a Docker Swarm whose containers run with one of these versions, as far as that Swarm is still synced.
-pub(crate) fn user_in_swarm<'a>(
-    state: &'a State,
-    secret: &'a SecretId,
-    is_meant: impl Fn(u32) -> bool,
-) -> Option<&'a str> {
-    let copies = state.swarm_copies_of(secret);
-    let copies = copies.filter(|(key, copy)| is_meant(key.version) && state.service_of_copy(copy).is_some());
-    let user = copies.flat_map(|(_, copy)| &copy.services).find(|service| service.tasks > 0);
-    user.map(|service| service.name.as_str())
-}
-
-/// The same for every version but the current one.
+/// A service of a Docker Swarm whose containers run with another version than the current one, as last reported.
 pub(crate) fn swarm_user_of_earlier<'a>(state: &'a State, secret: &'a SecretId) -> Option<&'a str> {
     let current = state.secrets().get(secret)?.current;
-    user_in_swarm(state, secret, |version| Some(version) != current)
+    let mut earlier = state.swarm_copies_of(secret).filter(|(key, _)| Some(key.version) != current);
+    earlier.find_map(|(_, copy)| copy.running_service())
 }
 
 /// Whether the program uses a version whose rotation was rolled back.

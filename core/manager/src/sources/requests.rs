@@ -213,7 +213,7 @@ fn check_previous_login_unused(state: &State, id: &SecretId, now_ms: i64) -> Res
         (None, None) => match swarm_user_of_earlier(state, id).filter(|_| state.running_rotation(id).is_none()) {
             Some(service) => format!(
                 "service {service} of the Docker Swarm still runs with the previous login; `docker service ps \
-                 {service}` shows why its tasks are not replaced"
+                 {service}` shows why, and `wardroom secret write-off` forgets a Swarm that is no longer synced"
             ),
             None => {
                 "the secret's last rotation is still running or has just ended; try again in a few seconds".to_owned()

@@ -75,6 +75,11 @@ pub struct SwarmService {
 }
 
 impl SwarmCopy {
+    /// One of the Swarm's services whose containers run with the value.
+    pub fn running_service(&self) -> Option<&str> {
+        self.services.iter().find(|service| service.tasks > 0).map(|service| service.name.as_str())
+    }
+
     /// Such as `the Docker Swarm (stored as db_v2, service shop_app)`.
     fn place(&self) -> String {
         let stored = self.names.iter().map(|name| format!("stored as {name}"));

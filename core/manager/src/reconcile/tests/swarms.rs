@@ -1,7 +1,7 @@
 //! Tests services of the swarm executor: where their task runs, what rotations wait for, and the records of copies.
 
 use wardroom_api::host_files::{SWARM_MANAGER_FACT, SYNCING};
-use wardroom_state::command::{Command, SwarmReport};
+use wardroom_state::command::{Command, RetireChange, SwarmReport};
 use wardroom_state::model::holding::HoldingState;
 use wardroom_state::model::ids::{SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::NodeState;
@@ -142,4 +142,17 @@ fn a_copy_is_on_record_from_its_assignment_until_a_complete_report_leaves_it_out
     cluster.apply(Command::RemoveService { id: ServiceId::new("sync") });
     cluster.settle_in_time();
     assert_eq!((cluster.tasks().len(), recorded(&cluster)), (0, vec![2]), "the Swarm keeps it");
+}
+
+#[test]
+fn a_key_is_retired_only_once_no_container_of_the_swarm_has_it() {
+    let (mut cluster, task) = synced();
+    let db = SecretId::new("db");
+    cluster.apply(Command::Retire { secret: db.clone(), change: RetireChange::SetHook(Some("drop".into())) });
+    let rotation = cluster.rotate("db");
+    cluster.settle_in_time();
+    report(&mut cluster, &task, &[(1, 1), (2, 2)], true);
+    assert_eq!((cluster.phase(&rotation), cluster.state.may_retire(&db, 1)), (RotationPhase::Done, false));
+    report(&mut cluster, &task, &[(1, 0), (2, 2)], true);
+    assert!(cluster.state.may_retire(&db, 1));
 }

@@ -13,6 +13,7 @@ use crate::command::RetireChange;
 use crate::event::ObjectKey;
 use crate::model::holding::{HoldingKey, Reading};
 use crate::model::ids::SecretId;
+use crate::model::open_copy::OpenCopy;
 use crate::model::rotation::RotationPhase;
 use crate::model::secret::{RetireAttempt, RetireHook, Secret, Version};
 use crate::refusal::Refusal;
@@ -61,7 +62,10 @@ impl State {
 
     /// Whether a running program has read this version last, or may have, even though its file is gone.
     fn may_be_in_program(&self, key: &HoldingKey) -> bool {
-        if self.tasks().get(&key.task).is_none_or(|task| task.status.state.is_final()) {
+        if let Some(copy) = self.open_copy(key).and_then(OpenCopy::swarm) {
+            return copy.running_service().is_some();
+        }
+        if self.tasks().get(&key.task).is_none_or(|task| task.status.state.is_final() || self.syncs_swarm(task)) {
             return false;
         }
         let versions = self.holdings_of_task(&key.task).filter(|(other, _)| other.target == key.target);
