@@ -181,6 +181,12 @@ impl Swarm {
         if request.refuse_env.is_some() {
             return Err(unsupported_by_docker("policy for secrets in environment variables"));
         }
+        if request.refuse_runners.is_some() || request.operators_on_managers.is_some() {
+            return Err(unsupported_by_docker("runners or operators"));
+        }
+        if request.old_cluster_gone {
+            return Err(unsupported_by_docker("backups"));
+        }
         let snapshot = self.snapshot().await?;
         if request.plan_only {
             return Ok(v1::UpdateClusterResponse {
