@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use wardroom_engine::objects::Labels;
 
-use crate::names::{CONFIG, shown};
+use crate::names::shown;
 
 pub(crate) const OWNER: &str = "com.wardroom.sync";
 
@@ -45,12 +45,11 @@ impl OwnerLabel {
 impl Owner {
     /// Why nobody else changes the secret or config with this name, and how to end that.
     pub(crate) fn refusal(&self, name: &str) -> String {
-        let noun = if name.starts_with(CONFIG) { "config" } else { "secret" };
         let Self { cluster, service } = self;
         format!(
-            "{noun} {name} is synced by service {service} of the wardroom cluster {cluster}; change it there, or stop \
-             syncing it and run `wardroom {noun} update --label-rm {OWNER} {name}` on the Docker Swarm's context",
-            name = shown(name)
+            "{} is synced by service {service} of the wardroom cluster {cluster}; change it there, or stop syncing it \
+             and release it on the Docker Swarm's context with `wardroom secret update --label-rm {OWNER} {name}`",
+            shown(name)
         )
     }
 }

@@ -4,6 +4,7 @@
 //! if the same slot already failed before.
 
 use wardroom_api::RotationMessage;
+use wardroom_api::host_files::SYNCING;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::holding::{HoldingKey, HoldingState};
@@ -66,6 +67,10 @@ fn progress(
                 None => {}
             }
         }
+        if change_order.service.spec.run.executor.is_swarm() {
+            // The receipt of its task says nothing about the Swarm.
+            of_service.proven = of_service.settled;
+        }
         decision.finish(&change_order.service.id);
     }
     progress
@@ -124,10 +129,12 @@ fn waits_for_swarm(change_order: &ChangeOrder<'_>) -> Option<String> {
     if !spec.run.executor.is_swarm() || is_filled(change_order) {
         return None;
     }
-    let name = &spec.name;
-    Some(match change_order.live().find(|task| task.status.state == TaskState::Running) {
-        Some(task) => format!("waits for the Docker Swarm: {}", reason(task)),
-        None => format!("waits for the Docker Swarm: service {name} has no running task"),
+    let Some(task) = change_order.live().find(|task| task.status.state == TaskState::Running) else {
+        return Some(format!("waits for the Docker Swarm: service {} has no running task", spec.name));
+    };
+    Some(match reason(task) {
+        SYNCING => "waits for the Docker Swarm".to_owned(),
+        progress => format!("waits for the Docker Swarm: {}", progress.trim_start_matches(&format!("{SYNCING}: "))),
     })
 }
 

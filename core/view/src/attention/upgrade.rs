@@ -11,7 +11,7 @@ const FEATURES: [(u32, &str); 4] = [
     (4, "read receipts and on-change=auto"),
     (5, "runners and shared networks"),
     (6, "alerts, teams and the record of rendered and lost copies"),
-    (7, "retire hooks, the on-change of templates and the record of lost managers"),
+    (7, "the swarm executor, retire hooks, the on-change of templates and the record of lost managers"),
 ];
 
 /// Adds one entry for all nodes.

@@ -3,15 +3,18 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
+use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{self, Kind, MountKind, PlanAction};
 use wardroom_report::Report;
 use wardroom_spec::config_name::shown;
-use wardroom_view::copies;
+use wardroom_view::copies::{self, swarm};
 use wardroom_view::format::{count, is_active, service_name};
 
 use crate::batch;
 use crate::output::{Ask, Plan};
 use crate::session::Session;
+
+const SWARM_KEEPS: &str = "keeps the secrets, but gets no new versions and no revokes";
 
 pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
@@ -19,7 +22,11 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
             return Ok(None);
         }
         let message = v1::RemoveServiceRequest { reference: reference.to_owned() };
+        let has_synced = session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::syncs(&service));
         let answer = session.call_about(message, Kind::Service, reference).await?;
+        if has_synced {
+            session.output.note(&format!("the Docker Swarm {SWARM_KEEPS}"));
+        }
         session.output.done(format!("service {reference} is removed"));
         Ok(Some(answer.id))
     })
@@ -46,6 +53,9 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
         let place =
             if hosts.is_empty() { String::new() } else { format!(" on {}", copies::list(&Vec::from_iter(hosts))) };
         plan.step(PlanAction::Cut, service_name(service), format!("{}{place}", count(tasks.len(), "task")));
+        if swarm::syncs(service) {
+            plan.step(PlanAction::Keep, DOCKER_SWARM, SWARM_KEEPS);
+        }
         let Some(spec) = &service.spec else { continue };
         secrets.extend(spec.grants.iter().map(|grant| (&grant.secret_name, &grant.secret_id)));
         let mounts = spec.run.iter().flat_map(|run| &run.mounts);
