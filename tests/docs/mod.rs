@@ -27,6 +27,7 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("wardroom context create prod --host docker", "it needs a Docker Swarm; tests/cli/docker_swarm.rs has one"),
     ("wardroom --context prod", "as the line before it"),
     ("wardroom context import prod", "as the line before it"),
+    ("wardroom service create --name sync", "it needs a Docker Swarm; tests/cli/swarm_sync.rs has one"),
     ("export DOCKER_HOST", "it needs Docker's client; tests/cli/docker_api.rs has it"),
     ("docker ", "as the line before it"),
 ];
