@@ -12,7 +12,7 @@ use wardroom_engine::objects::Labels;
 
 pub(crate) use node::{Node, NodeSpec};
 pub(crate) use secret::{Secret, SecretSpec, Templating};
-pub(crate) use service::{Reference, Service, ServiceSpec, TaskSpec, change_files};
+pub(crate) use service::{Mode, Reference, Service, ServiceSpec, TaskSpec, change_files};
 pub(crate) use swarm::{Swarm, SwarmSpec, TlsInfo};
 pub(crate) use task::Task;
 

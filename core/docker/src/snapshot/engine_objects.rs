@@ -1,13 +1,13 @@
 //! Docker's own objects of one read, and the questions that are asked of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::AuditRecord;
 
 use super::versions::{VersionedSecret, group};
 use crate::lost_copies::LostCopy;
 use crate::names::CONFIG;
-use crate::objects::{Node, Secret, Service, Swarm, Task};
+use crate::objects::{Mode, Node, Secret, Service, Swarm, Task};
 use crate::rotation_journal::{HEARTBEAT_TIMEOUT_MS, Journal};
 
 /// How long a new task must run before it counts, unless its service says otherwise.
@@ -70,6 +70,9 @@ impl EngineObjects {
     /// With a `version`, only tasks that have it count as running or settled.
     pub(crate) fn task_counts(&self, service: &str, version: Option<&str>) -> TaskCounts {
         let spec = self.service(service).map(|service| &service.spec);
+        // A global service wants a task on each of these nodes. One that waits for the old one to stop is only `ready`.
+        let placed = self.tasks_of(service).filter(|task| task.should_run() || task.desired_state == "ready");
+        let nodes: BTreeSet<&str> = placed.map(|task| task.node_id.as_str()).collect();
         let wanted = self.tasks_of(service).filter(|task| task.should_run());
         let has_version = |task: &Task| version.is_none_or(|version| task.has_version(version));
         let running = wanted.clone().filter(|task| task.status.state == "running" && has_version(task));
@@ -79,7 +82,10 @@ impl EngineObjects {
         };
         let settled = running.clone().filter(|task| self.now_ms - task.status.timestamp.unix_ms >= monitor_ms);
         TaskCounts {
-            wanted: spec.and_then(|spec| spec.mode.replicas()).unwrap_or_else(|| count(wanted)),
+            wanted: match spec.map(|spec| &spec.mode) {
+                Some(mode) if mode.global.is_some() => count(nodes.iter()),
+                mode => mode.and_then(Mode::replicas).unwrap_or_else(|| count(wanted)),
+            },
             running: count(running),
             settled: count(settled),
         }
@@ -109,6 +115,22 @@ mod tests {
     use super::*;
     use crate::rotation_journal::{LABEL, Phase};
     use crate::tests::list;
+
+    #[test]
+    fn a_global_service_also_wants_the_task_that_waits_for_its_predecessor() {
+        let task = |node: &str, desired: &str, state: &str| json!({ "ServiceID": "s", "NodeID": node, "DesiredState": desired, "Status": { "State": state } });
+        let docker = EngineObjects {
+            services: list(&[json!({ "ID": "s", "Spec": { "Mode": { "Global": {} } } })]),
+            tasks: list(&[
+                task("a", "running", "running"),
+                task("b", "shutdown", "running"),
+                task("b", "ready", "ready"),
+            ]),
+            ..EngineObjects::default()
+        };
+        let counts = docker.task_counts("s", None);
+        assert_eq!((counts.running, counts.wanted), (1, 2));
+    }
 
     #[test]
     fn a_rotation_is_run_elsewhere_while_its_journal_is_written() {
