@@ -189,7 +189,7 @@ impl TaskRunner {
     }
 
     /// Completes the files, and waits until the task may start.
-    pub(super) async fn until_startable(&mut self, executor: &dyn Executor) -> Result<(), End> {
+    async fn until_startable(&mut self, executor: &dyn Executor) -> Result<(), End> {
         loop {
             let Some(wanted) = self.wanted() else {
                 return Err(End::shutdown(0));

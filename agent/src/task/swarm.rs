@@ -30,7 +30,7 @@ impl TaskRunner {
         let mut swarm = self.complete(executor.swarm(job)).await.map_err(End::rejected)?;
         let names: Vec<String> = self.wanted().iter().flat_map(|wanted| &wanted.files).map(docker_name).collect();
         self.complete(swarm.check(&names)).await.map_err(End::rejected)?;
-        self.until_startable(executor).await?;
+        // It runs even if its files cannot be written, because it may have a revoked value to remove.
         while let Some(wanted) = self.wanted() {
             if let Some(end) = self.sync_files(executor, &mut swarm, &wanted).await {
                 return Ok(end);

@@ -155,7 +155,8 @@ impl<'a> ChangeOrder<'a> {
 
     /// The name of a secret that the service grants and that has no version to deliver.
     pub(crate) fn without_value(&self) -> Option<&'a str> {
-        let mut grants = self.service.spec.grants.iter();
+        // The task that syncs a Docker Swarm has to run then more than ever: it removes the revoked value there.
+        let mut grants = self.service.spec.grants.iter().filter(|_| !self.service.spec.run.executor.is_swarm());
         let grant = grants.find(|grant| self.version_for_new(grant).is_none())?;
         Some(self.state.secret_name(&grant.secret))
     }

@@ -156,3 +156,14 @@ fn a_key_is_retired_only_once_no_container_of_the_swarm_has_it() {
     report(&mut cluster, &task, &[(1, 0), (2, 2)], true);
     assert!(cluster.state.may_retire(&db, 1));
 }
+
+#[test]
+fn a_task_starts_to_remove_a_revoked_value_although_its_secret_has_no_version() {
+    let (mut cluster, task) = synced();
+    cluster.report(&task, TaskState::Shutdown);
+    cluster.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: Some(1), expected: None });
+    cluster.wait_ms(60_000);
+    cluster.settle_in_time();
+    let live = cluster.live();
+    assert_eq!((live[0].status.state, live[0].files.len()), (TaskState::Running, 0));
+}
