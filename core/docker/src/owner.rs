@@ -48,7 +48,7 @@ impl Owner {
         let Self { cluster, service } = self;
         format!(
             "{} is synced by service {service} of the wardroom cluster {cluster}; change it there, or stop syncing it \
-             and release it on the Docker Swarm's context with `wardroom secret update --label-rm {OWNER} {name}`",
+             and release it with `wardroom --context SWARM secret update --label-rm {OWNER} {name}`",
             shown(name)
         )
     }

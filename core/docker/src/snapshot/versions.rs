@@ -133,7 +133,8 @@ pub(crate) fn group(objects: &[Secret], prefix: &str) -> BTreeMap<String, Versio
         secrets.entry(name.clone()).or_insert_with(new).versions.push(version);
     }
     for secret in secrets.values_mut() {
-        secret.versions.sort_by_key(|version| version.number);
+        // A synced secret can have its current version a second time, under its first name.
+        secret.versions.sort_by_key(|version| (version.number, version.journal.is_some()));
     }
     secrets
 }

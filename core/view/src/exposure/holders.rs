@@ -39,7 +39,7 @@ impl Holder {
         format!("{kind}{}, {}", self.name, format::count(self.tasks.len(), noun))
     }
 
-    fn is_in_swarm(&self) -> bool {
+    pub(super) fn is_in_swarm(&self) -> bool {
         self.hostnames.contains(DOCKER_SWARM)
     }
 

@@ -157,6 +157,13 @@ impl Exposure {
         } else if view.cluster.is_some() {
             limits.extend(gap(view, self.created_at_ms));
         }
+        if self.holders.iter().any(Holder::is_in_swarm) {
+            limits.push(
+                "The Docker Swarm reports no reads and confirms no erasure: its managers keep the value in their Raft \
+                 log until that is compacted."
+                    .to_owned(),
+            );
+        }
         let mut restores = records.iter().filter(|record| record.action == "cluster.force-new");
         if let Some(restore) = restores.find(|record| record.at_ms >= self.created_at_ms) {
             limits.push(format!(

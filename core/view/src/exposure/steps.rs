@@ -80,6 +80,12 @@ fn delivered(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         0 => "no running task has a file of the secret".to_owned(),
         all => format!("{proved} of {} {}", format::count(all, "file"), secrets::proved(view)),
     };
+    let leaked = view.open_copies.of(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
+    let in_swarm = copies::swarm::users(leaked).filter(|user| user.service.tasks > 0);
+    let in_swarm: Vec<String> = in_swarm.map(|user| user.service.name.clone()).collect();
+    if !in_swarm.is_empty() {
+        return Step::open(goal, format!("the Docker Swarm runs {} with it", copies::list(&in_swarm)), String::new());
+    }
     if proved == files.len() { Step::done(goal, proof) } else { Step::open(goal, proof, String::new()) }
 }
 

@@ -231,7 +231,9 @@ impl ServiceContext<'_> {
         }
         // The files are there, but the programs of the host or the Docker Swarm could not be told.
         if matches!(self.spec.executor(), Executor::Files | Executor::Swarm) && !task.error.is_empty() {
-            let until_ms = later(task.state_since_ms, self.spec.update_or_default().monitor_ms);
+            // An update may be about to correct that.
+            let since_ms = task.state_since_ms.max(self.service.updated_at_ms);
+            let until_ms = later(since_ms, self.spec.update_or_default().monitor_ms);
             return Some(Delay { what: task.error.clone(), until_ms, remedy: Remedy::Correct });
         }
         // The worker replaces the task after enough failed health checks.
