@@ -346,6 +346,7 @@ mod tests {
     #[test]
     fn tasks_without_a_confirmed_erasure_are_named() {
         let mut erasure = Outcome {
+            was_in_swarm: false,
             secret: "db".into(),
             is_complete: false,
             is_swarm: false,
