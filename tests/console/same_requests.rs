@@ -46,6 +46,7 @@ const LINES: &[&str] = &[
     "source add new certificate",
     "source rm ca",
     "service create --name new --env-file DIR/app.env --secret spare -- true",
+    "service create --name sync --executor swarm --take-over --secret spare",
     "service update --env-add A=1 --secret-add spare web",
     "service rollback web",
     "service scale web=3",

@@ -153,6 +153,8 @@ impl Theme {
 pub mod sign {
     pub const LEADER: &str = "★";
     pub const GOOD: &str = "●";
+    /// A value in a synced Docker Swarm, which only Docker reports.
+    pub const UNVERIFIED: &str = "□";
     pub const WAITING: &str = "○";
     pub const UNDER_WAY: &str = "◐";
     pub const BAD: &str = "✕";
@@ -202,8 +204,8 @@ pub mod sign {
 }
 
 /// All signs, and the ASCII characters that stand for them, in the same order.
-const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤";
-const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|";
+const SIGNS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤□";
+const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|=";
 
 /// Replaces the signs of a frame, for a terminal that can only show ASCII.
 pub fn to_ascii(frame: &mut Buffer) {

@@ -60,7 +60,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
             selection::rotates(model) || row.secret.is_some_and(|secret| rollback::candidates(view, secret).is_ok())
         }
         Action::Change(OperationId::WriteOffCopies) => {
-            row.secret.is_some_and(|it| !open_copies::hostnames(view, &it.name).is_empty())
+            row.secret.is_some_and(|it| open_copies::needs_write_off(view, &it.name))
         }
         Action::Change(OperationId::MuteOrUnmute) => selection::finding_to_mute(model).is_some(),
         Action::Change(OperationId::EndBackupSchedule) => {

@@ -1,13 +1,19 @@
 //! Reports how far an accepted change is, from the cluster view alone. Only workers' receipts count as confirmation.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Availability, Holding, Role, RotationPhase};
+use wardroom_api::audit::DOCKER_SWARM;
+use wardroom_api::v1::{AuditRecord, Availability, Holding, Role, RotationPhase};
 use wardroom_commands::follow::proof::Proof;
 use wardroom_commands::output::Change;
 use wardroom_commands::output::Outcome;
-use wardroom_view::copies::{self, Erasure};
+use wardroom_view::copies::{self, Copies, Erasure, swarm};
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, key_changes, keys, members, rotations, secrets};
+
+use super::catalog::open_copies;
+
+/// What follows an erasure of a value that was synced into a Docker Swarm.
+const GONE_FROM_SWARM: &str = "; Docker reports it gone, but the Swarm's Raft log may keep it";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -129,7 +135,9 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
     let to = rotation.to;
     let count = rotations::count(rotation);
     let all = format::count(count.tasks, "task");
+    let is_synced = open_copies::is_synced(view, secret_id);
     let arrived = match count.tasks {
+        _ if is_synced => format!("{name} v{to} is current, and Docker reports it in the Swarm"),
         0 => format!("{name} v{to} is current, and no task reads it"),
         _ => format!("{name} v{to} is in every task that reads it ({})", format::number(count.tasks)),
     };
@@ -144,6 +152,9 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
         }
         RotationPhase::Done if !old.is_complete() => {
             Progress::failed(format!("{arrived}, but {left} {}", may_remain(old)))
+        }
+        RotationPhase::Done if rotation.erases_old && is_synced => {
+            Progress::done(format!("{arrived}; v{from} is erased{GONE_FROM_SWARM}"))
         }
         RotationPhase::Done if rotation.erases_old => {
             Progress::done(format!("{arrived}, v{from} is erased everywhere"))
@@ -172,6 +183,9 @@ fn rotation(view: &ClusterView, secret_id: &str) -> Progress {
         _ if rotation.paused => {
             Progress::under_way(format!("the rotation of {name} is paused: {} of {all} have v{to}", count.proven))
         }
+        _ if is_synced && !rotation.message.is_empty() => {
+            Progress::under_way(format!("rotating {name} to v{to}: {}", rotation.message))
+        }
         _ if keys::is_docker_swarm(view) => {
             Progress::under_way(format!("rotating {name} to v{to}, it is there in {} of {all}", count.proven))
         }
@@ -194,6 +208,9 @@ fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: 
         };
     }
     let left = Erasure::after_revoke(view, id, version);
+    if Copies::of(view, id, version).awaited.into_iter().any(|copy| swarm::copy_of(copy).is_some()) {
+        return Progress::under_way(format!("{what} is cut off, and is being removed from the Docker Swarm"));
+    }
     if !left.pending.is_empty() {
         let proofs = format::count(left.pending.len(), "proof");
         return Progress::under_way(format!("{what} is cut off; {proofs} of its erasure still to come"));
@@ -205,10 +222,17 @@ fn erasure(view: &ClusterView, id: &str, name: &str, version: u32, shred_order: 
         return Progress::failed(format!("{what} is destroyed, but the same value stays in {}", left.version_names()));
     }
     let text = format!("{what} is destroyed, no worker has it in memory");
+    let in_swarm = if was_in_swarm(view, name) { GONE_FROM_SWARM } else { "" };
     match shred_order {
-        0 => Progress::done(text),
-        shred => order(view, Some(shred), &format!("{text}, and no disk of a manager can tell it")),
+        0 => Progress::done(format!("{text}{in_swarm}")),
+        shred => order(view, Some(shred), &format!("{text}, and no disk of a manager can tell it{in_swarm}")),
     }
+}
+
+/// A revoke may remove the grant, so only the audit records tell.
+fn was_in_swarm(view: &ClusterView, name: &str) -> bool {
+    let mut receipts = view.audit.values().rev().filter_map(AuditRecord::receipt);
+    view.services.values().any(swarm::syncs) && receipts.any(|it| it.hostname == DOCKER_SWARM && it.secret == name)
 }
 
 fn may_remain(left: Erasure) -> String {

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use ratatui::layout::Rect;
 use wardroom_api::Word;
+use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
 use wardroom_spec::config_name::shown;
-use wardroom_view::{format, history, rotations, secrets, time};
+use wardroom_view::{copies, format, history, rotations, secrets, time};
 
 use super::charts::diagram::fan;
 use super::parts::layout::{Height, gone, stack, subject};
-use super::parts::list;
 use super::parts::strips::{self, StripStyle, Strips};
+use super::parts::{list, swarm};
 use super::{Canvas, logs, secret};
 use crate::model::{List, ListId, Model};
 use crate::rows::Status;
@@ -46,9 +47,18 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let lines = logs::last_lines_height(model);
     let Outcome { text, tone } = outcome(model, rotation);
     let above = extent(wrap(&text, area.width.saturating_sub(2).into()).len()).min(OUTCOME_LINES) + 2;
-    let [progress, tasks, services, lines] = stack(
+    // The Swarm's services say nothing about a rotation that has ended.
+    let copies = model.cluster.open_copies.of(&rotation.secret_id).filter(|_| rotations::is_running(rotation));
+    let swarm_rows = lists::services::swarm::rows(&model.cluster, copies::swarm::users(copies));
+    let [progress, tasks, services, in_swarm, lines] = stack(
         area,
-        [Height::new(above, above), Height::new(5, tasks), Height::new(4, services), Height::new(lines.min(4), lines)],
+        [
+            Height::new(above, above),
+            Height::new(5, tasks),
+            Height::new(4, services),
+            swarm::height(&swarm_rows),
+            Height::new(lines.min(4), lines),
+        ],
     );
     let inner = canvas.section(progress, title(rotation), keys(model, rotation), !has_lanes);
     canvas.text((inner.x + 1, inner.y), inner.width.saturating_sub(2), measure(model, rotation, inner.width));
@@ -59,6 +69,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         draw_tasks(canvas, tasks, model, rotation, &found, &strips, list);
     }
     draw_services(canvas, services, model, rotation);
+    swarm::draw(canvas, in_swarm, &swarm_rows);
     logs::last_lines(canvas, lines, model);
 }
 
@@ -154,6 +165,8 @@ pub fn measure(model: &Model, rotation: &Rotation, width: u16) -> Text {
 pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress) -> Text {
     let Versions { to, from } = versions(rotation);
     let TaskCount { has, all } = progress(model, rotation, Some(&part.service_id));
+    let mut tasks = model.cluster.tasks_of_service(&part.service_id).filter(|task| format::is_active(task));
+    let is_syncing = tasks.any(|task| task.message.starts_with(SYNCING));
     match () {
         () if all == 0 => dim(format!("{} no task runs", sign::WAITING)),
         () if rotation.phase() == RotationPhase::Failed && has < all => {
@@ -163,6 +176,7 @@ pub fn service_state(model: &Model, rotation: &Rotation, part: &RotationProgress
         () if rotation.phase() == RotationPhase::Done => good(sign::GOOD) + plain(format!(" every task got v{to}")),
         () if has == all && part.settled >= part.tasks => good(sign::GOOD) + plain(format!(" every task has v{to}")),
         () if has == all => accent(sign::UNDER_WAY) + plain(" is watched"),
+        () if is_syncing => accent(sign::UNDER_WAY) + plain(" is syncing"),
         () if has > 0 => accent(sign::UNDER_WAY) + plain(format!(" {has} of {all}")),
         () => dim(format!("{} waits", sign::WAITING)),
     }
@@ -261,7 +275,7 @@ fn draw_services(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &
         let grant = grants.iter().find(|grant| grant.secret_id == rotation.secret_id);
         vec![
             strong(&part.service_name),
-            grant.map_or_else(|| dim("-"), |grant| plain(service::on_rotation(grant))),
+            service.zip(grant).map_or_else(|| dim("-"), |(service, grant)| plain(service::on_rotation(service, grant))),
             plain(format!("{} of {}", part.proven, part.tasks)),
             service_state(model, rotation, part),
         ]

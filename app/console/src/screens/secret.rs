@@ -14,10 +14,11 @@ use super::parts::layout::{Height, flow, gone, stack, subject};
 use super::parts::list::{self, height};
 use super::rotation::{self, Outcome};
 use crate::model::{ListId, Model};
+use crate::operations::catalog::open_copies;
 use crate::rows::lists::secrets::readers;
 use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, versions_table};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, below, dim, extent, good, plain, table, warning};
+use crate::widgets::{Text, accent, bad, below, dim, extent, good, plain, table, warning};
 
 /// The most open copies on the page of a secret.
 const COPIES_SHOWN: u16 = 5;
@@ -66,7 +67,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         list::draw_static(canvas, parts[4], "History", Text::default(), &table);
     }
     if open > 0 {
-        let note = dim(format!("{open}; the menu under . can write them off"));
+        let can_write_off = open_copies::needs_write_off(&model.cluster, &secret.name);
+        let note = dim(format!("{open}{}", if can_write_off { "; the menu under . can write them off" } else { "" }));
         list::draw_static(canvas, parts[3], "Copies that no worker erases", note, &copies_table(model, id));
     }
 }
@@ -168,6 +170,8 @@ fn rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &Rotat
         let text = format!(" v{} is erased everywhere", rotation.from);
         if !left.lost.is_empty() {
             bad(format!("{} v{} is not erased everywhere", sign::BAD, rotation.from))
+        } else if left.is_complete() && open_copies::is_synced(&model.cluster, &rotation.secret_id) {
+            accent(sign::UNVERIFIED) + plain(format!(" v{} is erased, in the Swarm as Docker reports", rotation.from))
         } else if left.is_complete() {
             good(sign::GOOD) + plain(text)
         } else {

@@ -3,11 +3,12 @@
 use ratatui::layout::Rect;
 use wardroom_api::Word;
 use wardroom_api::v1::{Port, Service, ServiceSpec};
-use wardroom_view::{format, service_status, time};
+use wardroom_view::{copies, format, service_status, time};
 
 use super::charts::axis;
 use super::parts::layout::{Height, gone, stack, subject};
 use super::parts::list::{self, height};
+use super::parts::swarm;
 use super::{Canvas, logs, tasks};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
@@ -30,13 +31,26 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let area = draw_failure(canvas, area, model, service);
     let wanted = [ListId::ServiceTasks, ListId::ServiceGrants].map(|list| height(model, list));
     let last_lines = logs::last_lines_height(model);
-    let parts =
-        stack(area, [Height::new(5, wanted[0]), Height::new(last_lines.min(5), last_lines), Height::new(4, wanted[1])]);
+    let users = copies::swarm::users(model.cluster.open_copies.values());
+    let users =
+        users.filter(|user| copies::swarm::syncs(service) && user.copy.service == format::service_name(service));
+    let in_swarm = lists::services::swarm::rows(&model.cluster, users);
+    let parts = stack(
+        area,
+        [
+            Height::new(5, wanted[0]),
+            Height::new(last_lines.min(5), last_lines),
+            Height::new(4, wanted[1]),
+            swarm::height(&in_swarm),
+        ],
+    );
     list::draw(canvas, parts[0], model, ListId::ServiceTasks, "Tasks", Text::default());
     axis::over_heading(canvas, parts[0], ListId::ServiceTasks, &recent_period(model));
     logs::last_lines(canvas, parts[1], model);
     list::draw(canvas, parts[2], model, ListId::ServiceGrants, "Its secrets", Text::default());
-    settings(canvas, below(area, parts[2].bottom() + 1 - area.y), model, service);
+    swarm::draw(canvas, parts[3], &in_swarm);
+    let last = if in_swarm.is_empty() { parts[2] } else { parts[3] };
+    settings(canvas, below(area, last.bottom() + 1 - area.y), model, service);
 }
 
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
@@ -90,7 +104,12 @@ fn settings(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Servic
     let run = spec.run.clone().unwrap_or_default();
     // The values of variables may be confidential.
     let variables: Vec<&str> = run.env.iter().filter_map(|variable| variable.split('=').next()).collect();
-    let program = image(service).map_or_else(|| spec.command().join(" "), str::to_owned);
+    let program = match image(service) {
+        Some(image) => image.to_owned(),
+        None if run.take_over => "a sync that also takes over existing secrets".to_owned(),
+        None if copies::swarm::syncs(service) => "a sync into a Docker Swarm".to_owned(),
+        None => spec.command().join(" "),
+    };
     let has_chart = area.height >= CHART_FROM;
     let facts = vec![
         ("runs", plain(SafeText::from(program).cut(PROGRAM_WIDTH)) + dim(format!("  ({})", spec.executor().word()))),

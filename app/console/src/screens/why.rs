@@ -15,7 +15,7 @@ use crate::model::{ListId, Model, ScreenId};
 use crate::rows::details::Details;
 use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, sign};
-use crate::widgets::{Text, bad, below, dim, extent, good, key, plain, strong};
+use crate::widgets::{Text, accent, bad, below, dim, extent, good, key, plain, strong};
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let found = chains(model);
@@ -35,6 +35,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let [above, mut rest] = stack(area, [Height::new(5, rows), Height::new(5, area.height.saturating_sub(rows + 1))]);
     let broken = found.iter().filter(|chain| chain.problem().is_some()).count();
     let note = match broken {
+        0 if found.iter().any(|chain| chain.links.iter().any(|link| chain.is_unverified(link))) => {
+            accent(sign::UNVERIFIED) + plain(" every task has it, as Docker reports")
+        }
         0 => good(sign::GOOD) + plain(" every task has it"),
         _ => bad(format!("{} {broken} of {} not complete", sign::BAD, found.len())),
     };
@@ -95,7 +98,11 @@ fn explain(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain, is_selected: bool
 /// Draws a line for each step of a chain without a problem. Returns the area below.
 fn complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain) -> Rect {
     let step = |link: &Link| {
-        let mark = if link.holds == StepResult::Open { dim(sign::NOTHING) } else { good(sign::GOOD) };
+        let mark = match link.holds {
+            _ if chain.is_unverified(link) => accent(sign::UNVERIFIED),
+            StepResult::Open => dim(sign::NOTHING),
+            _ => good(sign::GOOD),
+        };
         let text = match link.text.split_once(", ") {
             // The second path, on the host, consists of ids. The details have it.
             Some((in_task, _)) if link.step == Step::File => in_task,

@@ -30,4 +30,5 @@ mod screens;
 mod slips;
 mod sorting;
 mod steps;
+mod swarm;
 mod teams;

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_view::copies::{self, Copies};
+use wardroom_api::v1::{Holding, Service};
+use wardroom_view::copies::{self, Copies, swarm};
 
 use crate::operations::form::{Form, choice, line};
 use crate::operations::page::words;
@@ -12,10 +13,10 @@ use crate::operations::{Page, PageError};
 
 /// A name may be that of a removed secret.
 pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Page, PageError> {
-    if let Some(name) = names.iter().find(|name| hostnames(view, name).is_empty()) {
+    if let Some(name) = names.iter().find(|name| hostnames(view, name, |_| true).is_empty()) {
         return Err(PageError::NoOpenCopy { secret: name.to_owned() });
     }
-    let known = hostnames(view, names.first()).into_iter().filter(|hostname| !hostname.is_empty());
+    let known = hostnames(view, names.first(), |_| true).into_iter().filter(|hostname| !hostname.is_empty());
     let machines = std::iter::once((None, "all")).chain(known.map(|hostname| (Some(hostname.to_owned()), hostname)));
     let mut form = Form::default();
     let machine = form.add(choice("Machine", machines));
@@ -33,9 +34,22 @@ pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Pa
     }))
 }
 
-/// The machines that have open copies of the secret.
-pub fn hostnames<'a>(view: &'a ClusterView, secret_name: &str) -> BTreeSet<&'a str> {
-    let open = view.open_copies.values().filter(|copy| copy.secret_name.eq_ignore_ascii_case(secret_name));
+/// Whether a service puts the secret into a Docker Swarm.
+pub fn is_synced(view: &ClusterView, secret_id: &str) -> bool {
+    let has_secret = |service: &Service| service.spec.as_ref().is_some_and(|spec| spec.grants_secret(secret_id));
+    view.services.values().any(|service| swarm::syncs(service) && has_secret(service))
+}
+
+/// Whether the secret has other open copies than those in a Docker Swarm that a service looks after.
+pub fn needs_write_off(view: &ClusterView, secret_name: &str) -> bool {
+    let is_looked_after = |copy: &Holding| swarm::copy_of(copy).is_some() && copies::is_watched(view, copy);
+    !hostnames(view, secret_name, |copy| !is_looked_after(copy)).is_empty()
+}
+
+/// The machines that have such open copies of the secret.
+fn hostnames<'a>(view: &'a ClusterView, secret_name: &str, is_meant: impl Fn(&Holding) -> bool) -> BTreeSet<&'a str> {
+    let open =
+        view.open_copies.values().filter(|copy| copy.secret_name.eq_ignore_ascii_case(secret_name) && is_meant(copy));
     let mut hostnames: BTreeSet<&str> = open.map(|copy| copies::hostname(view, copy)).collect();
     if let Some(secret) = view.secret_named(secret_name) {
         let machines = Copies::of(view, &secret.id, 0).machines;

@@ -40,6 +40,7 @@ pub mod services {
     pub mod logs;
     pub mod service;
     pub mod stacks;
+    pub mod swarm;
     pub mod tasks;
     pub mod why;
 }

@@ -65,7 +65,7 @@ fn describe(model: &Model, service: &Service, secret: &Secret) -> Vec<Text> {
         Reads::None => warning("no running task has read it"),
         Reads::Unknown => dim("no read is known"),
     };
-    let rotation = if grant.pinned == 0 { service::on_rotation(grant) } else { format!("keeps v{version}") };
+    let rotation = if grant.pinned == 0 { service::on_rotation(service, grant) } else { format!("keeps v{version}") };
     vec![delivery, reads, dim("on rotation: ") + plain(rotation)]
 }
 

@@ -180,6 +180,11 @@ fn task_rows(model: &Model, file: &[Reader<'_>], widths: Widths, tone: Tone) -> 
             _ => under_file(Text::default()),
         };
         let stem = before + toned(format!("{}{} ", joint(at, file.len()), sign::RULE), tone);
+        if let Some(user) = &reader.in_swarm {
+            let [name, place, has] = readers::swarm_cells(model, user);
+            rows.push(vec![stem + name, place, has]);
+            continue;
+        }
         rows.push(match reader.task {
             Some(task) => vec![
                 stem + plain(format::with_hostnames(&model.cluster, &task.name)),
@@ -203,6 +208,13 @@ fn summary_row(model: &Model, secret: &Secret, file: &[Reader<'_>], widths: Widt
     }
     let view = &model.cluster;
     let grant = file[0].grant;
+    let stem = service_and_file(&file[0], widths, tone) + rule(2, tone) + " ".into();
+    let users: Vec<_> = file.iter().filter_map(|reader| reader.in_swarm).collect();
+    if let Some(oldest) = users.iter().min_by_key(|user| user.holding.version) {
+        let names: BTreeSet<&String> = users.iter().map(|user| &user.service.name).collect();
+        let [_, place, has] = readers::swarm_cells(model, oldest);
+        return vec![stem + plain(format::count(names.len(), "service")), place, has];
+    }
     let tasks: Vec<&Task> = file.iter().filter_map(|reader| reader.task).collect();
     let workers: BTreeSet<&str> = tasks.iter().map(|task| task.node_id.as_str()).filter(|id| !id.is_empty()).collect();
     let version = grants::version(secret, grant);
@@ -217,7 +229,6 @@ fn summary_row(model: &Model, secret: &Secret, file: &[Reader<'_>], widths: Widt
         Reads::None => dim("not yet"),
         Reads::Unknown => dim("-"),
     };
-    let stem = service_and_file(&file[0], widths, tone) + rule(2, tone) + " ".into();
     vec![stem + plain(format::count(tasks.len(), "task")), plain(format::count(workers.len(), "worker")), has, read]
 }
 

@@ -2,6 +2,7 @@
 
 use ratatui::layout::Rect;
 use wardroom_view::attention::{Attention, Severity};
+use wardroom_view::copies::swarm;
 use wardroom_view::{due, format, keys, secrets, time};
 
 use crate::model::size::WIDE;
@@ -117,8 +118,9 @@ fn checked(model: &Model) -> Vec<(Text, String)> {
         ));
     } else if all > 0 {
         let word = secrets::proved(&model.cluster);
+        let has_swarm = model.cluster.open_copies.values().any(|copy| swarm::copy_of(copy).is_some());
         let text = if proved == all {
-            passed(&format!("every file in memory is {word}"))
+            passed(&format!("every file {} is {word}", if has_swarm { "on a worker" } else { "in memory" }))
         } else {
             warning(sign::WAITING) + plain(format!(" files in memory are {word}"))
         };

@@ -240,7 +240,7 @@ fn file_word(file: &File<'_>) -> Text {
         (FileState::Erased, _) => good("erased"),
         (FileState::Verified, Reading::Read) => dim("has read it"),
         (FileState::Verified, Reading::Watched) => dim("not read yet"),
-        (FileState::Verified, Reading::Unknown) => Text::default(),
+        (FileState::Verified, Reading::Unknown) | (FileState::Unverified, _) => Text::default(),
     }
 }
 

@@ -1,19 +1,22 @@
 //! Draws the cluster as a map: the managers above, the workers below, and the selected secret lit wherever it is.
 //!
 //! `managers` and `workers` draw the machines, `card` one worker with its tasks, and `wires` the connections with what
-//! travels on them. `secrets` is the column beside the map, and `attention` and `latest` are below it.
+//! travels on them. `swarms` draws the synced Docker Swarms. `secrets` is the column beside the map, and `attention`
+//! and `latest` are below it.
 
 mod attention;
 mod card;
 mod latest;
 mod managers;
 mod secrets;
+mod swarms;
 mod wires;
 mod workers;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::RotationPhase;
 use wardroom_spec::config_name::shown;
+use wardroom_view::copies::swarm;
 use wardroom_view::{format, rotations};
 
 use super::Canvas;
@@ -38,6 +41,7 @@ struct Scene<'a> {
     model: &'a Model,
     /// Where the selected secret is.
     spread: Option<Spread<'a>>,
+    swarms: Vec<swarms::SyncedSwarm<'a>>,
     is_roomy: bool,
 }
 
@@ -61,7 +65,7 @@ impl Scene<'_> {
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let spread = memory::followed(model).map(|secret| Spread::of(&model.cluster, secret));
-    let scene = Scene { model, spread, is_roomy: area.height >= ROOMY };
+    let scene = Scene { model, spread, swarms: swarms::all(&model.cluster), is_roomy: area.height >= ROOMY };
     let is_focused = model.focused() != ListId::Attention;
     let mut area = tabs::section(canvas, area, model, headline(&scene, area.width), is_focused);
     if model.is_first_visit() {
@@ -86,11 +90,14 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> u16 {
     let room = Rect { width: room.width - 1, ..room };
     let row = managers::draw(canvas, room, scene);
     let gap = wires::height(scene);
-    let drawn = workers::draw(canvas, below(room, row.height + gap), scene);
+    let for_workers = if scene.swarms.is_empty() { room.width } else { room.width / 2 - 1 };
+    let [for_workers, for_swarms] = columns(below(room, row.height + gap), for_workers);
+    let drawn = workers::draw(canvas, for_workers, scene);
+    let lower = drawn.height.max(swarms::draw(canvas, for_swarms, scene, &drawn));
     if !row.is_moving {
         wires::draw(canvas, Rect { y: room.y + row.height, height: gap, ..room }, row.leader_x, &drawn.inlets);
     }
-    let height = (row.height + gap + drawn.height).max(secrets::wanted_height(scene)).min(area.height);
+    let height = (row.height + gap + lower).max(secrets::wanted_height(scene)).min(area.height);
     let side = Rect { height, width: side.width - u16::from(scene.is_roomy), ..side };
     // A tile has no room for its tasks.
     let entered = scene.entered_worker().filter(|_| !drawn.has_cards);
@@ -152,7 +159,13 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
             RotationPhase::Verifying => ("watching", Tone::Accent),
             _ => ("rotating", Tone::Accent),
         };
-        let count = rotations::count(rotation);
+        let mut count = rotations::count(rotation);
+        // The task that syncs a Docker Swarm has the new version long before the Swarm's tasks.
+        for user in swarm::users(model.cluster.open_copies.of(&spread.secret.id)) {
+            let (version, tasks) = (user.holding.version, u64::from(user.service.tasks));
+            count.tasks += if version == rotation.from || version == rotation.to { tasks } else { 0 };
+            count.proven += if version == rotation.to { tasks } else { 0 };
+        }
         let versions = dim(format!("v{} {} ", rotation.from, sign::ARROW)) + plain(format!("v{}  ", rotation.to));
         let tasks = plain(format!("  {} of {}", count.proven, format::count(count.tasks, "task")));
         let progress = |cells| versions.clone() + bar(count.proven, count.tasks, cells, tone) + tasks.clone();
@@ -167,12 +180,15 @@ fn headline(scene: &Scene<'_>, width: u16) -> Text {
     if condition.width() > 0 {
         return condition;
     }
+    let is_in_swarm = model.cluster.open_copies.of(&spread.secret.id).any(|copy| swarm::copy_of(copy).is_some());
+    let also = if is_in_swarm && spread.worker_count() > 0 { ", and in a Docker Swarm" } else { "" };
     let place = match spread.in_memory().count() {
+        0 if is_in_swarm => "is only in a Docker Swarm".to_owned(),
         0 => "is on no worker".to_owned(),
         files => {
             let all = format::count(machines::workers(model).len(), "worker");
             format!("is in {} on {} of {all}", format::count(files, "file"), format::number(spread.worker_count()))
         }
     };
-    fitting(strong(name) + dim(format!(" {place}")), dim(place.trim_start_matches("is ")))
+    fitting(strong(name) + dim(format!(" {place}{also}")), dim(place.trim_start_matches("is ")))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::shown;
-use wardroom_view::copies::Erasure;
+use wardroom_view::copies::{Erasure, swarm};
 use wardroom_view::due::{self, Renewal};
 use wardroom_view::{format, keys, secrets, sources, time};
 
@@ -105,10 +105,14 @@ fn version_line(model: &Model, spread: &Spread<'_>, version: &Version, width: us
     let (left, files): (Vec<File<'_>>, Vec<File<'_>>) =
         files.into_iter().partition(|it| it.state == FileState::MustBeErased);
     let tasks: BTreeSet<&str> = files.iter().map(|file| file.holding.task_id.as_str()).collect();
+    let copies = view.open_copies.of(&secret.id).filter(|copy| copy.version == version.number);
+    let in_swarm = swarm::users(copies).next().map(|user| FileState::in_swarm(view, user.holding));
+    let in_swarm = in_swarm.map(|state| state.symbol() + plain(" in the Swarm"));
     let state = match FileState::of_all(&files) {
         Some(FileState::Unknown) => FileState::Unknown.symbol() + plain(" partly unknown"),
         Some(state) => state.symbol() + plain(format!(" in {}", format::count(tasks.len(), "task"))),
         None if !left.is_empty() => bad(format!("{} {} to erase", sign::BAD, format::number(left.len()))),
+        None if in_swarm.is_some() => in_swarm.unwrap_or_default(),
         None if version.state() == VersionState::Failed => bad(sign::BAD) + " failed".into(),
         None if secrets::is_sealed(view, &secret.id, version.number) => dim(format!("{} kept", sign::NOTHING)),
         None if Erasure::after_revoke(view, &secret.id, version.number).is_complete() => {

@@ -26,6 +26,8 @@ pub struct Drawn {
     pub height: u16,
     pub has_cards: bool,
     pub inlets: Vec<Inlet>,
+    /// The id of the worker at the right edge, unless all are in one box.
+    pub rightmost: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,13 +46,15 @@ struct Grid {
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>) -> Drawn {
-    let workers = machines::workers(scene.model);
+    let mut workers = machines::workers(scene.model);
     if workers.is_empty() {
         let text = "No machine runs tasks yet. 6 n shows how a worker joins.";
         canvas.paragraph(area, text, Tone::Dim);
-        return Drawn { height: 2, has_cards: true, inlets: Vec::new() };
+        return Drawn { height: 2, has_cards: true, inlets: Vec::new(), rightmost: None };
     }
     if extent(workers.len()).saturating_mul(CARD_WIDTH_MIN + 1) <= area.width + 1 {
+        // A worker that syncs a Docker Swarm is next to it.
+        workers.sort_by_key(|node| scene.swarms.iter().any(|swarm| swarm.is_synced_on(&node.id)));
         draw_side_by_side(canvas, area, scene, &workers)
     } else {
         draw_together(canvas, area, scene, workers)
@@ -87,7 +91,7 @@ fn draw_side_by_side(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, wor
             delivery: delivery(scene, node),
         });
     }
-    Drawn { height, has_cards: true, inlets }
+    Drawn { height, has_cards: true, inlets, rightmost: workers.last().map(|node| node.id.clone()) }
 }
 
 /// All workers are in one box, the unreachable ones first, then those with the selected secret.
@@ -135,7 +139,7 @@ fn draw_together(canvas: &mut Canvas<'_>, area: Rect, scene: &Scene<'_>, mut wor
     }
     let delivery = workers.iter().take(per_page).find_map(|node| delivery(scene, node));
     let inlet = Inlet { x: area.x + area.width / 2, is_lit, is_cut: false, delivery };
-    Drawn { height, has_cards: grid.detail == Detail::Card, inlets: vec![inlet] }
+    Drawn { height, has_cards: grid.detail == Detail::Card, inlets: vec![inlet], rightmost: None }
 }
 
 /// The first grid in which all workers fit. If there is none, the densest one has pages.

@@ -5,5 +5,6 @@ pub mod frame;
 pub mod layout;
 pub mod list;
 pub mod strips;
+pub mod swarm;
 pub mod tabs;
 pub mod tips;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Holding, HoldingState, RotationPhase, Secret, Task};
+use wardroom_view::copies::swarm;
 use wardroom_view::states::FileCounts;
 use wardroom_view::{format, members, rotations, secrets};
 
@@ -20,6 +21,8 @@ pub enum FileState {
     Unknown,
     Arriving,
     Verified,
+    /// It is in a synced Docker Swarm, which sends no receipts.
+    Unverified,
     /// It still has the version that a rotation is replacing.
     Old,
     Erased,
@@ -44,12 +47,25 @@ impl FileState {
         }
     }
 
+    pub fn in_swarm(view: &ClusterView, copy: &Holding) -> Self {
+        // The view of a large cluster does not have every secret.
+        let is_destroyed =
+            view.secrets.contains_key(&copy.secret_id) && !secrets::is_sealed(view, &copy.secret_id, copy.version);
+        match swarm::copy_of(copy) {
+            Some(known) if known.revoked || is_destroyed => Self::MustBeErased,
+            Some(known) if known.swarm_id.is_empty() => Self::Arriving,
+            _ if is_being_replaced(view, copy) => Self::Old,
+            _ => Self::Unverified,
+        }
+    }
+
     pub fn symbol(self) -> Text {
         match self {
             Self::MustBeErased | Self::Failed => toned(sign::BAD, Tone::Bad),
             Self::Unknown => toned("?", Tone::Warning),
             Self::Arriving => toned(sign::UNDER_WAY, Tone::Accent),
             Self::Verified => toned(sign::GOOD, Tone::Good),
+            Self::Unverified => toned(sign::UNVERIFIED, Tone::Accent),
             Self::Old => toned(sign::WAITING, Tone::Warning),
             Self::Erased => toned(sign::NOTHING, Tone::Dim),
         }
@@ -58,7 +74,7 @@ impl FileState {
     pub fn tint(self) -> Option<Tint> {
         match self {
             Self::MustBeErased | Self::Failed => Some(Tint::Bad),
-            Self::Arriving => Some(Tint::Accent),
+            Self::Arriving | Self::Unverified => Some(Tint::Accent),
             Self::Verified => Some(Tint::Good),
             Self::Old | Self::Unknown => Some(Tint::Warning),
             Self::Erased => None,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::AuditRecord;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::access::history::Reader;
@@ -19,7 +20,7 @@ use crate::rows::details::{Details, fix_command};
 use crate::rows::{Cell, Description, Row, Selection, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::Track;
-use crate::widgets::{Column, Text, dim, extent, good, plain, warning};
+use crate::widgets::{Column, Text, accent, dim, extent, good, plain, warning};
 
 pub static STEPS: Description = Description {
     gather,
@@ -116,7 +117,9 @@ pub fn holders_table(model: &Model) -> Table<'_> {
 fn exposed_cells(exposed: &Exposed<'_>, mut track: Track) -> Vec<Cell> {
     match exposed {
         Exposed::Holder(holder) => {
-            let (mark, tone) = if holder.is_erased() {
+            let (mark, tone) = if holder.is_erased() && holder.hostnames.contains(DOCKER_SWARM) {
+                (accent(sign::UNVERIFIED), Tone::Dim)
+            } else if holder.is_erased() {
                 (good(sign::GOOD), Tone::Good)
             } else {
                 (warning(sign::WAITING), Tone::Warning)

@@ -1,6 +1,8 @@
 //! Describes the list of services and tasks that read a secret, with file, worker and state.
 
+use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{Grant, HoldingState, Reading, Service, Task};
+use wardroom_view::copies::swarm::{self, SwarmUser};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
 
@@ -9,6 +11,8 @@ use crate::model::Model;
 use crate::operations::OperationId;
 use crate::rows::binding::Binding;
 use crate::rows::lists::actions;
+use crate::rows::lists::cluster::files::FileState;
+use crate::rows::lists::services::swarm::caveat;
 use crate::rows::lists::services::{service, tasks};
 use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
 use crate::theme::sign;
@@ -35,18 +39,20 @@ pub static READERS: Description = Description {
     ..Description::new(|model| table(model, model.screen().object_id()))
 };
 
-/// One file in one task, or a file of a service without tasks.
+/// One file in one task or in a service of a synced Docker Swarm, or a file of a service without tasks.
 #[derive(Clone, Copy)]
 pub struct Reader<'a> {
     pub service: &'a Service,
     pub grant: &'a Grant,
     pub task: Option<&'a Task>,
+    pub in_swarm: Option<SwarmUser<'a>>,
 }
 
 impl Reader<'_> {
     fn key(&self) -> String {
         let task = self.task.map_or("", |task| &task.id);
-        format!("{}/{task}/{}", self.service.id, self.grant.target)
+        let user = self.in_swarm.map(|it| format!("/{}/{}", it.service.name, it.holding.version)).unwrap_or_default();
+        format!("{}/{task}/{}{user}", self.service.id, self.grant.target)
     }
 
     pub fn has_same_file(&self, other: &Self) -> bool {
@@ -67,9 +73,14 @@ pub fn readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
         tasks.sort_by_key(|task| (task.slot, &task.name));
         let grants = service.spec.iter().flat_map(|spec| &spec.grants);
         for grant in grants.filter(|grant| grant.secret_id == secret_id) {
-            let reader = |task| Reader { service, grant, task };
+            let reader = |task| Reader { service, grant, task, in_swarm: None };
             found.extend(tasks.iter().map(|task| reader(Some(*task))));
             found.extend(tasks.is_empty().then(|| reader(None)));
+            if swarm::syncs(service) {
+                let mut users = swarm::users_of(view, secret_id, format::service_name(service));
+                users.sort_by_key(|user| (Natural(&user.service.name), user.holding.version));
+                found.extend(users.into_iter().map(|user| Reader { in_swarm: Some(user), ..reader(None) }));
+            }
         }
     }
     found
@@ -127,6 +138,10 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<C
             Text::from(" ".repeat(missing + 1)) + line(end)
         }
     };
+    if let Some(user) = &reader.in_swarm {
+        let [name, place, has] = swarm_cells(model, user);
+        return cells![Text::default(), file + branch + name, place, has + " ".into() + caveat(&model.cluster, user)];
+    }
     let Some(task) = reader.task else { return cells![strong(name), file + dim("   no task runs")] };
     let view = &model.cluster;
     let delivery = Delivery::of(model, reader, task);
@@ -136,8 +151,15 @@ fn reader_cells(model: &Model, all: &[Reader<'_>], reader: &Reader<'_>) -> Vec<C
         worker(model, task),
         delivery.state + delivery.verification,
         read(model, reader, task),
-        if at == 0 { dim(service::on_rotation(grant)) } else { Text::default() },
+        if at == 0 { dim(service::on_rotation(reader.service, grant)) } else { Text::default() },
     ]
+}
+
+/// The name, the place and the version of a Swarm's service.
+pub fn swarm_cells(model: &Model, user: &SwarmUser<'_>) -> [Text; 3] {
+    let name = plain(&user.service.name) + dim(format!(" {}{}", sign::TIMES, user.service.tasks));
+    let has = plain(format!("v{} ", user.holding.version)) + FileState::in_swarm(&model.cluster, user.holding).symbol();
+    [name, dim(DOCKER_SWARM), has]
 }
 
 /// `0440, 33:33`

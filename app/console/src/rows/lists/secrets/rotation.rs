@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::host_files::SYNCING;
 use wardroom_api::v1::{HoldingState, Rotation, RotationPhase, Task, TaskState};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, secrets};
+use wardroom_view::{format, rotations, secrets};
 
 use crate::model::{Model, ScreenId};
 use crate::rows::lists::actions;
@@ -82,6 +83,8 @@ fn sign(model: &Model, rotation: &Rotation, task: &Task) -> Sign {
     match secrets::holding(&model.cluster, task, file) {
         _ if file.version == before => Sign::Before,
         Some(held) if held.state() == HoldingState::Failed => Sign::Failed,
+        // Its own file is there, but the tasks of its Docker Swarm are still being replaced.
+        _ if task.message.starts_with(SYNCING) && rotations::is_running(rotation) => Sign::Changing,
         Some(held) if secrets::is_proof(held) && task.state() == TaskState::Running => Sign::Has,
         _ => Sign::Changing,
     }

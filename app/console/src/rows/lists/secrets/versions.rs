@@ -11,10 +11,11 @@ use wardroom_view::{format, history, keys, rotations, time};
 use crate::input::char_key;
 use crate::model::Model;
 use crate::operations::OperationId;
-use crate::operations::catalog::revoke;
+use crate::operations::catalog::{open_copies, revoke};
 use crate::rows::binding::Binding;
 use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
+use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::monitoring::audit;
 use crate::rows::{Description, Row, Selection, Status, Table};
 use crate::theme::{Tone, sign};
@@ -150,7 +151,8 @@ fn version_cells(model: &Model, secret: &Secret, version: &Version, time_line: u
         VersionPhase::NotErased => bad(format!("{} never confirmed", format::count(left.lost.len(), "erasure"))),
         VersionPhase::InUse if leaves => {
             let next = running.map_or(0, |it| it.to);
-            plain(format!("since {}, until v{next} is {}", day(from), secrets::proved(view)))
+            let done = if open_copies::is_synced(view, &secret.id) { "in the Swarm" } else { secrets::proved(view) };
+            plain(format!("since {}, until v{next} is {done}", day(from)))
         }
         VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused if who.is_empty() => {
             plain(format!("since {}{size}", day(from)))
@@ -178,7 +180,11 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
     let mut rows = Vec::new();
     for copy in view.open_copies.of(id) {
         let place = copies::place(view, copy);
-        let place = if copies::is_rendered(copy) { plain(place) } else { bad(place) };
+        let place = match copies::swarm::copy_of(copy) {
+            Some(_) => FileState::in_swarm(view, copy).symbol() + plain(format!(" {place}")),
+            None if copies::is_rendered(copy) => plain(place),
+            None => bad(place),
+        };
         rows.push((copy.id(), vec![plain(format!("v{}", copy.version)), since(copy.since_ms), place]));
     }
     for machine in copies::Copies::of(view, id, 0).machines {
@@ -242,7 +248,9 @@ fn selected<'a>(row: &Selection<'a>) -> Option<(&'a Secret, &'a Version)> {
 fn version_facts(model: &Model, secret_id: &str, version: &Version) -> Facts<'static> {
     let view = &model.cluster;
     let held = view.holdings_of_secret(secret_id).filter(|it| it.version == version.number);
-    let holders = copies::places(view, held.filter(|it| secrets::is_in_memory(it)));
+    let open = view.open_copies.of(secret_id).filter(|it| it.version == version.number);
+    let in_swarms = open.filter(|it| copies::swarm::copy_of(it).is_some());
+    let holders = copies::places(view, held.filter(|it| secrets::is_in_memory(it)).chain(in_swarms));
     let is_sealed = secrets::is_sealed(view, secret_id, version.number);
     let sealed = match (is_sealed, keys::is_docker_swarm(view)) {
         (true, true) if version.state() == VersionState::Revoked => "still kept by Docker",

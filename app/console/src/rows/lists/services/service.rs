@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::Word;
 use wardroom_api::v1::{Grant, OnChange, RotationProgress, Service, Task};
+use wardroom_view::copies::swarm;
 use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{format, grants, members, rotations, secrets, time};
@@ -335,8 +336,9 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
 }
 
 /// What happens to a task when its secret gets a new value.
-pub fn on_rotation(grant: &Grant) -> String {
+pub fn on_rotation(service: &Service, grant: &Grant) -> String {
     match grant.on_change() {
+        _ if swarm::syncs(service) => "Docker replaces tasks".to_owned(),
         OnChange::Unspecified | OnChange::Auto => "restarts if not re-read".to_owned(),
         OnChange::Swap => "no restart".to_owned(),
         OnChange::Restart => "restarts".to_owned(),
@@ -364,7 +366,7 @@ fn grant_cells(model: &Model, service: &Service, grant: &Grant) -> Vec<Cell> {
         strong(&grant.secret_name),
         plain(&grant.target),
         memory.by_number(proven),
-        plain(on_rotation(grant)),
+        plain(on_rotation(service, grant)),
         dim(readers::permissions(grant)),
     ]
 }

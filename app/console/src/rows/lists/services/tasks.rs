@@ -12,6 +12,7 @@ use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
 use crate::rows::details::{Details, Facts};
 use crate::rows::lists::actions;
+use crate::rows::lists::services::swarm::{is_sync_task, task_state};
 use crate::rows::{Cell, Description, Destination, Fold, Row, Selection, Status, Table, cells};
 use crate::theme::{Tone, sign};
 use crate::widgets::text::{Dots, Track, dots};
@@ -182,6 +183,7 @@ fn cells(model: &Model, task: &Task) -> Vec<Cell> {
     };
     let why = match format::task_problem(task) {
         Some(problem) => warning(problem),
+        None if is_sync_task(view, task) && task.state() == TaskState::Running => task_state(task),
         // Its message only says that it has started.
         None if task.state() == TaskState::Running => Text::default(),
         None => dim(&task.message),

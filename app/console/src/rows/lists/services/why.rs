@@ -8,10 +8,11 @@ use crate::model::{ListId, Model, ScreenId};
 use crate::operations::Pair;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::lists::actions;
+use crate::rows::lists::services::swarm::is_sync_task;
 use crate::rows::lists::services::tasks;
 use crate::rows::{Description, Row, Selection, Table};
 use crate::theme::sign;
-use crate::widgets::{Column, Text, bad, dim, good, plain, warning};
+use crate::widgets::{Column, Text, accent, bad, dim, good, plain, warning};
 
 pub static WHY: Description = Description {
     select,
@@ -39,6 +40,8 @@ pub struct Chain {
     pub name: String,
     /// The steps of the service, then those of the task.
     pub links: Vec<Link>,
+    /// The step from which on only Docker's word counts, if the chain leads into a synced Docker Swarm.
+    unverified_from: Option<Step>,
 }
 
 impl Chain {
@@ -47,6 +50,10 @@ impl Chain {
         let first = |holds| self.links.iter().find(|link| link.holds == holds);
         let old = || self.links.iter().find(|link| link.uses_old());
         first(StepResult::No).or_else(|| first(StepResult::NotYet)).or_else(old)
+    }
+
+    pub fn is_unverified(&self, link: &Link) -> bool {
+        self.unverified_from.is_some_and(|step| link.step >= step)
     }
 
     /// The command that solves the problem or shows more about it.
@@ -69,7 +76,15 @@ pub fn chains(model: &Model) -> Vec<Chain> {
 }
 
 fn chain(model: &Model, pair: usize, why: &Why, task: Option<&TaskChain>) -> Chain {
-    let id = task.map_or_else(|| "/".to_owned(), |task| format!("{}/{}", task.task_id, task.target));
+    let in_swarm = task.filter(|task| task.task_id.is_empty());
+    let id = match task {
+        Some(task) if in_swarm.is_some() => format!("/{}/{}", task.target, task.task),
+        Some(task) => format!("{}/{}", task.task_id, task.target),
+        None => "/".to_owned(),
+    };
+    let is_sync = task
+        .and_then(|task| model.cluster.tasks.get(&task.task_id))
+        .is_some_and(|task| is_sync_task(&model.cluster, task));
     // A grant is followed by its version.
     let of_service = task.map_or(&why.links[..], |task| &why.links[task.grant..task.grant + 2]);
     let with_hostnames = |link: &Link| {
@@ -80,6 +95,7 @@ fn chain(model: &Model, pair: usize, why: &Why, task: Option<&TaskChain>) -> Cha
     Chain {
         key: format!("{pair}/{id}"),
         pair,
+        unverified_from: in_swarm.map(|_| Step::Assignment).or(is_sync.then_some(Step::Digest)),
         service: why.service.clone(),
         secret: why.secret.clone(),
         name: task.map_or_else(|| why.service.clone(), |task| format::with_hostnames(&model.cluster, &task.task)),
@@ -132,6 +148,7 @@ fn short(chain: &Chain) -> Vec<Text> {
             StepResult::No => bad(format!("{} {}", sign::BAD, link.text)),
             StepResult::NotYet => warning(format!("{} {}", sign::WAITING, link.text)),
             _ if link.uses_old() => warning(format!("{} {}", sign::WARNING, link.text)),
+            _ if chain.is_unverified(link) => accent(sign::UNVERIFIED) + plain(format!(" {}", link.short)),
             StepResult::Open if matches!(link.step, Step::File | Step::Read) => {
                 dim(format!("{} {}", sign::NOTHING, link.short))
             }

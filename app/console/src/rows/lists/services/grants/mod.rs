@@ -184,8 +184,13 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     for file in readers.chunk_by(readers::Reader::has_same_file) {
         let readers::Reader { service, grant, .. } = file[0];
         let tasks = format::count(file.iter().filter(|reader| reader.task.is_some()).count(), "task");
-        let settings = format!("{}; on rotation: {}", readers::permissions(grant), service::on_rotation(grant));
+        let settings =
+            format!("{}; on rotation: {}", readers::permissions(grant), service::on_rotation(service, grant));
         facts.push((format::service_name(service), plain(format!("{} in {tasks}; {settings}", grant.target))));
+        for user in file.iter().filter_map(|reader| reader.in_swarm) {
+            let text = format!("v{} in the Docker Swarm, {}; not verified", user.holding.version, user.tasks());
+            facts.push((user.service.name.as_str(), plain(text)));
+        }
     }
     facts.extend(people.iter().map(|person| (person.name.as_str(), person.reason.clone())));
     let gap = history::gap(&model.cluster, secret.created_at_ms).filter(|_| !keys::is_docker_swarm(&model.cluster));
