@@ -1,8 +1,8 @@
 //! Runs a task of the swarm executor. It has files like any task, and passes their contents on to a Docker Swarm.
 //!
-//! The task says that it is syncing before it sends the receipts of new files, and until the Swarm's tasks run with them.
-//! So the leader takes a rotation for done only then. A file that the Swarm does not accept gets a failed receipt, which
-//! rolls its rotation back. The end of the task changes nothing in the Swarm, and it is never adopted.
+//! The task says that it is syncing before it sends the receipts of new files, and until the Swarm's tasks run with
+//! them. So the leader takes a rotation for done only then. A file that the Swarm does not accept gets a failed
+//! receipt, which rolls its rotation back. The end of the task changes nothing in the Swarm, and it is never adopted.
 
 use std::time::Duration;
 
@@ -99,8 +99,9 @@ impl TaskRunner {
     /// `problem` says why the task's own files could not be written.
     fn report_sync(&self, status: &SyncStatus, problem: &str) {
         let message = match status.progress.as_str() {
-            _ if status.is_done => "in sync".to_owned(),
+            "" if status.is_done => "in sync".to_owned(),
             "" => SYNCING.to_owned(),
+            progress if status.is_done => progress.to_owned(),
             progress => format!("{SYNCING}: {progress}"),
         };
         let withheld: Vec<String> = self.file_sets.withheld().iter().map(ToString::to_string).collect();

@@ -11,8 +11,8 @@ pub const SERVICE_PATHS_FACT: &str = "files.folder";
 pub const RELOADING: &str = "reloading";
 /// The fact that a node reports if its engine is a manager of a Docker Swarm, with the value `true`.
 pub const SWARM_MANAGER_FACT: &str = "engine.swarm.manager";
-/// How the message of a task of the swarm executor begins, from before its files change until the Swarm's tasks run with
-/// them.
+/// How the message of a task of the swarm executor begins, from before its files change until the Swarm's tasks run
+/// with them.
 pub const SYNCING: &str = "syncing";
 /// Managers drop a longer fact. Its name counts, too.
 const FACT_BYTES_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! Marks the secrets and configs of a swarm that a service of a wardroom cluster syncs, so that nobody else rotates them.
+//! Marks the secrets and configs that a service of a wardroom cluster syncs, so that nobody else rotates them.
 
 use serde::{Deserialize, Serialize};
 use wardroom_engine::objects::Labels;

@@ -26,11 +26,14 @@ pub(super) struct Copies {
     revoked: BTreeSet<ValueId>,
     /// When a service was last moved forward to an object, by the service's name and the object's id.
     reverted_at_ms: BTreeMap<(String, String), i64>,
+    /// By id. The containers of a removed service take a moment to stop, and Docker no longer has its name then.
+    service_names: BTreeMap<String, String>,
 }
 
 impl Copies {
     pub(super) fn start_from(&mut self, recorded: &[v1::SwarmValue]) {
-        *self = Self { reverted_at_ms: std::mem::take(&mut self.reverted_at_ms), ..Self::default() };
+        let Self { reverted_at_ms, service_names, .. } = std::mem::take(self);
+        *self = Self { reverted_at_ms, service_names, ..Self::default() };
         for record in recorded {
             let value = ValueId { secret_id: record.secret_id.clone(), version: record.version };
             let copy = record.copy.clone().unwrap_or_default();
@@ -51,6 +54,9 @@ impl Copies {
                 self.contents.insert(object.id.clone(), label.values);
             }
         }
+        let with_tasks: BTreeSet<&String> = docker.tasks.iter().map(|task| &task.service_id).collect();
+        self.service_names.retain(|id, _| with_tasks.contains(id));
+        self.service_names.extend(docker.services.iter().map(|it| (it.id.clone(), it.spec.name.clone())));
         let is_back = |host: &str| docker.nodes.iter().any(|node| is_ready(node) && node.description.hostname == host);
         self.unreachable.retain(|(_, swarm, host)| *swarm == docker.swarm.id && !is_back(host));
         for task in docker.tasks.iter().filter(|task| task.has_container() && !is_reachable(docker, task)) {
@@ -100,6 +106,13 @@ impl Copies {
         v1::SwarmReport { swarm_id: docker.swarm.id.clone(), values: values.collect(), is_complete }
     }
 
+    pub(super) fn has_revoked(&self, report: &v1::SwarmReport) -> bool {
+        let is_listed = |value: &ValueId| {
+            report.values.iter().any(|listed| listed.secret_id == value.secret_id && listed.version == value.version)
+        };
+        self.revoked.iter().any(is_listed)
+    }
+
     /// The services whose specs or containers have one of these objects.
     fn services(&self, docker: &EngineObjects, value: &ValueId, ids: &[String]) -> Vec<v1::SwarmService> {
         let mut users: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
@@ -108,8 +121,7 @@ impl Copies {
         }
         let containers = docker.tasks.iter().filter(|task| task.has_container() && is_reachable(docker, task));
         for task in containers.filter(|task| ids.iter().any(|id| task.has_version(id))) {
-            // The containers of a removed service take a moment to stop.
-            let name = docker.service(&task.service_id).map_or(&task.service_id, |service| &service.spec.name);
+            let name = self.service_names.get(&task.service_id).unwrap_or(&task.service_id);
             users.entry(name).or_default().push(task);
         }
         let service = |(name, tasks): (&str, Vec<&Task>)| {

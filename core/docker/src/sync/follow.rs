@@ -35,8 +35,9 @@ impl SwarmSync {
         let mut pause = PAUSE_MIN;
         loop {
             let (snapshot, error) = self.do_chores(&accepted, &[]).await?;
-            let report = Some(self.copies.report(&snapshot.docker, true));
-            let now = SyncStatus { is_done: true, progress: String::new(), error, failures: failures.clone(), report };
+            let report = self.copies.report(&snapshot.docker, true);
+            let progress = if self.copies.has_revoked(&report) { "removing a revoked value" } else { "" }.to_owned();
+            let now = SyncStatus { is_done: true, progress, error, failures: failures.clone(), report: Some(report) };
             status.send_if_modified(|status| std::mem::replace(status, now.clone()) != now);
             match timeout(pause, events.frame()).await {
                 Ok(Some(Ok(_))) => {

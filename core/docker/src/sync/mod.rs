@@ -5,9 +5,9 @@
 //! ```
 //!
 //! All progress is stored in the Swarm, so [`SwarmSync::run`] can be dropped at any point, and another task can go on.
-//! A task changes the value of a secret only when its files change. If it later finds another value, it ends: either the
-//! managers replace it with a task that repairs that, or they have replaced it already while it was cut off from them.
-//! So two tasks never undo each other's work.
+//! A task changes the value of a secret only when its files change. If it later finds another value, it ends: either
+//! the managers replace it with a task that repairs that, or they have replaced it already while it was cut off from
+//! them. So two tasks never undo each other's work.
 
 mod admission;
 mod chores;
@@ -50,7 +50,7 @@ pub struct SyncedFile {
 pub struct SyncStatus {
     /// Whether the Swarm's tasks run with every file, except for the `failures`.
     pub is_done: bool,
-    /// What a rotation waits for. May be empty.
+    /// What a rotation or a revoke waits for. May be empty.
     pub progress: String,
     /// Why the Swarm cannot be read or changed at the moment. It is tried again.
     pub error: String,

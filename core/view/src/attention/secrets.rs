@@ -7,6 +7,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Holding, Node, NodeState, RotationPhase, Secret, VersionState, schedule};
 
 use super::{About, Check, Findings, Severity};
+use crate::copies::swarm;
 use crate::secrets::{self, SecretState};
 use crate::states::States;
 use crate::{format, members, old_values, time};
@@ -51,7 +52,10 @@ const UNUSED: Group = Group {
     check: Check::SecretUnused,
     state: SecretState::Unused,
     severity: Severity::Notice,
-    about_one: |_, secret, _| format!("{} v{} is used by no service", secret.name, secret.current),
+    about_one: |view, secret, _| match swarm::users(view.open_copies.of(&secret.id)).next() {
+        Some(user) => format!("{} is no longer synced, but Swarm service {} had it", secret.name, user.service.name),
+        None => format!("{} v{} is used by no service", secret.name, secret.current),
+    },
     command: "wardroom secret inspect",
     about_all: "are used by no service",
     filter: "state=unused",

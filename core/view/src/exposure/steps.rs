@@ -80,13 +80,18 @@ fn delivered(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
         0 => "no running task has a file of the secret".to_owned(),
         all => format!("{proved} of {} {}", format::count(all, "file"), secrets::proved(view)),
     };
-    let leaked = view.open_copies.of(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
-    let in_swarm = copies::swarm::users(leaked).filter(|user| user.service.tasks > 0);
-    let in_swarm: Vec<String> = in_swarm.map(|user| user.service.name.clone()).collect();
-    if !in_swarm.is_empty() {
-        return Step::open(goal, format!("the Docker Swarm runs {} with it", copies::list(&in_swarm)), String::new());
+    if let Some(proof) = use_in_swarm(view, secret, leak) {
+        return Step::open(goal, proof, String::new());
     }
     if proved == files.len() { Step::done(goal, proof) } else { Step::open(goal, proof, String::new()) }
+}
+
+/// Names the services of a synced Docker Swarm whose containers have the value, if there are any.
+fn use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<String> {
+    let leaked = view.open_copies.of(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
+    let users = copies::swarm::users(leaked).filter(|user| user.service.tasks > 0);
+    let names: Vec<String> = users.map(|user| user.service.name.clone()).collect();
+    (!names.is_empty()).then(|| format!("the Docker Swarm runs {} with it", copies::list(&names)))
 }
 
 fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
@@ -94,7 +99,12 @@ fn unused(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let is_leaked = |file: &&Holding| file.secret_id == secret.id && leak.versions.contains(&file.version);
     let users: Vec<&Holding> = running(view).flat_map(|task| reads::used(view, task)).filter(is_leaked).collect();
     let services: BTreeSet<&str> = users.iter().map(|file| service_of(&file.task_name)).collect();
-    let Some(first) = services.first() else { return Step::done(goal, "by the reports of the workers".to_owned()) };
+    let Some(first) = services.first() else {
+        return match use_in_swarm(view, secret, leak) {
+            Some(proof) => Step::open(goal, proof, String::new()),
+            None => Step::done(goal, "by the reports of the workers".to_owned()),
+        };
+    };
     let places = format::with_hostnames(view, &copies::list(&copies::places(view, users.iter().copied())));
     let command = if is_current(secret, leak) || is_rotating(view, secret) {
         String::new()

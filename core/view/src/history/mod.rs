@@ -2,7 +2,7 @@
 
 pub mod index;
 
-use wardroom_api::audit::{Event, Receipt, ReceiptKind, ServiceChange};
+use wardroom_api::audit::{DOCKER_SWARM, Event, Receipt, ReceiptKind, ServiceChange};
 use wardroom_api::v1::{AuditRecord, Election};
 use wardroom_api::{CONFIG, ClusterView, SOURCE};
 
@@ -160,6 +160,15 @@ fn add_facts(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
         sentence.rest = versions.number.map(|number| format!(" v{number}")).unwrap_or_default();
     }
     match event {
+        Event::Receipt(receipt) if receipt.hostname == DOCKER_SWARM => {
+            let place = match receipt.task {
+                Receipt::SWARM_STORE => "Docker's store".to_owned(),
+                service => format!("Swarm service {service}"),
+            };
+            let preposition = if receipt.kind == ReceiptKind::Erasure { "gone from" } else { "in" };
+            "reported".clone_into(&mut sentence.verb);
+            sentence.rest = format!("{} {preposition} {place}", sentence.rest);
+        }
         Event::Receipt(receipt) => {
             let preposition = if receipt.kind == ReceiptKind::Read { "in" } else { "for" };
             receipt_verb(receipt).clone_into(&mut sentence.verb);
