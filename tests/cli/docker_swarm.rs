@@ -19,14 +19,14 @@ use crate::binary;
 const IMAGE: &str = "wardroom-test";
 
 /// A swarm of one engine, which has the image. The fields are dropped in this order.
-struct Swarm {
-    engine: OwnEngine,
+pub(crate) struct Swarm {
+    pub engine: OwnEngine,
     _network: Namespaces,
     _folder: TempDir,
 }
 
 impl Swarm {
-    fn or_skip(test: &str) -> Option<Self> {
+    pub(crate) fn or_skip(test: &str) -> Option<Self> {
         let swarm = Self::start();
         swarm.map_err(|lacked| skip::skipped(test, "docker", &lacked)).ok()
     }
@@ -51,7 +51,7 @@ impl Swarm {
         format!("docker://{}", self.engine.socket().display())
     }
 
-    fn docker(&self, arguments: &[&str]) -> CommandOutput {
+    pub(crate) fn docker(&self, arguments: &[&str]) -> CommandOutput {
         self.engine.client().args(arguments).output().unwrap().into()
     }
 
@@ -62,18 +62,19 @@ impl Swarm {
         command
     }
 
-    fn run(&self, arguments: &[&str]) -> CommandOutput {
+    pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
         self.command(arguments).output().unwrap().into()
     }
 
     /// The phase of the newest rotation, and whether it is paused.
-    fn rotation(&self) -> (String, bool) {
+    pub(crate) fn rotation(&self) -> (String, bool) {
         let last = self.run(&["rotation", "ls", "--format", "json"]).json();
         let phase = last[0]["phase"].as_str().unwrap_or_default().to_owned();
         (phase, last[0]["paused"] == true)
     }
 
-    fn service(&self, name: &str, replicas: &str, script: &str) {
+    /// Creates a service that has the secret `db` as the file `pw`.
+    pub(crate) fn service(&self, name: &str, replicas: &str, script: &str) {
         let options = ["service", "create", "-d", "-q", "--no-resolve-image", "--stop-signal", "SIGKILL"];
         let shape = ["--name", name, "--replicas", replicas, "--update-monitor", "1s"];
         let secret = ["--secret", "source=db,target=pw,mode=0400", IMAGE, "sh", "-c", script];
@@ -81,7 +82,7 @@ impl Swarm {
     }
 
     /// The secret's value in each container of both services.
-    fn held(&self) -> Vec<String> {
+    pub(crate) fn held(&self) -> Vec<String> {
         let ids = ["web", "api"].map(|name| {
             let filter = format!("label=com.docker.swarm.service.name={name}");
             self.docker(&["ps", "-q", "--filter", &filter]).ok()

@@ -32,6 +32,7 @@ mod service;
 mod sources;
 mod stack;
 mod swarm;
+mod swarm_sync;
 mod templates;
 mod why;
 

@@ -27,6 +27,8 @@ pub struct Daemon {
     /// The program for the next start and for commands. Setting another one upgrades the machine.
     pub binary: PathBuf,
     host: Option<Host>,
+    /// The socket of its Docker Engine, if that is not this machine's.
+    engine: Option<PathBuf>,
     child: Option<Child>,
     killed: KilledWorkers,
 }
@@ -41,6 +43,14 @@ impl Daemon {
     /// Starts a daemon on loopback, on its own port (`127.0.0.1:port`).
     pub fn local(binary: &Path, folder: &Path, name: &str) -> Self {
         Self::start_new(binary, folder, name, reserved_address(), None)
+    }
+
+    /// Like [`Self::local`], but with the Docker Engine at this socket.
+    pub fn with_engine(binary: &Path, folder: &Path, name: &str, engine: PathBuf) -> Self {
+        let mut daemon = Self::new(binary, folder, name, reserved_address(), None);
+        daemon.engine = Some(engine);
+        daemon.start();
+        daemon
     }
 
     /// Like [`Self::local`], but `fill` first creates the content of the state directory. It receives the directory and
@@ -67,6 +77,7 @@ impl Daemon {
             failpoint: None,
             binary: binary.to_owned(),
             host,
+            engine: None,
             child: None,
             killed: KilledWorkers::default(),
         }
@@ -91,6 +102,7 @@ impl Daemon {
         let child = self
             .process()
             .envs(self.failpoint.map(|point| ("WARDROOM_FAILPOINT", point)))
+            .envs(self.engine.iter().map(|socket| ("DOCKER_HOST", format!("unix://{}", socket.display()))))
             .args(["daemon", "--state-dir"])
             .arg(&self.state_dir)
             .args(["--hostname", &self.name, "--socket"])

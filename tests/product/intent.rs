@@ -92,6 +92,18 @@ impl Intent {
         spec.grants.iter().filter_map(|grant| Some((target(grant), self.content(spec, grant)?))).collect()
     }
 
+    /// All that a file with this marker may contain: a value, or any template with any value inserted.
+    pub(crate) fn contents_with(&self, marker: &str) -> Vec<String> {
+        let mut contents = BTreeSet::new();
+        for text in self.texts.values() {
+            match text.split_once('/') {
+                Some((own, _)) => contents.extend(self.texts.values().map(|inserted| format!("{own}/{inserted}"))),
+                None => contents.extend([text.clone()]),
+            }
+        }
+        contents.into_iter().filter(|content| content.contains(marker) && !content.contains("{{")).collect()
+    }
+
     /// Whether the users have asked for a file that cannot be made.
     pub(crate) fn is_impossible(&self, spec: &ServiceSpec) -> bool {
         spec.grants.iter().any(|grant| self.content(spec, grant).is_none())

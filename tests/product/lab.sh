@@ -4,6 +4,8 @@
 # n1 is a manager, and the machine on which commands are typed. n2 and n3 are workers or managers. n4 belongs to team a.
 # ci has no daemon, only jobs of a runner. A machine's disk is $LAB/NAME, and its memory is $MEMORY/NAME.
 #
+# A lab may have a Docker Engine of its own, which all its machines use, and which is a Docker Swarm of one node.
+#
 # $WARDROOM is the program under test. $IMAGE is a local image with busybox, for containers.
 
 NODES='n1 n2 n3 n4'
@@ -60,7 +62,7 @@ new_network() {
   done
 }
 
-# new_lab MANAGERS
+# new_lab MANAGERS [swarm]
 new_lab() {
   MANAGERS=$1
   LAB=$(mktemp -d) MEMORY=$(mktemp -d /dev/shm/lab.XXXXXX) NETWORK=
@@ -72,6 +74,7 @@ new_lab() {
   chmod 711 "$MEMORY"
   echo $IDENTITY >identity
   if is_root; then new_network; fi
+  if [ "${2:-}" ]; then new_swarm || return 99; fi
   local node
   for node in $NODES; do start $node || return 99; done
   w swarm init --advertise-addr "$(address n1)" --listen-addr "$(address n1)" --dispatcher-heartbeat 1s >/dev/null &&
@@ -89,6 +92,7 @@ end_lab() {
   local pids
   pids=$(cat "$LAB"/n?/pid "$LAB"/*.network "$LAB"/*.job 2>/dev/null)
   kill -9 $pids 2>/dev/null
+  if [ -e "$LAB/swarm" ]; then end_swarm >/dev/null 2>&1; fi
   end_programs "LAB=$LAB"
   if [ -e "$LAB/has-containers" ]; then
     docker ps --all --quiet --filter "label=lab=$LAB" | xargs -r docker rm --force
@@ -222,6 +226,8 @@ restore() {
       backup.age &&
     w swarm update --old-cluster-gone || return 99
   w secret write-off --node n1 --reason 'installed anew' --yes
+  # A backup without the service cannot know what the Docker Swarm has.
+  if [ -e swarm ] && ! w service inspect x_sync >/dev/null; then empty_swarm; fi
   return 0
 }
 
@@ -276,6 +282,7 @@ service_of() {
   case $executor in
     process) set -- "$@" --env "LAB=$LAB" --env "MACHINE=$MEMORY/{{.Node.Hostname}}" -- sh -c "$PROGRAM" ;;
     files) set -- "$@" --executor files --reload-cmd true ;;
+    swarm) set -- "$@" --executor swarm ;;
     container)
       : >"$LAB/has-containers"
       set -- "$@" --no-resolve-image --container-label "lab=$LAB" --env "LAB=$LAB" "$IMAGE" sh -c "$PROGRAM"
@@ -304,4 +311,59 @@ secrets:
   db: {file: stack.db}
   ${3:+"url: {file: stack.url, template_driver: golang}"}
 END
+}
+
+# --- The Docker Swarm
+
+# Starts the lab's own engine in a network of its own. From here on, `docker` and the daemons reach only that one.
+new_swarm() {
+  local engine=$LAB/swarm
+  mkdir "$engine" && echo '{}' >"$engine/daemon.json" && docker save --output "$engine/image" "$IMAGE" || return
+  export DOCKER_HOST="unix://$engine/socket"
+  unshare --net sh -c 'ip link set lo up && exec "$@"' sh dockerd --log-level error --host "$DOCKER_HOST" \
+    --config-file "$engine/daemon.json" --data-root "$engine/data" --exec-root "$engine/exec" \
+    --pidfile "$engine/pid" >"$engine/log" 2>&1 &
+  retry docker load --input "$engine/image" &&
+    docker swarm init --advertise-addr 127.0.0.1 --listen-addr 127.0.0.1 >/dev/null
+}
+
+end_swarm() {
+  local pid
+  rm -f "$LAB/has-containers"
+  pid=$(cat "$LAB/swarm/pid") || return
+  docker swarm leave --force
+  docker ps --all --quiet | xargs -r docker rm --force
+  kill $pid
+  wait $pid
+  # An engine leaves the namespaces of its networks mounted.
+  cut -d ' ' -f 2 /proc/self/mounts | grep "^$LAB/swarm/" | sort -r | xargs -r umount --lazy
+}
+
+has_no_swarm_container() { [ -z "$(docker ps --quiet --filter label=com.docker.swarm.service.name)" ]; }
+
+empty_swarm() {
+  local noun
+  for noun in service secret config; do docker $noun ls --quiet | xargs -r docker $noun rm; done
+  retry has_no_swarm_container
+}
+
+# deploy_in_swarm SERVICE NOUN:NAME...
+# Gives a service the secrets and configs by their first names, as `docker stack deploy` does. After a rotation, that
+# puts it back on an earlier version.
+deploy_in_swarm() {
+  local service=$1 options= add= old object
+  shift
+  local removals='{{with .Spec.TaskTemplate.ContainerSpec}}{{range .Secrets}} --secret-rm {{.SecretName}}{{end}}'
+  removals="$removals"'{{range .Configs}} --config-rm {{.ConfigName}}{{end}}{{end}}'
+  if old=$(docker service inspect --format "$removals" $service 2>/dev/null); then add=-add; fi
+  for object; do
+    docker ${object%:*} inspect ${object#*:} >/dev/null || continue
+    options="$options --${object%:*}$add source=${object#*:},target=/run/secrets/${object#*:}"
+  done
+  if [ "$add" ]; then
+    docker service update --detach --no-resolve-image $old $options $service
+  else
+    docker service create --detach --no-resolve-image --name $service --stop-signal SIGKILL --update-monitor 300ms \
+      --env "LAB=$LAB" --env SERVICE=$service $options "$IMAGE" sleep 9998
+  fi
 }

@@ -3,7 +3,7 @@
 //!
 //! - `lab.sh` has the machines, as shell functions. [`lab`] types lines into such a shell.
 //! - [`scenario`] draws the [`step`]s of a seed from the [`actions`].
-//! - [`world`] reads the [`machines`], and the [`intent`]: what the users have asked for.
+//! - [`world`] reads the [`machines`], their Docker [`swarm`], and the [`intent`]: what the users have asked for.
 //! - [`run`] applies the [`checks`] to each step, and [`shrink`] makes a failure short.
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
@@ -19,6 +19,7 @@ mod run;
 mod scenario;
 mod shrink;
 mod step;
+mod swarm;
 mod world;
 
 use std::io::Write;
@@ -29,9 +30,25 @@ use std::time::Duration;
 use crate::scenario::{Powers, Scenario};
 use crate::step::Step;
 
+const FIXED: Campaign = Campaign { seeds: 1..5, steps: 30, jobs: 4, shrinks_for: Duration::from_secs(60) };
+
 #[test]
 fn fixed_seeds_keep_every_promise() {
-    Campaign { seeds: 1..5, steps: 30, jobs: 4, shrinks_for: Duration::from_secs(60) }.run();
+    FIXED.run();
+}
+
+/// A new action changes what the seeds draw.
+#[test]
+fn a_fixed_seed_rotates_a_secret_of_a_docker_swarm() {
+    let powers = Powers { cuts_networks: true, image: Some("any"), starts_engines: true };
+    let rotates = |seed| {
+        let lines: Vec<String> = Scenario::draw(seed, FIXED.steps, powers).steps.iter().map(Step::line).collect();
+        lines.iter().enumerate().filter(|(_, line)| line.starts_with("deploy_in_swarm")).any(|(place, line)| {
+            let mut names = line.split(' ').filter_map(|word| word.strip_prefix("secret:"));
+            names.any(|name| lines[place..].iter().any(|later| later.contains(&format!("secret rotate {name} "))))
+        })
+    };
+    assert!(FIXED.seeds.into_iter().any(rotates));
 }
 
 /// Few seeds restart a daemon that has a container, a service of the files executor and a template.
@@ -54,7 +71,7 @@ fn programs_survive_restarts_of_their_daemons() {
         steps.push(actions::faults::restart_of("n2", signal));
         steps.push(value("rotate", "x_pw", next).confirmed());
     }
-    let violations = run::run(&Scenario { powers, managers: 1, steps });
+    let violations = run::run(&Scenario { powers, managers: 1, has_swarm: false, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }
 

@@ -1,9 +1,9 @@
 //! Draws the steps of a seed. They depend on nothing that a cluster answers, so a seed is always the same script.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use harness::{engine, skip};
+use harness::{engine, own_engine, skip};
 
 use crate::actions;
 use crate::random_choices::Dice;
@@ -18,13 +18,18 @@ pub(crate) const MARKER: &str = "canary";
 pub(crate) struct Powers {
     pub cuts_networks: bool,
     pub image: Option<&'static str>,
+    pub starts_engines: bool,
 }
 
 impl Powers {
     pub(crate) fn of_this_machine() -> Self {
         let is_root = skip::root_or_skip("network cuts and containers in the whole-product test");
         let image = if is_root { engine::image_or_skip("containers in the whole-product test") } else { None };
-        Self { cuts_networks: is_root, image }
+        let lacked = image.and_then(|_| own_engine::lacks());
+        if let Some(lacked) = lacked {
+            skip::skipped("a Docker Swarm in the whole-product test", "docker", lacked);
+        }
+        Self { cuts_networks: is_root, image, starts_engines: image.is_some() && lacked.is_none() }
     }
 }
 
@@ -32,6 +37,7 @@ impl Powers {
 pub(crate) struct Scenario {
     pub powers: Powers,
     pub managers: u32,
+    pub has_swarm: bool,
     pub steps: Vec<Step>,
 }
 
@@ -39,7 +45,8 @@ impl Scenario {
     pub(crate) fn draw(seed: u64, length: u64, powers: Powers) -> Self {
         let dice = Dice::new(seed, "product");
         let managers = if seed.is_multiple_of(3) { 3 } else { 1 };
-        let mut sketch = Sketch::new(powers, managers);
+        let has_swarm = powers.starts_engines && seed.is_multiple_of(2);
+        let mut sketch = Sketch::new(powers, managers, has_swarm);
         let mut steps = Vec::new();
         while (steps.len() as u64) < length {
             let mut changed = sketch.clone();
@@ -55,11 +62,11 @@ impl Scenario {
             steps.push(step);
         }
         steps.push(actions::faults::healing());
-        Self { powers, managers, steps }
+        Self { powers, managers, has_swarm, steps }
     }
 
     pub(crate) fn setup(&self) -> String {
-        format!("new_lab {}", self.managers)
+        format!("new_lab {}{}", self.managers, if self.has_swarm { " swarm" } else { "" })
     }
 
     /// A script that leads to the violation.
@@ -93,6 +100,7 @@ pub(crate) fn team_of(name: &str) -> &str {
 pub(crate) struct Sketch {
     pub powers: Powers,
     pub managers: u32,
+    pub has_swarm: bool,
     pub objects: Objects,
     /// The objects when the last backup was made.
     pub backup: Option<Objects>,
@@ -108,6 +116,8 @@ pub(crate) struct Objects {
     /// The names of each service's secrets and configs.
     pub services: BTreeMap<String, Vec<String>>,
     pub has_runner: bool,
+    /// The services of the Docker Swarm.
+    pub deployed: BTreeSet<&'static str>,
 }
 
 #[derive(Clone, Default)]
@@ -120,8 +130,8 @@ pub(crate) struct SketchedSecret {
 }
 
 impl Sketch {
-    fn new(powers: Powers, managers: u32) -> Self {
-        Self { powers, managers, objects: Objects::default(), backup: None, fault: None, values: 0 }
+    fn new(powers: Powers, managers: u32, has_swarm: bool) -> Self {
+        Self { powers, managers, has_swarm, objects: Objects::default(), backup: None, fault: None, values: 0 }
     }
 
     /// A number that was not used before.

@@ -5,10 +5,12 @@ use wardroom_api::v1::{Availability, NodeState, Service, ServiceSpec, Task, Task
 use crate::intent::Intent;
 use crate::lab::Lab;
 use crate::machines::{Machines, TaskDirectory};
+use crate::swarm::{SYNC, Swarm};
 
 pub(crate) struct World {
     pub intent: Intent,
     pub machines: Machines,
+    pub swarm: Swarm,
 }
 
 /// A task that runs on a machine which works.
@@ -22,7 +24,7 @@ pub(crate) struct RunningTask<'a> {
 impl World {
     pub(crate) fn of(lab: &Lab, intent: &mut Intent) -> Self {
         intent.refresh(lab);
-        Self { intent: intent.clone(), machines: Machines::of(lab) }
+        Self { intent: intent.clone(), machines: Machines::of(lab), swarm: Swarm::of(lab) }
     }
 
     pub(crate) fn hostname(&self, task: &Task) -> &str {
@@ -73,6 +75,12 @@ impl World {
     pub(crate) fn must_be_exact(&self, service: &Service) -> bool {
         let spec = service.spec.as_ref().unwrap();
         self.intent.is_current && !is_updating(service) && !self.is_stuck(service) && !self.is_rotating(spec)
+    }
+
+    /// The spec of the service that syncs the Docker Swarm, if nothing keeps it from that.
+    pub(crate) fn syncing(&self) -> Option<&ServiceSpec> {
+        let running = self.running().find(|it| it.spec.name == SYNC && self.must_be_exact(it.service))?;
+        self.machines.works("n1").then_some(running.spec)
     }
 
     /// No fault, nothing stuck and nothing under way.

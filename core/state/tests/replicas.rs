@@ -61,7 +61,10 @@ fn play(ops: &[(Op, bool)]) -> Result<State, TestCaseError> {
             command = Command::All(vec![command, before.command(&one, index + 1_000)]);
         }
         let is_several = matches!(command, Command::All(_));
-        let idempotent = matches!(command, Command::Report { .. } | Command::ReportWithReads { .. });
+        let idempotent = matches!(
+            command,
+            Command::Report { .. } | Command::ReportWithReads { .. } | Command::ReportWithSwarms { .. }
+        );
         let proposal = Proposal { at_ms: op.at_ms(index), actor: actor(), command };
         let proposal = decode_proposal(&encode_proposal(&proposal)).unwrap();
         let before = one.digest();
@@ -149,6 +152,7 @@ fn the_random_commands_have_every_important_effect() {
         let ops = strategy.new_tree(&mut runner).unwrap().current();
         let state = play(&ops).unwrap();
         seen.extend(state.audit().map(|record| format!("{} {}", record.action, record.outcome)));
+        seen.extend(state.swarm_copies().any(|(_, copy)| !copy.services.is_empty()).then(|| "synced".to_owned()));
     }
     for wanted in [
         "secret.rotate ok",
@@ -195,6 +199,7 @@ fn the_random_commands_have_every_important_effect() {
         "join-token.read ok",
         "network.create ok",
         "network.rm ok",
+        "synced",
     ] {
         assert!(seen.contains(wanted), "{wanted} never happened, only {seen:?}");
     }

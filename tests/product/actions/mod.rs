@@ -8,6 +8,7 @@ mod jobs;
 mod rotations;
 mod secrets;
 mod services;
+mod swarms;
 mod teams;
 
 use wardroom_api::CONFIG;
@@ -37,7 +38,8 @@ pub(crate) fn draw(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     if sketch.fault == Some("n1") {
         return faults::heal(dice, sketch);
     }
-    let lots = ALL.iter().copied().flatten().flat_map(|(weight, action)| std::iter::repeat_n(*action, *weight));
+    let lists = ALL.iter().copied().chain(sketch.has_swarm.then_some(swarms::ACTIONS));
+    let lots = lists.flatten().flat_map(|(weight, action)| std::iter::repeat_n(*action, *weight));
     dice.pick(&lots.collect::<Vec<_>>())(dice, sketch)
 }
 

@@ -6,6 +6,7 @@ use super::{Action, ON_CHANGE, any_team, any_version, noun_and_name};
 use crate::random_choices::Dice;
 use crate::scenario::{Sketch, pick, team_of};
 use crate::step::Step;
+use crate::swarm::SYNC;
 
 pub(super) const ACTIONS: &[(usize, Action)] = &[
     (20, create),
@@ -22,16 +23,17 @@ pub(super) const ACTIONS: &[(usize, Action)] = &[
 const SERVICES_MAX: usize = 3;
 
 /// `--secret source=...`, or with `-add` as `suffix` the option of an update.
-fn grant(dice: &Dice, sketch: &Sketch, name: &str, suffix: &str) -> String {
+pub(super) fn grant(dice: &Dice, sketch: &Sketch, service: &str, name: &str, suffix: &str) -> String {
     let (noun, short) = noun_and_name(name);
     let is_pinned = !name.starts_with(CONFIG) && dice.one_in(5);
     let pin = if is_pinned { format!("@{}", any_version(dice, sketch, name)) } else { String::new() };
     let mode = if dice.one_in(6) { ",mode=0440" } else { "" };
-    format!(" --{noun}{suffix} source={short}{pin},on-change={}{mode}", dice.pick(ON_CHANGE))
+    let on_change = if service == SYNC { "auto" } else { dice.pick(ON_CHANGE) };
+    format!(" --{noun}{suffix} source={short}{pin},on-change={on_change}{mode}")
 }
 
 /// The name, and the input that it needs if it is a template.
-fn with_input(sketch: &Sketch, name: String) -> Vec<String> {
+pub(super) fn with_input(sketch: &Sketch, name: String) -> Vec<String> {
     let input = sketch.objects.secrets[&name].input.clone();
     input.into_iter().filter(|input| sketch.objects.secrets.contains_key(input)).chain([name]).collect()
 }
@@ -58,7 +60,7 @@ fn create(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
         options += " --update-order start-first";
     }
     for secret in &granted {
-        options += &grant(dice, sketch, secret, "");
+        options += &grant(dice, sketch, &name, secret, "");
     }
     let mut step = Step::new_service(executor, options).about(&name);
     step.names.extend(granted.iter().filter(|it| team_of(it) != team).cloned());
@@ -75,7 +77,7 @@ fn add_grant(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let has = sketch.objects.services[&name].clone();
     let mut added = with_input(sketch, sketch.secret(dice, |secret, _| !has.iter().any(|it| it == secret))?);
     added.retain(|secret| !has.contains(secret));
-    let options: String = added.iter().map(|secret| grant(dice, sketch, secret, "-add")).collect();
+    let options: String = added.iter().map(|secret| grant(dice, sketch, &name, secret, "-add")).collect();
     sketch.objects.services.get_mut(&name)?.extend(added);
     Some(update(&name, &options))
 }
@@ -94,7 +96,7 @@ fn change_grant(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.service(dice)?;
     let secret = sketch.secret(dice, |secret, _| sketch.objects.services[&name].iter().any(|it| it == secret))?;
     let (noun, short) = noun_and_name(&secret);
-    Some(update(&name, &format!(" --{noun}-rm {short}{}", grant(dice, sketch, &secret, "-add"))))
+    Some(update(&name, &format!(" --{noun}-rm {short}{}", grant(dice, sketch, &name, &secret, "-add"))))
 }
 
 fn restart(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {

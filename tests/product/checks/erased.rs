@@ -1,4 +1,5 @@
-//! A value that a command has reported as erased is in no file, in no other version, and on no former manager's disk.
+//! A value that a command has reported as erased is in no file, in no other version, on no former manager's disk, and
+//! nowhere in the Docker Swarm.
 
 use std::collections::BTreeSet;
 
@@ -31,6 +32,12 @@ impl Erased {
         let world = turn.now;
         if let Some(file) = world.machines.files_with(marker).next() {
             return Err(format!("{marker} is said to be erased, but is in {}", file.path.display()));
+        }
+        if let Some(container) = world.swarm.container_with(marker) {
+            return Err(format!("{marker} is said to be erased, but is in the Docker Swarm: {container:?}"));
+        }
+        if let Some(name) = world.swarm.stored_as(&world.intent.contents_with(marker)) {
+            return Err(format!("{marker} is said to be erased, but Docker stores it as {name}"));
         }
         if let Some(machine) = world.machines.removed.filter(|_| self.on_its_disk.contains(marker)) {
             return Err(format!("{marker} is said to be erased, but is in the state of the former manager {machine}"));

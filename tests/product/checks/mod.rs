@@ -15,6 +15,7 @@ mod restarts;
 mod retired;
 mod status;
 mod survivors;
+mod synced;
 
 use wardroom_api::v1::Secret;
 
@@ -83,6 +84,7 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
     vec![
         ("converged", Box::new(converged::Converged)),
         ("new values", Box::<new_values::NewValues>::default()),
+        ("synced", Box::new(synced::Synced)),
         ("retired", Box::<retired::Retired>::default()),
         ("exact files", Box::new(exact_files::ExactFiles)),
         ("closed files", Box::new(closed_files::ClosedFiles)),

@@ -67,6 +67,9 @@ impl Records {
             return Err(format!("`{line}` does not name {missing}: {}", report.json()));
         }
         let marker = turn.now.intent.marker(version).unwrap();
+        if let Some(container) = turn.now.swarm.container_with(marker).filter(|_| report.json()["closed"] == true) {
+            return Err(format!("`{line}` calls the leak closed, but the Docker Swarm has the value: {container:?}"));
+        }
         match turn.now.machines.files_with(marker).find(|file| file.path.exists()) {
             Some(file) if report.json()["closed"] == true => {
                 Err(format!("`{line}` calls the leak closed, but {} has the value", file.path.display()))

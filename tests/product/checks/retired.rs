@@ -62,7 +62,12 @@ impl Retired {
             let is_unknown = it.spec.one_off || it.spec.executor() == Executor::Files;
             is_unknown || has(version) || (secret.versions_with_value_of(version).any(has_read) && !has(current))
         });
-        has_failed || is_pinned || may_use
+        // Without a sync, nobody learns that the Swarm's services have ended.
+        let may_be_in_swarm = match world.syncing() {
+            Some(_) => world.intent.marker(version).is_some_and(|it| world.swarm.container_with(it).is_some()),
+            None => !world.swarm.list("secrets").is_empty(),
+        };
+        has_failed || is_pinned || may_use || may_be_in_swarm
     }
 }
 
@@ -83,6 +88,10 @@ fn was_unused(turn: &Turn<'_>, run: &str) -> Verdict {
     }
     if secret.current_version().is_some_and(|current| world.intent.text(current) == text) {
         return Err(format!("the hook got {text}, which is the current value of {name}"));
+    }
+    let in_swarm = world.intent.marker(version).and_then(|marker| world.swarm.container_with(marker));
+    if let Some(container) = in_swarm.filter(|_| turn.before.syncing().is_some()) {
+        return Err(format!("the hook got {text}, which the Docker Swarm still uses: {container:?}"));
     }
     // What still runs on a machine that was removed by force is no task any more.
     match programs_with(world, version).find(|_| world.machines.removed.is_none()) {

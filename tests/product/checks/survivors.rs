@@ -31,5 +31,6 @@ impl Check for Survivors {
 fn survives(turn: &Turn<'_>, running: &RunningTask<'_>) -> bool {
     let secrets = &turn.before.intent.view.secrets;
     let mut granted = running.spec.grants.iter().filter_map(|grant| secrets.get(&grant.secret_id));
-    running.spec.executor() != Executor::Process && granted.all(|secret| secret.lease_ms == 0)
+    matches!(running.spec.executor(), Executor::Container | Executor::Files)
+        && granted.all(|secret| secret.lease_ms == 0)
 }

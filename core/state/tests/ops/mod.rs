@@ -168,7 +168,11 @@ impl Op {
         match self.action {
             Action::CreateService => {
                 let name = ["web", "api", "WEB"][self.pick % 3];
-                let mode = if self.pick.is_multiple_of(4) { Mode::Global } else { Mode::Replicated(2) };
+                let mode = match self.pick % 4 {
+                    0 => Mode::Global,
+                    1 => Mode::Replicated(2),
+                    _ => Mode::Replicated(1),
+                };
                 Command::CreateService { id: ServiceId::new(format!("svc{index}")), spec: self.spec(state, name, mode) }
             }
             Action::UpdateService => {
@@ -221,10 +225,11 @@ impl Op {
             mode: 0o444,
             on_change: OnChange::Swap,
         };
+        let syncs_swarm = mode == Mode::Replicated(1) && state.format() >= 7;
         ServiceSpec {
             name: name.to_owned(),
             run: RunSpec {
-                executor: Executor::Files,
+                executor: if syncs_swarm { Executor::Swarm { take_over: self.other < 32 } } else { Executor::Files },
                 force: u64::try_from(self.pick % 3).unwrap(),
                 ..RunSpec::default()
             },

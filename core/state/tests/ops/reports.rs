@@ -1,7 +1,9 @@
-//! Generates workers' reports: valid and invalid receipts, inventories, and states of tasks.
+//! Generates workers' reports: valid and invalid receipts, inventories, states of tasks, and Docker Swarms.
 
-use wardroom_state::command::{Command, ReadReceipt};
+use wardroom_state::command::{Command, ReadReceipt, SwarmReport};
 use wardroom_state::model::holding::{HoldingState, Reading};
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::open_copy::{SwarmCopy, SwarmService};
 use wardroom_state::model::task::TaskState;
 use wardroom_state::{FORMAT, State};
 
@@ -53,6 +55,34 @@ impl Op {
             target: key.target,
             reading: [None, Some(Reading::Watched), Some(Reading::Read(7))][self.pick % 3],
         });
-        Command::ReportWithReads { node, tasks, receipts, reads: reads.into_iter().collect(), inventory }
+        let reads = reads.into_iter().collect();
+        match self.swarm_report(state, &node) {
+            Some(swarm) => Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms: vec![swarm] },
+            None => Command::ReportWithReads { node, tasks, receipts, reads, inventory },
+        }
+    }
+
+    /// The bits of `other` choose the versions that a task of the node has found in its Docker Swarm, and where.
+    fn swarm_report(&self, state: &State, node: &NodeId) -> Option<SwarmReport> {
+        let tasks = state.tasks().values().filter(|task| task.node.as_ref() == Some(node) && state.syncs_swarm(task));
+        let task = nth(tasks, self.pick)?;
+        let has_bit = |place: usize| self.other >> (place % 6) & 1 == 1;
+        let named = |place, name: &str| Vec::from_iter(has_bit(place).then(|| name.to_owned()));
+        let service = |name| SwarmService { name, tasks: 1, ..SwarmService::default() };
+        let copy = SwarmCopy {
+            names: named(1, "db"),
+            services: named(2, "shop").into_iter().map(service).collect(),
+            unreachable: named(3, "far"),
+            ..SwarmCopy::default()
+        };
+        let versions =
+            state.secrets().values().flat_map(|it| it.versions.keys().map(|number| (it.id.clone(), *number)));
+        let found = versions.enumerate().filter(|(place, _)| has_bit(*place));
+        Some(SwarmReport {
+            task: task.id,
+            swarm_id: if self.pick == 5 { "another" } else { "swarm" }.to_owned(),
+            copies: found.map(|(_, version)| (version, copy.clone())).collect(),
+            is_complete: has_bit(4),
+        })
     }
 }

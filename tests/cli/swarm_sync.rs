@@ -1,0 +1,293 @@
+//! Checks that a service of the swarm executor keeps secrets and configs in a real Docker Swarm.
+
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixListener;
+
+use harness::daemon::Daemon;
+use harness::process::CommandOutput;
+use harness::until::until;
+use serde_json::Value;
+use tempfile::{NamedTempFile, TempDir};
+
+use super::backup::{IDENTITY, RECIPIENT};
+use super::daemons::scratch;
+use super::docker_swarm::Swarm;
+use crate::binary;
+
+const CREATE: &str = "service create --executor swarm --update-monitor 300ms --restart-delay 1s";
+const PICKY: &str = "case $(cat /run/secrets/pw) in bad) exit 3;; esac; exec sleep 100000";
+const IDLE: &str = "exec sleep 100000";
+/// Where every engine looks for the sockets of plugins.
+const PLUGINS: &str = "/run/docker/plugins";
+
+/// A cluster of one daemon, whose engine is the Swarm's manager. The fields are dropped in this order.
+struct Site {
+    daemon: Daemon,
+    swarm: Swarm,
+    folder: TempDir,
+}
+
+/// A secret driver that only says what it is. Docker creates no secret for a driver that it cannot find.
+struct Driver {
+    name: String,
+    _socket: NamedTempFile<UnixListener>,
+}
+
+impl Driver {
+    fn start() -> Self {
+        let mut builder = tempfile::Builder::new();
+        let socket = builder.prefix("wr-").suffix(".sock").make_in(PLUGINS, |path| UnixListener::bind(path)).unwrap();
+        let listener = socket.as_file().try_clone().unwrap();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().map(Result::unwrap) {
+                BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+                let body = r#"{"Implements": ["secretprovider"]}"#;
+                write!(stream, "HTTP/1.0 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+            }
+        });
+        Self { name: socket.path().file_stem().unwrap().to_string_lossy().into_owned(), _socket: socket }
+    }
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+impl Site {
+    fn or_skip(test: &str) -> Option<Self> {
+        let swarm = Swarm::or_skip(test)?;
+        let folder = scratch();
+        let daemon = Daemon::with_engine(&binary(), folder.path(), "m1", swarm.engine.socket());
+        daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
+        Some(Self { daemon, swarm, folder })
+    }
+
+    fn line(&self, line: &str) -> CommandOutput {
+        self.daemon.run(&words(line))
+    }
+
+    fn feed(&self, line: &str, value: &str) -> CommandOutput {
+        self.daemon.feed(&words(line), value.as_bytes())
+    }
+
+    fn docker(&self, line: &str) -> String {
+        self.swarm.engine.docker(&words(line))
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    /// The names of Docker's secrets.
+    fn stored(&self) -> Vec<String> {
+        self.docker("secret ls --format {{.Name}}").lines().map(str::to_owned).collect()
+    }
+
+    /// The ids of Docker's secrets and of the tasks of its services, and the services' specs.
+    fn state_of_swarm(&self) -> Vec<String> {
+        let mut state = vec![self.docker("secret ls -q")];
+        for service in self.docker("service ls -q").lines() {
+            state.push(self.docker(&format!("service ps -q --filter desired-state=running {service}")));
+            state.push(self.swarm.engine.docker(&["service", "inspect", service, "--format", "{{json .Spec}}"]));
+        }
+        state
+    }
+
+    fn await_held(&self, values: &[&str]) {
+        until(&format!("the containers have {values:?}"), || (self.swarm.held() == values).then_some(()));
+    }
+
+    fn await_output(&self, line: &str, text: &str) -> String {
+        until(&format!("`{line}` says: {text}"), || Some(self.line(line).out).filter(|out| out.contains(text)))
+    }
+
+    /// Waits until the service has a task that is not `earlier` and has nothing left to do. Returns its id.
+    fn await_sync(&self, earlier: &str) -> String {
+        until("a task is in sync", || {
+            let tasks = self.daemon.ask(&["service", "ps", "sync"])?;
+            let is_in_sync = |task: &&Value| task["state"] == "running" && task["message"] == "in sync";
+            let mut ids = tasks.as_array()?.iter().filter(is_in_sync).filter_map(|task| task["id"].as_str());
+            ids.find(|id| *id != earlier).map(str::to_owned)
+        })
+    }
+
+    fn last_rotation(&self) -> Value {
+        self.line("rotation ls --format json").json()[0]["phase"].clone()
+    }
+
+    /// Syncs the secret `db` with the value `one`, for two services of the Swarm.
+    fn sync_db(&self) {
+        self.feed("secret create password -", "one").ok();
+        self.line(&format!("{CREATE} --name sync --secret source=password,target=db")).ok();
+        assert_eq!(self.stored(), ["db"]);
+        self.swarm.service("web", "1", PICKY);
+        self.swarm.service("api", "1", IDLE);
+        self.await_held(&["one"; 2]);
+    }
+}
+
+#[test]
+fn a_synced_swarm_gets_a_rotation_in_all_services_or_none() {
+    let Some(mut site) = Site::or_skip("rotations of a synced Docker Swarm") else { return };
+    site.sync_db();
+    let rotated = site.feed("secret rotate password - --yes", "two").ok();
+    assert_eq!(site.swarm.held(), ["two"; 2]);
+    assert!(rotated.contains("the Docker Swarm runs api") && rotated.contains("(not verified)"), "{rotated}");
+    assert_eq!(site.stored(), ["db", "db_v2"]);
+
+    site.feed("secret rotate password - --yes", "bad").refused(1, &["the tasks of web fail with this version"]);
+    assert_eq!(site.swarm.held(), ["two"; 2]);
+    assert_eq!(site.line("run --secret password -- sh -c cat<$WARDROOM_SECRETS_DIR/password").ok(), "two");
+
+    // A paused node starts no task, so the rotation cannot end before the daemon does.
+    let node = site.docker("node ls -q");
+    site.docker(&format!("node update --availability pause {node}"));
+    site.feed("secret rotate password - --yes --detach", "three").ok();
+    site.await_output("service ps sync --format json", "runs 0 of 1 tasks");
+    assert_eq!(site.last_rotation(), "rolling");
+    site.daemon.kill();
+    site.docker(&format!("node update --availability active {node}"));
+    site.daemon.start();
+    until("the rotation is done", || (site.daemon.ask(&["rotation", "ls"])?[0]["phase"] == "done").then_some(()));
+    assert_eq!(site.swarm.held(), ["three"; 2]);
+    assert_eq!(site.swarm.rotation().0, "done");
+    assert_eq!(site.stored().last().unwrap(), "db_v4");
+}
+
+#[test]
+fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
+    let Some(mut site) = Site::or_skip("versions in a synced Docker Swarm") else { return };
+    site.sync_db();
+    site.feed("secret rotate password - --yes", "two").ok();
+    names_the_services_as_unverified(&site);
+
+    let (before, task) = (site.state_of_swarm(), site.await_sync(""));
+    site.line("service update --force sync").ok();
+    let task = site.await_sync(&task);
+    site.daemon.stop();
+    site.daemon.start();
+    site.await_sync(&task);
+    assert_eq!(site.state_of_swarm(), before);
+
+    // `docker stack deploy` does this, because its file has the first name.
+    assert!(!site.line("status --format json").out.contains("swarm-reverted/"));
+    site.docker("service update -d --no-resolve-image --secret-rm db_v2 --secret-add source=db,target=pw api");
+    site.await_output("status --format json", "swarm-reverted/api/password");
+    assert!(site.docker("service inspect api --pretty").contains("db_v2"));
+    site.await_held(&["two"; 2]);
+
+    for change in ["rotate db --generate 8", "revoke db"] {
+        site.swarm.run(&words(&format!("secret {change} --yes"))).refused(7, &["is synced by service sync"]);
+    }
+
+    // Without version 1, the first name has the current value.
+    let first_id = || site.swarm.engine.ask(&["secret", "inspect", "db", "--format", "{{.ID}}"]).ok();
+    let version_1 = first_id();
+    site.line("secret prune --keep 0 password --yes").ok();
+    until("the first name is created again", || first_id().filter(|id| Some(id) != version_1.as_ref()));
+    site.docker("service rm api");
+    site.await_held(&["two"]);
+    site.swarm.service("api", "1", IDLE);
+    site.await_held(&["two"; 2]);
+
+    let revoked = site.line("secret revoke password --yes").ok();
+    assert!(revoked.contains("Raft log, which cannot be checked"), "{revoked}");
+    assert_eq!(site.swarm.held(), [""; 0]);
+    assert_eq!(site.stored(), [""; 0]);
+}
+
+fn names_the_services_as_unverified(site: &Site) {
+    let holders = site.line("secret holders password").ok();
+    for service in ["web", "api"] {
+        let row = holders.lines().find(|row| row.contains(&format!(" {service} ")));
+        assert!(row.is_some_and(|row| row.contains("db_v2") && row.contains("not verified")), "{holders}");
+    }
+    let holders = site.line("secret holders password --format json").json();
+    let in_swarm: Vec<&Value> = holders.as_array().unwrap().iter().filter(|row| row["swarm"].is_object()).collect();
+    assert!(!in_swarm.is_empty() && in_swarm.iter().all(|row| row["proven"] == false), "{holders}");
+    for subject in ["sync", "web"] {
+        let why = site.line(&format!("why {subject} password")).ok();
+        assert!(why.contains("Swarm service web has v2") && why.contains("not verified"), "{why}");
+    }
+    let exposure = site.line("secret exposure password@2").out;
+    let row = exposure.lines().find(|row| row.split_whitespace().any(|word| word == "web"));
+    assert!(row.is_some_and(|row| row.contains("still there")), "{exposure}");
+}
+
+#[test]
+fn a_sync_changes_only_what_an_admin_has_given_it() {
+    let Some(site) = Site::or_skip("refusals of a synced Docker Swarm") else { return };
+    std::fs::write(site.path("value"), "theirs").unwrap();
+    site.docker(&format!("secret create db {}", site.path("value")));
+    let driver = Driver::start();
+    site.docker(&format!("secret create --driver {} driven", driver.name));
+    site.swarm.service("web", "1", IDLE);
+    site.await_held(&["theirs"]);
+    for name in ["db", "free"] {
+        site.feed(&format!("secret create {name} -"), "ours").ok();
+    }
+    // The other secret could be synced, but must not be.
+    let is_rejected = |options: &str, reason: &str| {
+        site.line(&format!("{CREATE} --detach --name wrong --secret free {options}")).ok();
+        site.await_output("service ps --no-trunc wrong", reason);
+        site.line("service rm wrong").ok();
+    };
+    let before = site.state_of_swarm();
+    is_rejected("--secret source=db,target=db-", "Docker refuses the name 'db-'");
+    is_rejected(
+        "--secret source=db,target=driven --take-over",
+        &format!("the driver {} provides the value", driver.name),
+    );
+    is_rejected("--secret db", "db exists in the Docker Swarm already");
+    assert_eq!(site.state_of_swarm(), before);
+
+    site.line(&format!("{CREATE} --name sync --secret db --take-over")).ok();
+    assert_eq!(site.swarm.held(), ["ours"]);
+    is_rejected("--secret db --take-over", "secret db is synced by service sync");
+    assert_eq!(site.stored(), ["db", "db_v2", "driven"]);
+
+    let bundle = site.path("olga.pem");
+    site.line(&format!("operator add olga --role operator --out {bundle}")).ok();
+    for change in [&format!("{CREATE} --name hers --secret free"), "service update --secret-add free sync"] {
+        site.line(&format!("--host wardroom://{} --bundle {bundle} {change}", site.daemon.address))
+            .refused(4, &["a service of the swarm executor"]);
+    }
+
+    site.line("service update --secret-add free sync").ok();
+    assert!(site.stored().contains(&"free".to_owned()));
+    let before = site.state_of_swarm();
+    site.line("service update --secret-rm free sync").ok();
+    site.await_sync("");
+    site.line("service rm sync").ok();
+    // Nobody is left to remove the value, and the revoke says so.
+    site.line("secret revoke db --yes").refused(1, &["the Docker Swarm", "service web"]);
+    assert_eq!(site.state_of_swarm(), before);
+
+    site.docker("swarm leave --force");
+    is_rejected("--take-over", "is not a manager of a Docker Swarm");
+    assert_eq!(site.docker("info --format {{.Swarm.LocalNodeState}}"), "inactive");
+}
+
+#[test]
+fn a_restored_cluster_syncs_its_template_once_the_old_one_is_gone() {
+    let Some(mut site) = Site::or_skip("a restored cluster and its Docker Swarm") else { return };
+    site.feed("secret create db -", "one").ok();
+    site.feed("config create --template-driver golang url -", "pg://{{secret \"db\"}}@db").ok();
+    site.line(&format!("{CREATE} --name sync --secret db --config url")).ok();
+    let shape = "--name web --stop-signal SIGKILL --update-monitor 1s --config source=url,target=/run/secrets/pw";
+    site.docker(&format!("service create -d --no-resolve-image {shape} wardroom-test sleep 100000"));
+    site.await_held(&["pg://one@db"]);
+    let backup = site.path("backup.age");
+    site.line(&format!("backup create -r {RECIPIENT} {backup}")).ok();
+    site.feed("secret rotate db - --yes", "two").ok();
+    assert_eq!(site.swarm.held(), ["pg://two@db"]);
+
+    site.daemon.stop();
+    site.daemon = Daemon::with_engine(&binary(), site.folder.path(), "m2", site.swarm.engine.socket());
+    let before = site.state_of_swarm();
+    site.feed(&format!("backup restore -i - --listen-addr {} {backup}", site.daemon.address), IDENTITY).ok();
+    site.await_output("service ps --no-trunc sync", "a restored cluster does not change a Docker Swarm");
+    assert_eq!(site.state_of_swarm(), before);
+    site.line("swarm update --old-cluster-gone").ok();
+    site.await_held(&["pg://one@db"]);
+}
