@@ -145,16 +145,7 @@ proptest! {
 fn the_random_commands_have_every_important_effect() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
-    let mut seen = BTreeSet::new();
-    let mut runner = TestRunner::deterministic();
-    let strategy = prop::collection::vec((op(), Just(false)), 120);
-    for _ in 0..60 {
-        let ops = strategy.new_tree(&mut runner).unwrap().current();
-        let state = play(&ops).unwrap();
-        seen.extend(state.audit().map(|record| format!("{} {}", record.action, record.outcome)));
-        seen.extend(state.swarm_copies().any(|(_, copy)| !copy.services.is_empty()).then(|| "synced".to_owned()));
-    }
-    for wanted in [
+    let mut missing = BTreeSet::from([
         "secret.rotate ok",
         "secret.revoke ok",
         "secret.destroy ok",
@@ -199,8 +190,23 @@ fn the_random_commands_have_every_important_effect() {
         "join-token.read ok",
         "network.create ok",
         "network.rm ok",
-        "synced",
-    ] {
-        assert!(seen.contains(wanted), "{wanted} never happened, only {seen:?}");
+        "a copy in a Docker Swarm",
+    ]);
+    let mut runner = TestRunner::deterministic();
+    let strategy = prop::collection::vec((op(), Just(false)), 120);
+    // Some effects are rare, and every new action changes the run in which they come.
+    for _ in 0..300 {
+        let ops = strategy.new_tree(&mut runner).unwrap().current();
+        let state = play(&ops).unwrap();
+        for record in state.audit() {
+            missing.remove(format!("{} {}", record.action, record.outcome).as_str());
+        }
+        if state.swarm_copies().any(|(_, copy)| !copy.services.is_empty()) {
+            missing.remove("a copy in a Docker Swarm");
+        }
+        if missing.is_empty() {
+            return;
+        }
     }
+    panic!("{missing:?} never happened");
 }
