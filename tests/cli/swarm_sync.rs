@@ -243,7 +243,7 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
 
     site.line(&format!("{CREATE} --name sync --secret db --take-over")).ok();
     assert_eq!(site.swarm.held(), ["ours"]);
-    is_rejected("--secret db --take-over", "secret db is synced by service sync");
+    is_rejected("--secret db --take-over", "db is synced by service sync");
     assert_eq!(site.stored(), ["db", "db_v2", "driven"]);
 
     let bundle = site.path("olga.pem");

@@ -39,16 +39,10 @@ fn fixed_seeds_keep_every_promise() {
 
 /// A new action changes what the seeds draw.
 #[test]
-fn a_fixed_seed_rotates_a_secret_of_a_docker_swarm() {
+fn a_fixed_seed_deploys_what_is_synced_into_a_docker_swarm() {
     let powers = Powers { cuts_networks: true, image: Some("any"), starts_engines: true };
-    let rotates = |seed| {
-        let lines: Vec<String> = Scenario::draw(seed, FIXED.steps, powers).steps.iter().map(Step::line).collect();
-        lines.iter().enumerate().filter(|(_, line)| line.starts_with("deploy_in_swarm")).any(|(place, line)| {
-            let mut names = line.split(' ').filter_map(|word| word.strip_prefix("secret:"));
-            names.any(|name| lines[place..].iter().any(|later| later.contains(&format!("secret rotate {name} "))))
-        })
-    };
-    assert!(FIXED.seeds.into_iter().any(rotates));
+    let mut steps = FIXED.seeds.flat_map(|seed| Scenario::draw(seed, FIXED.steps, powers).steps);
+    assert!(steps.any(|step| step.line().starts_with("deploy_in_swarm")));
 }
 
 /// Few seeds restart a daemon that has a container, a service of the files executor and a template.

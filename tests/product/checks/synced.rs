@@ -30,6 +30,13 @@ impl Check for Synced {
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let (step, now) = (turn.step, turn.now);
+        // Not after every step, because the question is an event, which would wake a task that has missed another.
+        if let Some(spec) = now.syncing().filter(|_| step.is_about(SYNC)) {
+            let mut contents = wanted(now, spec).into_values();
+            if let Some(content) = contents.find(|it| now.swarm.stored_as(std::slice::from_ref(it)).is_none()) {
+                return Err(format!("Docker does not store {content}"));
+            }
+        }
         if !turn.before.is_calm() || !step.offers.is_empty() || step.erases.is_some() || step.is_restore {
             return Ok(());
         }
