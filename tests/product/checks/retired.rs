@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use wardroom_api::v1::{Executor, RotationPhase, Secret, ServiceSpec, Version};
+use wardroom_api::v1::{Executor, HoldingState, RotationPhase, Secret, ServiceSpec, Version};
 
 use super::{Check, Turn, Verdict};
 use crate::intent::is_stored;
@@ -60,7 +60,13 @@ impl Retired {
             let has = |version| programs_with(world, version).any(|program| program.task == it.task.id);
             // The test cannot see what their programs have read.
             let is_unknown = it.spec.one_off || it.spec.executor() == Executor::Files;
-            is_unknown || has(version) || (secret.versions_with_value_of(version).any(has_read) && !has(current))
+            // A worker reports no reads of a template that it could never expand.
+            let mut files = view.holdings_of_secret(&secret.id).filter(|file| file.task_id == it.task.id);
+            let was_not_written = files.any(|file| file.state() == HoldingState::Failed);
+            is_unknown
+                || was_not_written
+                || has(version)
+                || (secret.versions_with_value_of(version).any(has_read) && !has(current))
         });
         // Without a sync, nobody learns that the Swarm's services have ended.
         let may_be_in_swarm = match world.syncing() {

@@ -134,11 +134,14 @@ impl OldValue {
                 }
             }
         }
+        let has_retire_hook = view.secrets.get(&rotation.secret_id).is_some_and(|it| it.retire_hook.is_some());
         let is_held_up = !obstacles.is_empty();
         let waits_for = if left.stored.is_empty() && left.pending.is_empty() {
             Vec::new()
         } else if is_held_up {
             obstacles.iter().map(ToString::to_string).collect()
+        } else if left.pending.is_empty() && has_retire_hook {
+            vec!["its retire hook has run, which waits until no program can still use it".to_owned()]
         } else if left.pending.is_empty() {
             vec!["nothing needs it".to_owned()]
         } else {

@@ -81,6 +81,10 @@ pub(crate) fn rotation(
     if state.retire_hooks().contains_key(&secret.id) && secret.versions.values().any(may_be_retired) {
         plan.check(CheckLevel::Warn, format!("{NEW_VALUE}may have been revoked at its provider by the retire hook"));
     }
+    if erase_old && state.retire_hooks().contains_key(&secret.id) {
+        let text = "the old value is erased only after its retire hook, which waits until no program can still use it";
+        plan.check(CheckLevel::Warn, text);
+    }
     plan.0.leaves = holders.connected;
     plan.0.stays = holders.silent;
     plan.0.arrives = hostnames(state, &arrives);
