@@ -4,6 +4,7 @@
 //! them. So the leader takes a rotation for done only then. A file that the Swarm does not accept gets a failed
 //! receipt, which rolls its rotation back. The end of the task changes nothing in the Swarm, and it is never adopted.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -98,17 +99,18 @@ impl TaskRunner {
 
     /// `problem` says why the task's own files could not be written.
     fn report_sync(&self, status: &SyncStatus, problem: &str) {
-        let message = match status.progress.as_str() {
-            "" if status.is_done => "in sync".to_owned(),
-            "" => SYNCING.to_owned(),
-            progress if status.is_done => progress.to_owned(),
-            progress => format!("{SYNCING}: {progress}"),
+        let mut errors = vec![problem.to_owned(), status.error.clone()];
+        errors.extend(self.file_sets.withheld().iter().map(ToString::to_string));
+        errors.extend(status.failures.values().cloned());
+        errors.retain(|error| !error.is_empty());
+        let message = match (status.is_done, status.progress.as_str()) {
+            (false, "") => SYNCING.to_owned(),
+            (false, progress) => format!("{SYNCING}: {progress}"),
+            (true, "") if errors.is_empty() => "in sync".to_owned(),
+            (true, "") => "not in sync".to_owned(),
+            (true, progress) => progress.to_owned(),
         };
-        let withheld: Vec<String> = self.file_sets.withheld().iter().map(ToString::to_string).collect();
-        let errors = [problem, &status.error]
-            .into_iter()
-            .chain(withheld.iter().chain(status.failures.values()).map(String::as_str));
-        let error = errors.filter(|error| !error.is_empty()).collect::<Vec<_>>().join("; ");
+        let error = errors.join("; ");
         let report =
             TaskReport { error, swarm: status.report.clone(), ..report(&self.task.id, TaskState::Running, &message) };
         self.shared.outbox.change(|ledger| ledger.task(report));
@@ -120,7 +122,7 @@ fn has_other_work(now: &AssignedTask, next: &AssignedTask) -> bool {
     let to_remove = |task: &AssignedTask| {
         let destroyed = task.swarm_values.iter().filter(|value| value.destroyed);
         let key = |it: &SwarmValue| (it.secret_id.clone(), it.version, it.copy.as_ref().is_some_and(|it| it.revoked));
-        destroyed.map(key).collect::<std::collections::BTreeSet<_>>()
+        destroyed.map(key).collect::<BTreeSet<_>>()
     };
     now.files != next.files || !to_remove(next).is_subset(&to_remove(now))
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1;
 
 use crate::names::REMOVED;
-use crate::objects::{Node, Task};
+use crate::objects::{Node, Reference, Task};
 use crate::owner::{Owner, OwnerLabel, ValueId};
 use crate::snapshot::versions::Version;
 use crate::snapshot::{EngineObjects, held_secrets};
@@ -61,7 +61,7 @@ impl Copies {
         self.unreachable.retain(|(_, swarm, host)| *swarm == docker.swarm.id && !is_back(host));
         for task in docker.tasks.iter().filter(|task| task.has_container() && !is_reachable(docker, task)) {
             let Some(host) = docker.host(task) else { continue };
-            let ids = task.spec.container_spec.references().map(crate::objects::Reference::version_id);
+            let ids = task.spec.container_spec.references().map(Reference::version_id);
             for value in ids.filter_map(|id| self.contents.get(id)).flatten() {
                 self.unreachable.insert((value.clone(), docker.swarm.id.clone(), host.to_owned()));
             }
@@ -127,11 +127,7 @@ impl Copies {
         let service = |(name, tasks): (&str, Vec<&Task>)| {
             let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.host(task)).collect();
             let reverts = ids.iter().filter_map(|id| self.reverted_at_ms.get(&(name.to_owned(), id.clone())));
-            let kept = tasks.iter().find(|task| task.should_run() && self.revoked.contains(value));
-            let problem = kept.and_then(|task| {
-                let id = ids.iter().find(|id| task.has_version(id))?;
-                Some(held_secrets::reason(docker, task, id))
-            });
+            let problem = self.revoked.contains(value).then(|| why_kept(docker, name, &tasks, ids)).flatten();
             v1::SwarmService {
                 name: name.to_owned(),
                 tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
@@ -142,6 +138,16 @@ impl Copies {
         };
         users.into_iter().map(service).collect()
     }
+}
+
+/// Why a service still has one of these objects, which are revoked.
+fn why_kept(docker: &EngineObjects, name: &str, containers: &[&Task], ids: &[String]) -> Option<String> {
+    let service = docker.services.iter().find(|service| service.spec.name == name)?;
+    if service.spec.mode.is_job() {
+        return Some(format!("{name} is a job, which a change would run again; remove it"));
+    }
+    let task = containers.iter().find(|task| task.should_run())?;
+    Some(held_secrets::reason(docker, task, ids.iter().find(|id| task.has_version(id))?))
 }
 
 fn is_ready(node: &Node) -> bool {

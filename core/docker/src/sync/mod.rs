@@ -19,6 +19,7 @@ mod write;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -168,7 +169,7 @@ impl SwarmSync {
         matches!(info.swarm.local_node_state.as_str(), "inactive" | "active") && !info.swarm.is_manager()
     }
 
-    async fn read(&mut self) -> Result<std::sync::Arc<SwarmSnapshot>, EngineError> {
+    async fn read(&mut self) -> Result<Arc<SwarmSnapshot>, EngineError> {
         let snapshot = self.swarm.poller.read().await?;
         self.copies.observe(&snapshot.docker, &self.owner);
         Ok(snapshot)
