@@ -258,7 +258,11 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
     let before = site.state_of_swarm();
     site.line("service update --secret-rm free sync").ok();
     site.await_sync("");
+    site.line("secret write-off db --yes").refused(3, &["while it is synced"]);
+    assert!(site.line("secret write-off free --yes").ok().contains("the Docker Swarm"));
     site.line("service rm sync").ok();
+    site.await_output("status", "db is no longer synced, but Swarm service web has it");
+    site.line("secret rm db").refused(7, &["service web of the Docker Swarm", "write-off db"]);
     // Nobody is left to remove the value, and the revoke says so.
     site.line("secret revoke db --yes").refused(1, &["the Docker Swarm", "service web"]);
     assert_eq!(site.state_of_swarm(), before);

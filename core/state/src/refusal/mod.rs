@@ -202,6 +202,11 @@ refusals! {
              with `wardroom secret update --retire-off {secret}`"
         )]
         NotRetired { secret: String, version: u32 },
+        #[error(
+            "service {service} of the Docker Swarm has secret '{secret}', as last reported; to remove it anyway, run \
+             `wardroom secret write-off {secret}` first"
+        )]
+        SecretInSwarm { secret: String, service: String },
         #[error("service {service} does not have a previous spec")]
         NoPreviousSpec { service: String },
         #[error(

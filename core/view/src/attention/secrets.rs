@@ -52,17 +52,15 @@ const UNUSED: Group = Group {
     check: Check::SecretUnused,
     state: SecretState::Unused,
     severity: Severity::Notice,
-    about_one: |view, secret, _| match swarm::users(view.open_copies.of(&secret.id)).next() {
-        Some(user) => format!("{} is no longer synced, but Swarm service {} had it", secret.name, user.service.name),
-        None => format!("{} v{} is used by no service", secret.name, secret.current),
-    },
+    about_one: |_, secret, _| format!("{} v{} is used by no service", secret.name, secret.current),
     command: "wardroom secret inspect",
     about_all: "are used by no service",
     filter: "state=unused",
 };
 
 pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, findings: &mut Findings) {
-    let reported = about_old_values(view, states, now_ms, findings);
+    let mut reported = about_old_values(view, states, now_ms, findings);
+    reported.extend(about_unsynced(view, states, findings));
     let in_state = |state| {
         let others = states.in_state(state).iter().filter(|id| !reported.contains(id.as_str()));
         by_name(view, others)
@@ -93,6 +91,21 @@ pub(super) fn add_findings(view: &ClusterView, states: &States, now_ms: i64, fin
         }
     }
     about_schedules(view, states, now_ms, findings);
+}
+
+/// Reports secrets that only services of a Docker Swarm have, so that they do not count as unused. Returns their ids.
+fn about_unsynced<'a>(view: &'a ClusterView, states: &States, findings: &mut Findings) -> BTreeSet<&'a str> {
+    let mut secrets = BTreeSet::new();
+    for user in swarm::users(view.open_copies.values()) {
+        let (id, name) = (&user.holding.secret_id, &user.holding.secret_name);
+        if states.in_state(SecretState::Unused).contains(id) && secrets.insert(id.as_str()) {
+            let what = format!("{name} is no longer synced, but Swarm service {} has it", user.service.name);
+            findings
+                .add(Severity::Notice, Check::SecretUnused.about(name), what, About::Secret(id.clone()))
+                .command(format!("wardroom secret holders {name}"));
+        }
+    }
+    secrets
 }
 
 fn by_name<'a>(view: &'a ClusterView, ids: impl Iterator<Item = &'a String>) -> Vec<&'a Secret> {

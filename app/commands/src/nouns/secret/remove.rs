@@ -64,6 +64,12 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
         if !left.is_empty() {
             plan.warn(format!("its erasure is not confirmed: {}", copies::list(&left)));
         }
+        let mut in_swarm = copies::swarm::users(view.open_copies.of(&secret.id));
+        if let Some(user) = in_swarm.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
+            let service = &user.service.name;
+            let command = format!("wardroom secret write-off {}", secret.name);
+            plan.refuse(format!("service {service} of the Docker Swarm has {name}: run `{command}` first"));
+        }
         if let Some(version) = unretired(secret).first() {
             let number = version.number;
             plan.refuse(format!("v{number} is not retired yet: wait for the retire hook, or remove the hook first"));

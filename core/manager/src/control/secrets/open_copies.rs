@@ -6,7 +6,6 @@ use wardroom_state::command::Command;
 use wardroom_state::model::holding::HoldingKey;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::open_copy::{Closure, OpenCopy, SecretValues};
-use wardroom_state::model::task::Task;
 
 use crate::control::call::{Call, CallResult};
 use crate::control::plan::WriteOff;
@@ -37,8 +36,14 @@ pub(crate) async fn write_off(
     Ok(v1::WriteOffCopiesResponse { plan: Some(plan.0), written_off, index })
 }
 
-/// The open copies and lost machines that the request names. A name also selects the copies of a removed secret. The
-/// files of a `render` that still runs are left out, because it would not record them again.
+/// Whether a task still renders the copy, or syncs it into a Docker Swarm. Its record is needed for a later revoke.
+fn is_kept_up_to_date(state: &State, key: &HoldingKey, copy: &OpenCopy) -> bool {
+    let Some(task) = state.tasks().get(&key.task).filter(|task| task.is_live()) else { return false };
+    let is_synced = task.files.iter().any(|file| file.secret == key.secret);
+    copy.swarm().is_none() || (is_synced && state.version_with_value(&key.secret, key.version).is_some())
+}
+
+/// The open copies and lost machines that the request names. A name also selects the copies of a removed secret.
 fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff, Failure> {
     let v1::WriteOffCopiesRequest { reference, version, hostname, .. } = request;
     let is_every_secret = reference.is_empty();
@@ -51,7 +56,7 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
     let copies = state
         .open_copies()
         .filter(|(key, copy)| is_every_secret || Some(&key.secret) == secret || is_named(copy))
-        .filter(|(key, _)| !state.tasks().get(&key.task).is_some_and(Task::is_live))
+        .filter(|(key, copy)| !is_kept_up_to_date(state, key, copy))
         .filter(|(key, copy)| (*version == 0 || key.version == *version) && is_there(&copy.hostname));
     let copies: Vec<HoldingKey> = copies.map(|(key, _)| key.clone()).take(COPIES_MAX).collect();
     let values = secret.map(|id| SecretValues { secret: id.clone(), version: (*version > 0).then_some(*version) });
@@ -67,7 +72,7 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
     let subject = if is_every_secret { format!("machine {hostname}") } else { format!("secret {reference}") };
     Err(Failure::not_found(format!(
         "{subject} has no such copy to write off; a copy on a node of the cluster waits until that node answers or is \
-         removed, and a rendered file until its `render` ends"
+         removed, a rendered file until its `render` ends, and a copy in a Docker Swarm while it is synced"
     )))
 }
 

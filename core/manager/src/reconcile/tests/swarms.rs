@@ -1,14 +1,15 @@
 //! Tests services of the swarm executor: where their task runs, what rotations wait for, and the records of copies.
 
 use wardroom_api::host_files::{SWARM_MANAGER_FACT, SYNCING};
-use wardroom_state::command::{Command, RetireChange, SwarmReport};
+use wardroom_state::command::{Actor, Command, Proposal, RetireChange, SwarmReport};
 use wardroom_state::model::holding::HoldingState;
 use wardroom_state::model::ids::{SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::NodeState;
-use wardroom_state::model::open_copy::{SwarmCopy, SwarmService};
+use wardroom_state::model::open_copy::{Closure, SwarmCopy, SwarmService};
 use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
 use wardroom_state::model::service::{Executor, OnChange, RunSpec, ServiceSpec};
 use wardroom_state::model::task::TaskState;
+use wardroom_state::refusal::Refusal;
 
 use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 use crate::stale_values::swarm_user_of_earlier;
@@ -166,4 +167,21 @@ fn a_task_starts_to_remove_a_revoked_value_although_its_secret_has_no_version() 
     cluster.settle_in_time();
     let live = cluster.live();
     assert_eq!((live[0].status.state, live[0].files.len()), (TaskState::Running, 0));
+}
+
+#[test]
+fn a_secret_that_the_swarm_still_uses_is_not_removed() {
+    let (mut cluster, _) = synced();
+    cluster.apply(Command::RemoveService { id: ServiceId::new("sync") });
+    cluster.settle_in_time();
+    let removal = |cluster: &TestCluster| {
+        let command = Command::RemoveSecret { secret: SecretId::new("db") };
+        let proposal =
+            Proposal { at_ms: cluster.now_ms, actor: Actor { name: "admin".into(), from: "local".into() }, command };
+        cluster.state.clone().apply(cluster.state.index() + 1, &proposal).map(drop)
+    };
+    assert_eq!(removal(&cluster), Err(Refusal::SecretInSwarm { secret: "db".into(), service: "app".into() }));
+    let copies = cluster.state.swarm_copies().map(|(key, _)| key.clone()).collect();
+    cluster.apply(Command::CloseCopies { copies, closure: Closure::WrittenOff { reason: "released".into() } });
+    assert_eq!(removal(&cluster), Ok(()));
 }

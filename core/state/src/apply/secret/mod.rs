@@ -84,7 +84,7 @@ pub(super) fn remove(step: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
     let secret = step.state.known(id)?;
     let name = secret.name.to_string();
     let versions = secret.versions.len();
-    if let Some(refusal) = in_use(step.state, secret) {
+    if let Some(refusal) = in_use(step.state, secret).or_else(|| in_swarm(step.state, secret)) {
         return Err(refusal);
     }
     retire::remove_with_secret(step, id)?;
@@ -119,6 +119,13 @@ fn in_use(state: &State, secret: &Secret) -> Option<Refusal> {
     let services: BTreeSet<String> = now.into_iter().map(|service| service.spec.name.clone()).collect();
     let services: Vec<String> = services.into_iter().collect();
     (!services.is_empty()).then(|| Refusal::SecretInUse { secret: secret.name.to_string(), services, only_previous })
+}
+
+/// A Docker Swarm runs on after a secret is no longer synced, and a removal would close its database accounts.
+fn in_swarm(state: &State, secret: &Secret) -> Option<Refusal> {
+    let mut copies = state.swarm_copies_of(&secret.id).filter(|(_, copy)| !copy.revoked);
+    let service = copies.find_map(|(_, copy)| copy.running_service())?;
+    Some(Refusal::SecretInSwarm { secret: secret.name.to_string(), service: service.to_owned() })
 }
 
 /// Whether the service's update is still running, so that it may need the previous spec.
