@@ -57,10 +57,10 @@ pub struct Run {
 /// The options of `docker run` that go with `--image`.
 #[derive(Debug, Default, Args)]
 pub struct ContainerOptions {
-    /// Publish a port of the container: [IP:][HOSTPORT:]PORT[/udp] (repeatable)
+    /// Publish a port of the container, such as 8080:80 or 127.0.0.1:53:53/udp (repeatable)
     #[arg(short, long, value_name = "PORT")]
     pub publish: Vec<String>,
-    /// Mount a directory or volume: SOURCE:TARGET[:ro] (repeatable)
+    /// Mount a directory or volume as SOURCE:TARGET or SOURCE:TARGET:ro (repeatable)
     #[arg(short, long, value_name = "SPEC")]
     pub volume: Vec<String>,
     /// Pass standard input to the container
