@@ -13,6 +13,10 @@ pub enum RotationMessage<'a> {
     ReadersPaused {
         service: &'a str,
     },
+    /// The service that syncs a Docker Swarm has no running task.
+    SwarmNotSynced {
+        service: &'a str,
+    },
     RolledBack {
         cause: &'a str,
     },
@@ -24,6 +28,7 @@ pub enum RotationMessage<'a> {
 const WAITS: [&str; 2] = ["waits for the update of service ", ", which is paused"];
 const STILL_USES: [&str; 2] =
     ["service ", " still uses the previous version; its tasks are replaced once its paused update is resumed"];
+const NOT_SYNCED: [&str; 2] = ["waits for the Docker Swarm: service ", " has no running task"];
 const ROLLED_BACK: [&str; 2] = ["rolled back due to ", ""];
 const FAILED: [&str; 2] = ["failed due to ", ""];
 
@@ -33,6 +38,8 @@ impl<'a> RotationMessage<'a> {
             Some(Self::UpdatePaused { service })
         } else if let Some(service) = between(text, STILL_USES) {
             Some(Self::ReadersPaused { service })
+        } else if let Some(service) = between(text, NOT_SYNCED) {
+            Some(Self::SwarmNotSynced { service })
         } else if let Some(cause) = between(text, ROLLED_BACK) {
             Some(Self::RolledBack { cause })
         } else {
@@ -50,6 +57,7 @@ impl fmt::Display for RotationMessage<'_> {
         let ([prefix, suffix], field) = match self {
             Self::UpdatePaused { service } => (WAITS, service),
             Self::ReadersPaused { service } => (STILL_USES, service),
+            Self::SwarmNotSynced { service } => (NOT_SYNCED, service),
             Self::RolledBack { cause } => (ROLLED_BACK, cause),
             Self::Failed { cause } => (FAILED, cause),
         };

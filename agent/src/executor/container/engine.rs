@@ -1,5 +1,6 @@
 //! Finds the container engine's socket, connects to it, and explains its errors.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub enum LocalEngineError {
     NoSocket { path: String, source: EngineError },
     #[error("no container engine at {path}: {}; start it or set DOCKER_HOST", without_address(source))]
     Unreachable { path: String, source: EngineError },
+    #[error("this user may not use the container engine at {path}; add it to the group of that socket")]
+    Denied { path: String, source: EngineError },
     #[error("no container engine at {path}: it does not answer; start it or set DOCKER_HOST")]
     Timeout { path: String },
     #[error(
@@ -37,6 +40,10 @@ pub enum LocalEngineError {
     TooOld { path: String, version: String },
     #[error("{}", .0.to_string().split_whitespace().collect::<Vec<_>>().join(" "))]
     Response(#[source] EngineError),
+}
+
+fn is_denied(error: &EngineError) -> bool {
+    matches!(error, EngineError::Connect { source, .. } if source.kind() == ErrorKind::PermissionDenied)
 }
 
 /// For a message that names the address already.
@@ -111,6 +118,7 @@ impl Engine {
     pub(crate) fn explain(&self, source: EngineError) -> LocalEngineError {
         match self.path() {
             _ if source.status().is_some() => LocalEngineError::Response(source),
+            Ok(path) if is_denied(&source) => LocalEngineError::Denied { path: path.to_owned(), source },
             Ok(path) if Path::new(path).exists() => LocalEngineError::Unreachable { path: path.to_owned(), source },
             Ok(path) => LocalEngineError::NoSocket { path: path.to_owned(), source },
             Err(error) => error,

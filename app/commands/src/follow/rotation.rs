@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use wardroom_api::v1::{self, Kind, RotationPhase};
-use wardroom_api::{ClusterView, Word};
+use wardroom_api::{ClusterView, RotationMessage, Word};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
@@ -109,6 +109,9 @@ fn observe(view: &ClusterView, rotation_id: &str, is_swarm: bool) -> Observation
 
 /// The service with the longest step determines how long to wait for progress.
 fn timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
+    if let Some(RotationMessage::SwarmNotSynced { .. }) = RotationMessage::parse(&rotation.message) {
+        return wait::DEADLINE;
+    }
     let specs = rotation.services.iter().filter_map(|progress| {
         let service = view.services.get(&progress.service_id)?;
         service.spec.as_ref()

@@ -118,7 +118,10 @@ mod tests {
 
     #[test]
     fn a_global_service_also_wants_the_task_that_waits_for_its_predecessor() {
-        let task = |node: &str, desired: &str, state: &str| json!({ "ServiceID": "s", "NodeID": node, "DesiredState": desired, "Status": { "State": state } });
+        let task = |node: &str, desired: &str, state: &str| {
+            let status = json!({ "State": state });
+            json!({ "ServiceID": "s", "NodeID": node, "DesiredState": desired, "Status": status })
+        };
         let docker = EngineObjects {
             services: list(&[json!({ "ID": "s", "Spec": { "Mode": { "Global": {} } } })]),
             tasks: list(&[

@@ -106,11 +106,13 @@ impl Copies {
         v1::SwarmReport { swarm_id: docker.swarm.id.clone(), values: values.collect(), is_complete }
     }
 
+    /// Whether Docker's store or a service still has a revoked value.
     pub(super) fn has_revoked(&self, report: &v1::SwarmReport) -> bool {
-        let is_listed = |value: &ValueId| {
-            report.values.iter().any(|listed| listed.secret_id == value.secret_id && listed.version == value.version)
-        };
-        self.revoked.iter().any(is_listed)
+        report.values.iter().any(|listed| {
+            let is_in_reach = listed.copy.as_ref().is_some_and(|it| !it.names.is_empty() || !it.services.is_empty());
+            is_in_reach
+                && self.revoked.contains(&ValueId { secret_id: listed.secret_id.clone(), version: listed.version })
+        })
     }
 
     /// The services whose specs or containers have one of these objects.

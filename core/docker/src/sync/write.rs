@@ -175,7 +175,7 @@ impl SwarmSync {
             let waiting = services.find_map(|it| service_progress(&snapshot, it, &journal, new).ok().flatten());
             let progress = match waiting {
                 _ if journal.is_back() => format!("{} is rolled back: {}", new.name, journal.why),
-                Some(unfinished) => unfinished.to_string(),
+                Some(unfinished) => format!("{}: {unfinished}", new.name),
                 None => String::new(),
             };
             let report = Some(self.copies.report(&snapshot.docker, false));

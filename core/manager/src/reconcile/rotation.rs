@@ -130,7 +130,7 @@ fn waits_for_swarm(change_order: &ChangeOrder<'_>) -> Option<String> {
         return None;
     }
     let Some(task) = change_order.live().find(|task| task.status.state == TaskState::Running) else {
-        return Some(format!("waits for the Docker Swarm: service {} has no running task", spec.name));
+        return Some(RotationMessage::SwarmNotSynced { service: &spec.name }.to_string());
     };
     Some(match reason(task) {
         SYNCING => "waits for the Docker Swarm".to_owned(),

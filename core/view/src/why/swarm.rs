@@ -43,8 +43,8 @@ pub(super) fn chains(
     }
     let is_rotated = view.rotation_of_secret(&secret.id).is_some_and(rotations::is_running);
     let chain = |(name, users): (&str, Vec<SwarmUser<'_>>)| {
-        let has: Vec<String> = users.iter().map(|it| format!("v{} in {}", it.holding.version, it.tasks())).collect();
-        let text = format!("Swarm service {name} has {}", has.join(", and "));
+        let has: Vec<String> = users.iter().map(|it| format!("v{} ({})", it.holding.version, it.tasks())).collect();
+        let text = format!("Swarm service {name} has {}", has.join(" and "));
         let has_version = users.iter().any(|user| user.holding.version == version);
         let advice = format!("`docker service ps --no-trunc {name}` shows its tasks");
         let links = if has_version && (users.len() == 1 || !is_rotated) {

@@ -146,8 +146,9 @@ fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(
         session.output.warn(&warning);
     }
     session.output.note(
-        "services that fit this machine start here, with their real secrets. Alerts, hooks and new database \
-         logins wait until the old cluster is gone: `wardroom swarm update --old-cluster-gone`",
+        "services that fit this machine start here, with their real secrets. Alerts, hooks, new database \
+         logins and syncing into a Docker Swarm wait until the old cluster is gone: \
+         `wardroom swarm update --old-cluster-gone`",
     );
     if session.output.is_json() {
         return session.output.json(&object!(answer =>
