@@ -45,32 +45,32 @@ fn wait_for_read(m1: &Machine, secret: &str, task: &str) {
 
 /// A process of another user and a container, both on `w1`.
 pub(crate) fn start_tasks(m1: &Machine, w1: &Machine) {
-    let create = "wardroom service create --update-monitor 2s --constraint node.hostname==w1 --secret db_password";
-    m1.ok("wardroom secret create db_password --generate 32");
+    let create = "wardroom service create --update-monitor 2s --constraint node.hostname==w1 --secret session_key";
+    m1.ok("wardroom secret create session_key --generate 32");
     m1.ok(&format!("{create} --name process --user nobody -- sh -c 'id -un; exec app'"));
     w1.ok("docker network create of-the-engine");
     m1.ok(&format!("{create} --name container --network of-the-engine --no-resolve-image shop"));
     assert!(m1.ok("wardroom service logs process").contains("nobody"));
-    wait_for_read(m1, "db_password", "process.1");
-    wait_for_read(m1, "db_password", "container.1");
+    wait_for_read(m1, "session_key", "process.1");
+    wait_for_read(m1, "session_key", "container.1");
 }
 
 /// Returns the page, whose examples of a rotation and a revoke are still to be followed.
 pub(crate) fn start_recipes(m1: &Machine) -> Manual {
     let page = Manual::open("machines");
-    for example in ["/etc/systemd", "systemctl enable app", "/srv/shop", "wardroom secret create shop_password"] {
+    for example in ["/etc/systemd", "systemctl enable app", "/srv/shop", "wardroom secret create shop_key"] {
         page.follow(m1, example);
     }
-    assert!(m1.ok("wardroom why app app_password").contains("/run/wardroom/files/app/db_password"));
-    m1.run("sudo -u nobody cat /run/wardroom/files/app/db_password").refused(1, &["Permission denied"]);
+    assert!(m1.ok("wardroom why app app_key").contains("/run/wardroom/files/app/session_key"));
+    m1.run("sudo -u nobody cat /run/wardroom/files/app/session_key").refused(1, &["Permission denied"]);
     page
 }
 
 pub(crate) fn rotate(m1: &Machine, w1: &Machine, recipes: &Manual) {
     all_have_the_current_value(m1, w1);
-    m1.ok("wardroom secret rotate db_password --generate 32 --yes");
-    recipes.follow(m1, "wardroom secret rotate app_password");
-    recipes.follow(m1, "wardroom secret rotate shop_password");
+    m1.ok("wardroom secret rotate session_key --generate 32 --yes");
+    recipes.follow(m1, "wardroom secret rotate app_key");
+    recipes.follow(m1, "wardroom secret rotate shop_key");
     all_have_the_current_value(m1, w1);
     m1.ok("wardroom service update --force --update-order start-first app; wardroom service update --force shop");
     all_have_the_current_value(m1, w1);
@@ -94,19 +94,19 @@ pub(crate) fn failed_restarts_are_failures(m1: &Machine) {
 
 /// Waits until every program runs, and has printed the digest of its secret's current value at its last start.
 pub(crate) fn all_have_the_current_value(m1: &Machine, w1: &Machine) {
-    m1.wait_until("wardroom run --secret db_password -- true");
+    m1.wait_until("wardroom run --secret session_key -- true");
     let programs = [
-        ("db_password", "wardroom service logs --tail 1 process".to_owned()),
-        ("db_password", "wardroom service logs --tail 1 container".to_owned()),
-        ("app_password", "journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID app)".to_owned()),
-        ("shop_password", format!("{COMPOSE} exec -T web cat /run/secrets/db_password >/dev/null && {COMPOSE} logs")),
+        ("session_key", "wardroom service logs --tail 1 process".to_owned()),
+        ("session_key", "wardroom service logs --tail 1 container".to_owned()),
+        ("app_key", "journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID app)".to_owned()),
+        ("shop_key", format!("{COMPOSE} exec -T web cat /run/secrets/session_key >/dev/null && {COMPOSE} logs")),
     ];
     for (secret, output) in programs {
         let digest = m1.ok(&format!("wardroom run --secret {secret} -- sha256sum /run/secrets/{secret} | cut -c 1-64"));
         m1.wait_until(&format!("{output} | grep {digest}"));
     }
     m1.wait_until("systemctl is-active app");
-    w1.wait_until(&format!("docker exec {FIND_CONTAINER} cat /run/secrets/db_password"));
+    w1.wait_until(&format!("docker exec {FIND_CONTAINER} cat /run/secrets/session_key"));
 }
 
 /// Looks for each value right after its revoke has returned, without any wait.
@@ -119,16 +119,16 @@ pub(crate) fn revoke(m1: &Machine, w1: &Machine, recipes: Manual) {
     };
     let save =
         |secret: &str| m1.ok(&format!("wardroom run --secret {secret} -- cat /run/secrets/{secret} > {secret}.value"));
-    for (secret, seen_at) in [("app_password", "/root/run/credentials/"), ("shop_password", "/root/run/secrets/")] {
+    for (secret, seen_at) in [("app_key", "/root/run/credentials/"), ("shop_key", "/root/run/secrets/")] {
         save(secret);
         assert!(m1.ok(&search(secret)).contains(seen_at), "the search finds {secret} before its revoke");
         recipes.follow(m1, &format!("wardroom secret revoke {secret}"));
         assert_eq!(m1.ok(&search(secret)), "", "{secret}");
     }
-    save("db_password");
-    assert_ne!(w1.ok(&search("db_password")), "");
-    m1.ok("wardroom secret revoke db_password --yes");
-    assert_eq!(w1.ok(&search("db_password")), "");
+    save("session_key");
+    assert_ne!(w1.ok(&search("session_key")), "");
+    m1.ok("wardroom secret revoke session_key --yes");
+    assert_eq!(w1.ok(&search("session_key")), "");
     recipes.close();
     m1.ok("wardroom service rm app shop process container");
     m1.wait_until("test ! -L /run/wardroom/files/app && test ! -L /run/wardroom/files/shop");

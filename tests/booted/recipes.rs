@@ -34,7 +34,7 @@ pub(crate) fn a_unit_gets_variables(m1: &Machine) {
 pub(crate) fn one_compose_file_serves_development_and_production(m1: &Machine) {
     const COMPOSE: &str = "docker-compose -f /srv/blog/compose.yaml";
     let page = Manual::section("recipes", "One Compose file for development and production");
-    let in_container = || m1.ok(&format!("{COMPOSE} exec -T web cat /run/secrets/db_password"));
+    let in_container = || m1.ok(&format!("{COMPOSE} exec -T web cat /run/secrets/session_key"));
     m1.ok("docker tag shop blog");
     page.follow(m1, "/srv/blog");
     page.follow_in(m1, "/srv/blog", "mkdir secrets");
@@ -43,6 +43,6 @@ pub(crate) fn one_compose_file_serves_development_and_production(m1: &Machine) {
 
     page.follow(m1, "echo SECRETS");
     page.close();
-    assert_eq!(in_container(), m1.ok("wardroom run --secret blog_password -- cat /run/secrets/blog_password"));
-    m1.ok(&format!("wardroom service rm blog; wardroom secret rm blog_password; {COMPOSE} down"));
+    assert_eq!(in_container(), m1.ok("wardroom run --secret blog_key -- cat /run/secrets/blog_key"));
+    m1.ok(&format!("wardroom service rm blog; wardroom secret rm blog_key; {COMPOSE} down"));
 }

@@ -27,7 +27,7 @@ fn crash(machine: &Machine) {
 
 /// Waits until `m1` has a session again: `run` needs its worker.
 fn wait_for_session(m1: &Machine) {
-    m1.wait_until("wardroom run --secret db_password -- true");
+    m1.wait_until("wardroom run --secret session_key -- true");
 }
 
 pub(crate) fn programs_go_on(m1: &Machine, w1: &Machine) {
@@ -46,7 +46,7 @@ pub(crate) fn programs_go_on(m1: &Machine, w1: &Machine) {
 
     let cache = "docker inspect -f '{{.State.Pid}}' $(docker ps --quiet --filter name=cache)";
     let before = m1.ok(cache);
-    m1.ok("for name in db app shop; do wardroom secret rotate ${name}_password --generate 32 --yes; done");
+    m1.ok("for name in session app shop; do wardroom secret rotate ${name}_key --generate 32 --yes; done");
     all_have_the_current_value(m1, w1);
     assert_eq!(m1.ok(cache), before, "a container without the secret stays");
 }
@@ -71,12 +71,12 @@ pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
     m1.wait_until("wardroom service ps --no-trunc app | grep 'record of the task is damaged'");
 
     m1.wait_until(&format!("test -e {RECORD_OF_APP}"));
-    m1.ok("wardroom secret update --lease 1h app_password");
+    m1.ok("wardroom secret update --lease 1h app_key");
     m1.wait_until(&format!("test ! -e {RECORD_OF_APP}"));
     let before = unit();
     crash(m1);
     assert_ne!(unit(), before, "a task with a lease is not adopted");
-    m1.wait_until("wardroom secret update --lease 0 app_password");
+    m1.wait_until("wardroom secret update --lease 0 app_key");
     // While the unit starts, it asks for the daemon, and systemd would cancel the stop.
     m1.wait_until("systemctl is-active app");
 

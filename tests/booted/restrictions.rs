@@ -59,7 +59,7 @@ pub(crate) fn doctor_has_tried_everything(m1: &Machine) {
 
 pub(crate) fn what_the_unit_forbids_is_named(m1: &Machine, m2: &Machine) {
     let create = "wardroom service create --name probe --constraint node.hostname==m2 --restart-condition none \
-                  --secret db_password";
+                  --secret session_key";
     m1.run(&format!("{create} -- /home/app")).refused(1, &["ProtectHome=no"]);
     m1.ok("wardroom service rm probe");
     let restart = "systemctl daemon-reload; systemctl reset-failed wardroom; systemctl restart wardroom";

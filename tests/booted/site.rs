@@ -18,7 +18,7 @@ const DEBIAN_ROOT: &str = "WARDROOM_DEBIAN_ROOT";
 /// The program of the containers and units. It reads its secret once, as most do, and prints a digest of it.
 const PROGRAM: &str = r#"#!/bin/sh
 trap 'exit 0' TERM
-echo "has $(sha256sum < "${CREDENTIALS_DIRECTORY:-/run/secrets}/db_password" | cut -c 1-64)"
+echo "has $(sha256sum < "${CREDENTIALS_DIRECTORY:-/run/secrets}/session_key" | cut -c 1-64)"
 sleep 9999 & wait
 "#;
 const IMPORT_IMAGE: &str = "mkdir -p /tmp/image/bin; cp /bin/busybox /usr/local/bin/app /tmp/image/bin
@@ -77,10 +77,8 @@ impl Site {
 
     pub(crate) fn install(&self) {
         let page = Manual::open("install");
-        // These build the program or an image; tests/packages covers the image.
-        for example in ["cargo build", "install -D", "docker run -d"] {
-            page.skip(example);
-        }
+        // The test has built its own package.
+        page.skip("cargo build");
         for machine in &self.machines {
             page.follow(machine, "apt install");
         }

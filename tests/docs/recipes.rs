@@ -105,22 +105,22 @@ pub(crate) fn an_init_container_goes_first(demo: &Demo, image: &str, busybox: &s
     recipe.replace("image: wiki", format!("image: {busybox}\n    {program}"));
     let Project(recipe) = &Project(recipe);
     let has_the_current_value = || {
-        let line = format!("password=\"{}\"", recipe.value("wiki_password"));
+        let line = format!("session_key=\"{}\"", recipe.value("wiki_key"));
         until("web has read its file", || recipe.run("docker compose logs web").ok().contains(&line).then_some(()));
     };
     recipe.follow();
     has_the_current_value();
 
     let Some(Block::Lines(start)) = recipe.page.blocks.last() else { panic!("the last example starts the project") };
-    recipe.run("wardroom secret rotate wiki_password --generate 32 --yes").ok();
+    recipe.run("wardroom secret rotate wiki_key --generate 32 --yes").ok();
     recipe.run(&start[0]).ok();
     has_the_current_value();
 
-    recipe.run("wardroom secret revoke wiki_password --yes").refused(1, &["/config/app.conf"]);
+    recipe.run("wardroom secret revoke wiki_key --yes").refused(1, &["/config/app.conf"]);
     recipe.run("docker compose down").ok();
     recipe.run(&start[0]).refused(1, &["init"]);
     let logs = recipe.run("docker compose logs").ok();
-    assert!(logs.contains("no current version") && !logs.contains("password="), "web has not started: {logs}");
+    assert!(logs.contains("no current version") && !logs.contains("session_key="), "web has not started: {logs}");
 }
 
 #[test]
