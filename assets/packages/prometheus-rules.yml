@@ -1,6 +1,7 @@
-# Alerting rules for the metrics of `wardroom metrics`, scraped as the job `wardroom`. Name this file under `rule_files`.
-# If the cluster sends its alerts to the same Alertmanager, leave out WardroomFinding, or each finding arrives twice.
-# With several clusters, give the targets of each a label such as `cluster`, or one hides the failure of another.
+# Alerting rules for `wardroom metrics`, scraped as the job `wardroom`. Add this file to `rule_files`.
+# If the cluster also sends alerts to the same Alertmanager, remove WardroomFinding to avoid duplicates.
+# If you have several clusters, distinguish their targets with a label such as `cluster`. Otherwise, a healthy cluster
+# hides the failure of another cluster.
 groups:
   - name: wardroom
     rules:
@@ -10,7 +11,7 @@ groups:
         labels:
           severity: failure
         annotations:
-          summary: No manager of the cluster answers, or its metrics are not served.
+          summary: All managers of the cluster are unreachable, or their metrics cannot be scraped.
           command: wardroom doctor
       - alert: WardroomNoLeader
         expr: max without (instance) (wardroom_has_leader) == 0
@@ -18,7 +19,7 @@ groups:
         labels:
           severity: failure
         annotations:
-          summary: The cluster has no leader, so nothing can be changed and it sends no alerts.
+          summary: The cluster has no leader, so it cannot accept changes or send alerts.
           command: wardroom raft status
       - alert: WardroomFinding
         expr: max by (job, name, severity) (wardroom_findings{severity=~"failure|warning", name!="quorum"}) > 0
@@ -31,5 +32,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The managers have held several elections within 15 minutes; check their disks and their network.
+          summary: There were several leader elections within 15 minutes. Check the managers' disks and network.
           command: wardroom raft status
