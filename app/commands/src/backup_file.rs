@@ -26,8 +26,8 @@ pub fn has_private_key(text: &str) -> bool {
 /// Keeps a private key from being sent to a manager, which checks the rest.
 pub fn refuse_private_keys(recipients: &[String]) -> Result<(), Report> {
     if recipients.iter().any(|recipient| has_private_key(recipient)) {
-        return Err(Report::usage("a recipient is a private key")
-            .hint("give its public key, `age1...`, which `age-keygen -y FILE` prints"));
+        return Err(Report::usage("one of the recipients is a private key")
+            .hint("specify the public key (`age1...`) instead; `age-keygen -y FILE` prints it"));
     }
     Ok(())
 }
@@ -125,9 +125,7 @@ pub async fn copy(
         on_progress(written.bytes);
     }
     if written.bytes == 0 {
-        return Err(
-            Report::failure("the manager sent an empty backup").hint("check the log of the manager, then try again")
-        );
+        return Err(Report::failure("the manager sent an empty backup").hint("check the manager's log, then try again"));
     }
     to.flush().await.map_err(failed)?;
     Ok(written)
@@ -137,10 +135,10 @@ fn cannot_write(path: &Path, error: &io::Error) -> Report {
     let shown = path.display().to_string();
     let shown = sanitize(&shown);
     if error.kind() == io::ErrorKind::AlreadyExists {
-        return Report::new(Exit::Conflict, format!("{shown} exists already"))
-            .hint("backups never replace a file; choose another name");
+        return Report::new(Exit::Conflict, format!("{shown} already exists"))
+            .hint("a backup never overwrites a file; choose another name");
     }
-    Report::failure(format!("cannot write {shown}: {error}")).hint("check the permissions and free space of the folder")
+    Report::failure(format!("cannot write {shown}: {error}")).hint("check the directory's permissions and free space")
 }
 
 /// Refuses a passphrase that its words alone would not repeat, because that would show only at the restore.
@@ -149,16 +147,16 @@ pub fn check_new_passphrase(passphrase: &[u8]) -> Result<(), Report> {
         return Err(Report::usage("the passphrase is not UTF-8 text").hint("save it as UTF-8"));
     };
     let mistake = if text.contains(['\r', '\n']) {
-        "has several lines, or an empty line"
+        "contains several lines or an empty line"
     } else if text.trim() != text {
-        "begins or ends with a blank"
+        "starts or ends with whitespace"
     } else if text.contains(|character: char| character.is_control() || character.is_whitespace() && character != ' ') {
-        "contains a tab, a no-break space or a control character"
+        "contains a tab, a non-breaking space or a control character"
     } else {
         return Ok(());
     };
-    Err(Report::usage(format!("the passphrase {mistake}, so its words alone would not open the backup"))
-        .hint("write it as one line, with nothing before or after it"))
+    Err(Report::usage(format!("the passphrase {mistake}, so you could not open the backup by typing it"))
+        .hint("put the passphrase on one line, with nothing before or after it"))
 }
 
 #[cfg(test)]
@@ -220,9 +218,9 @@ mod tests {
         for (passphrase, cause) in [
             (&b"twelve words\n"[..], "an empty line"),
             (b"twelve\r\nwords", "several lines"),
-            (b"twelve words ", "a blank"),
-            (b" twelve words", "a blank"),
-            (b"twelve\xc2\xa0words", "no-break space"),
+            (b"twelve words ", "whitespace"),
+            (b" twelve words", "whitespace"),
+            (b"twelve\xc2\xa0words", "non-breaking space"),
             (b"w\xf6rds", "UTF-8"),
         ] {
             assert!(check_new_passphrase(passphrase).unwrap_err().message.contains(cause), "{cause}");

@@ -24,7 +24,7 @@ impl Filters {
     pub fn parse(texts: &[String], keys: &[&'static str]) -> Result<Self, Report> {
         let filter = |text: &String| {
             let invalid = |message: String| {
-                Report::usage(message).hint(format!("write -f KEY=VALUE with one of: {}", keys.join(", ")))
+                Report::usage(message).hint(format!("use -f KEY=VALUE with one of these keys: {}", keys.join(", ")))
             };
             let (key, value) = text
                 .split_once('=')

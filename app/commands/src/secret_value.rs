@@ -18,8 +18,8 @@ pub fn checked(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretByte
     check_size(&bytes, origin)?;
     let value = SecretBytes::new(std::mem::take(&mut *bytes));
     if trimmed(&value).expose().trim_ascii().is_empty() {
-        return Err(Report::usage(format!("{origin} contains only white space"))
-            .hint("check that the variable with the value is set; --generate N generates one"));
+        return Err(Report::usage(format!("{origin} contains only whitespace"))
+            .hint("check that the variable that holds the value is set, or use --generate N for a random value"));
     }
     Ok(value)
 }
@@ -28,7 +28,7 @@ pub fn checked(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretByte
 fn check_size(bytes: &[u8], origin: &str) -> Result<(), Report> {
     if bytes.is_empty() {
         return Err(Report::usage(format!("error reading from {origin}: data is empty"))
-            .hint("a secret needs at least one byte; --generate N generates a value"));
+            .hint("a secret must contain at least one byte; use --generate N for a random value"));
     }
     if bytes.len() >= TOO_LONG {
         return Err(Report::usage("secret data must be larger than 0 and less than 512000 bytes")
@@ -48,8 +48,8 @@ pub enum Addition {
 impl fmt::Display for Addition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::ByteOrderMark => "the value begins with a byte order mark",
-            Self::Utf16 => "the value is encoded as UTF-16, as Windows does",
+            Self::ByteOrderMark => "the value starts with a byte order mark",
+            Self::Utf16 => "the value is encoded as UTF-16, which is common on Windows",
             Self::Newline => "the value ends with a newline",
         })
     }
@@ -83,19 +83,20 @@ pub fn date_note(value: &[u8]) -> Option<String> {
     let is_pkcs12 = matches!(value, [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..]);
     match ForeignCertificate::of(value) {
         None if is_pkcs12 => {
-            Some("the certificates in this PKCS #12 file are encrypted; give its date with --expires".into())
+            Some("the certificates in this PKCS #12 file are encrypted; specify the expiry date with --expires".into())
         }
-        Some(ForeignCertificate { is_bundle: true, .. }) => {
-            Some("this list of CAs counts as expired when its last one is; --expires sets another date".into())
-        }
+        Some(ForeignCertificate { is_bundle: true, .. }) => Some(
+            "this CA bundle counts as expired when its last certificate expires; use --expires to set a different date"
+                .into(),
+        ),
         Some(ForeignCertificate { expiring_issuer: Some(name), not_after_ms, .. }) => {
-            Some(format!("its issuer {name} expires before the certificate, on {} UTC", time::date(not_after_ms)))
+            Some(format!("the issuer {name} expires on {} UTC, before the certificate does", time::date(not_after_ms)))
         }
         _ => None,
     }
 }
 
-/// Describes a value without showing it: `certificate for shop.example with its key, 28 lines, ends in 2 days`.
+/// Describes a value without showing it: `certificate for shop.example with its key, 28 lines, expires in 2 days`.
 pub fn describe(value: &[u8], now_ms: i64) -> String {
     let has_key = value.windows(PRIVATE_KEY.len()).any(|window| window == PRIVATE_KEY);
     let lines = value.split_inclusive(|byte| *byte == b'\n').count();
@@ -104,14 +105,14 @@ pub fn describe(value: &[u8], now_ms: i64) -> String {
     if let Some(ForeignCertificate { names, not_after_ms, .. }) = ForeignCertificate::of(value) {
         let name = names.first().map(|name| format!(" for {name}")).unwrap_or_default();
         let key = if has_key { " with its key" } else { "" };
-        let ends = if not_after_ms > now_ms { "ends" } else { "ended" };
+        let ends = if not_after_ms > now_ms { "expires" } else { "expired" };
         return format!("certificate{name}{key}, {lines_text}, {ends} {}", time::relative(now_ms, not_after_ms));
     }
     match std::str::from_utf8(value) {
         Err(_) => format!("{size}, not text"),
         Ok(_) if has_key => format!("private key, {lines_text}"),
         Ok(_) if lines > 1 => format!("{size} in {lines_text}"),
-        Ok(text) if text.ends_with('\n') => format!("{size} with a line end"),
+        Ok(text) if text.ends_with('\n') => format!("{size} with a trailing newline"),
         Ok(_) => size,
     }
 }

@@ -17,7 +17,9 @@ pub enum End {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EndError {
-    #[error("write a date such as 2027-03-01, a time such as 2027-03-01T09:00:00Z, a duration such as 90d, or never")]
+    #[error(
+        "expected a date such as 2027-03-01, a time such as 2027-03-01T09:00:00Z, a duration such as 90d, or never"
+    )]
     Unknown,
     #[error(transparent)]
     Duration(DurationError),

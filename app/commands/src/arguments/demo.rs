@@ -21,13 +21,13 @@ pub struct Demo {
     /// Set the number of workers in a new cluster
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(0..=32))]
     pub workers: u8,
-    /// Create no sample secrets and services
+    /// Do not create sample secrets and services
     #[arg(long)]
     pub empty: bool,
     /// Derive ids and sample values from this seed; not for real secrets
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
-    /// Keep the temporary directory afterwards
+    /// Keep the temporary directory on exit
     #[arg(long)]
     pub keep: bool,
     #[command(flatten)]
@@ -37,7 +37,7 @@ pub struct Demo {
 /// The option `--share` of commands that start a temporary cluster.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Sharing {
-    /// Let other users of this machine watch, without any changes
+    /// Give other users of this machine read-only access
     #[arg(long)]
     pub share: bool,
 }
@@ -51,10 +51,10 @@ const FAULTS: [&str; 8] = ["stop", "start", "freeze", "thaw", "cut", "join", "fi
 
 #[derive(Debug, Args)]
 pub struct DemoFault {
-    /// What happens to the node
+    /// Fault to cause or to clear
     #[arg(value_name = "FAULT", value_parser = FAULTS)]
     pub fault: String,
-    /// The node's name, such as manager-1
+    /// Name of the node, such as manager-1
     pub node: String,
 }
 
@@ -81,7 +81,7 @@ pub struct Daemon {
     /// Change the address that other nodes connect to
     #[arg(long, value_name = "IP|INTERFACE[:PORT]")]
     pub advertise_addr: Option<String>,
-    /// End the tasks that a crashed daemon has left running, erase their files, and exit
+    /// Stop the tasks that a crashed daemon left running, erase their files, and exit
     #[arg(long)]
     pub end_tasks: bool,
 }

@@ -8,13 +8,13 @@ use super::Sharing;
 
 #[derive(Debug, Args)]
 pub struct Learn {
-    /// Number of a lesson, or a lesson file (default: the next lesson)
+    /// Lesson number or lesson file (default: the next lesson)
     #[arg(value_name = "LESSON|FILE", conflicts_with_all = ["list", "check"])]
     pub lesson: Option<String>,
-    /// List the lessons, and which of them are finished
+    /// List the lessons and show which ones are finished
     #[arg(long, conflicts_with = "check")]
     pub list: bool,
-    /// Report the mistakes in a lesson file
+    /// Check a lesson file for errors
     #[arg(long, value_name = "FILE")]
     pub check: Option<PathBuf>,
     #[command(flatten)]

@@ -24,12 +24,12 @@ const HOST_HELP: &str =
     "Connect to unix://PATH, wardroom://HOST:PORT[,...], or to a Docker Swarm at docker://, ssh:// or tcp://";
 
 /// Heading of the options that every command has, below the command's own.
-pub const GLOBAL_HEADING: &str = "Options of every command";
+pub const GLOBAL_HEADING: &str = "Global options";
 
 /// The background of the user's terminal, as set in the settings or with `--theme`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Background {
-    /// Ask the terminal
+    /// Detect the background from the terminal
     #[default]
     Auto,
     Dark,
@@ -155,7 +155,7 @@ pub struct TaskListing {
 /// Whether the command waits for the tasks, and prints progress.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Waiting {
-    /// Return without waiting for the tasks to run
+    /// Return without waiting for the tasks to start
     #[arg(short, long)]
     pub detach: bool,
     /// Hide progress output
@@ -165,10 +165,10 @@ pub struct Waiting {
 
 #[derive(Debug, Default, Args)]
 pub struct Source {
-    /// File with the value (- for stdin)
+    /// File that contains the value (- for stdin)
     #[arg(value_name = "FILE|-", conflicts_with = "generate")]
     pub file: Option<PathBuf>,
-    /// Generate a random value of N characters
+    /// Generate a random value of N characters; this changes only the stored value, not a password in another system
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=511_999))]
     pub generate: Option<u32>,
     /// Strip one trailing newline and a leading byte order mark
@@ -187,7 +187,7 @@ pub struct Addresses {
 }
 
 pub const AVAILABILITIES: &[Choice<v1::Availability>] = &[
-    Choice { word: "active", help: "Take tasks", value: v1::Availability::Active },
-    Choice { word: "pause", help: "Keep current tasks, but take no new ones", value: v1::Availability::Pause },
+    Choice { word: "active", help: "Accept new tasks", value: v1::Availability::Active },
+    Choice { word: "pause", help: "Keep current tasks, but accept no new tasks", value: v1::Availability::Pause },
     Choice { word: "drain", help: "Move all tasks to other nodes", value: v1::Availability::Drain },
 ];

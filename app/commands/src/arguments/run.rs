@@ -11,16 +11,16 @@ pub struct Run {
     /// Provide a secret: NAME or source=,target=,uid=,gid=,mode= (repeatable)
     #[arg(long = "secret", value_name = "SPEC")]
     pub secrets: Vec<String>,
-    /// Also set a variable to the secret's value; less safe (repeatable)
+    /// Also set an environment variable to a secret's value; less safe than a file (repeatable)
     #[arg(long = "env", value_name = "VAR=NAME")]
     pub env: Vec<String>,
-    /// Set a variable to the path of the secret's file (repeatable)
+    /// Set an environment variable to the path of a secret's file (repeatable)
     #[arg(long, value_name = "VAR=NAME")]
     pub env_path: Vec<String>,
-    /// Set a variable for every secret whose name has this prefix
+    /// Set an environment variable for every secret whose name has this prefix
     #[arg(long, value_name = "PREFIX")]
     pub env_prefix: Option<String>,
-    /// Keep variables that are already set
+    /// Do not override variables that are already set
     #[arg(long)]
     pub keep_env: bool,
     /// Restart or signal the program when a secret changes
@@ -35,18 +35,18 @@ pub struct Run {
     /// See [`Build`].
     #[arg(skip)]
     pub allow_unsearched: bool,
-    /// Set the user and group of the program and files: user or user:group
+    /// Run the program as this user, who also owns the files: user or user:group
     #[arg(short, long, value_name = "USER")]
     pub user: Option<String>,
     /// Set the working directory
     #[arg(short, long, value_name = "DIR")]
     pub workdir: Option<String>,
-    /// Run a container of this image instead of a program
+    /// Run a container from this image instead of a program
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
     #[command(flatten)]
     pub container: ContainerOptions,
-    /// Get the secrets with the runner's token in this file
+    /// Authenticate with the runner token in this file
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
     /// Program and its arguments, or the command of the container
@@ -66,10 +66,10 @@ pub struct ContainerOptions {
     /// Pass standard input to the container
     #[arg(short, long)]
     pub interactive: bool,
-    /// Give the container a terminal
+    /// Allocate a terminal for the container
     #[arg(short, long)]
     pub tty: bool,
-    /// Remove the container when it exits (always done)
+    /// Remove the container when it exits (always on)
     #[arg(long)]
     pub rm: bool,
 }
@@ -82,16 +82,16 @@ pub struct Build {
     /// Provide a secret to RUN --mount=type=secret,id=NAME (repeatable)
     #[arg(long = "secret", value_name = "SPEC", required_unless_present = "ssh")]
     pub secrets: Vec<String>,
-    /// Provide a secret as SSH key to RUN --mount=type=ssh
+    /// Provide a secret as an SSH key to RUN --mount=type=ssh
     #[arg(long, value_name = "NAME")]
     pub ssh: Option<String>,
-    /// Succeed even if parts of the image cannot be searched
+    /// Succeed even if parts of the image cannot be scanned for secrets
     #[arg(long)]
     pub allow_unsearched: bool,
-    /// Get the secrets with the runner's token in this file
+    /// Authenticate with the runner token in this file
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// Build command, for example docker build and its arguments
+    /// Build command, such as docker build, and its arguments
     #[arg(last = true, value_name = "CMD", required = true)]
     pub command: Vec<String>,
 }
@@ -107,16 +107,16 @@ pub struct Render {
     /// Provide a secret under another name: source=,target= (repeatable)
     #[arg(long = "secret", value_name = "SPEC")]
     pub secrets: Vec<String>,
-    /// Set the permissions of the files
+    /// Set the permissions of the output files
     #[arg(long, value_name = "MODE", default_value = "0400")]
     pub mode: String,
-    /// Set the owner of the files: user or user:group
+    /// Set the owner of the output files: user or user:group
     #[arg(long, value_name = "USER")]
     pub owner: Option<String>,
-    /// Allow output files on a disk
+    /// Allow output files to be written to disk
     #[arg(long)]
     pub on_disk: bool,
-    /// Get the secrets with the runner's token in this file
+    /// Authenticate with the runner token in this file
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
     /// Read secrets from this directory instead of the cluster

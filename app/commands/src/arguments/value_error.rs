@@ -4,10 +4,10 @@
 pub enum ValueError {
     #[error("expected table, json, jsonl or a template such as '{{{{.Name}}}}'")]
     Format,
-    #[error("write restart, or signal:HUP")]
+    #[error("expected restart or signal:HUP")]
     OnChange,
-    #[error("invalid number of lines {0:?}: write a number, or all")]
+    #[error("invalid number of lines {0:?}: expected a number or all")]
     Tail(String),
-    #[error("unknown word")]
+    #[error("unknown value")]
     UnknownChoice,
 }

@@ -65,14 +65,13 @@ pub fn check_name(name: &str) -> Result<(), Report> {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"._+-".contains(&byte);
     let begins = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
     if name == DEFAULT {
-        return Err(Report::usage("\"default\" is reserved: it stands for the cluster of this machine")
-            .hint("choose another name"));
+        return Err(Report::usage("\"default\" is reserved for this machine's cluster").hint("choose another name"));
     }
     if begins && name.len() <= 64 && name.bytes().all(inner) {
         return Ok(());
     }
     Err(Report::usage(format!("context name {:?} is invalid", sanitize(name)))
-        .hint("use up to 64 letters, digits and . _ + -, and begin with a letter or digit"))
+        .hint("use up to 64 letters, digits and . _ + -, and start with a letter or digit"))
 }
 
 impl Contexts {
@@ -114,7 +113,7 @@ impl Contexts {
         let bundle = match entry.get("bundle").and_then(Value::as_str) {
             // Accepts only a file in the same folder, so that the entry cannot refer to any other file.
             Some(file) if file.contains('/') || file.starts_with('.') => {
-                return Err(damaged("a bundle in another folder"));
+                return Err(damaged("the bundle is in another directory"));
             }
             Some(file) => Some(self.folder.join(file)),
             None if matches!(host, Host::Managers(_)) => return Err(damaged("no bundle")),
@@ -126,7 +125,7 @@ impl Contexts {
     fn missing(&self, name: &str) -> Report {
         let report = Report::new(Exit::NotFound, format!("context \"{}\" does not exist", sanitize(name)));
         match did_you_mean::suggest(name, self.names().into_iter()) {
-            Some(near) => report.hint(format!("did you mean {near}? `wardroom context ls` lists all")),
+            Some(near) => report.hint(format!("did you mean {near}? `wardroom context ls` lists all contexts")),
             None => {
                 report.hint("list contexts with `wardroom context ls`, or create one with `wardroom context create`")
             }
@@ -144,7 +143,7 @@ impl Contexts {
         if let Some(bundle) = bundle {
             let file = bundle_name(name);
             let kept = bundle.write(&self.folder.join(&file), true);
-            kept.map_err(|error| Report::failure(error.to_string()).hint("check the folder, then try again"))?;
+            kept.map_err(|error| Report::failure(error.to_string()).hint("check the directory, then try again"))?;
             entry["bundle"] = file.into();
         }
         self.document.contexts.insert(name.to_owned(), entry);
@@ -199,10 +198,12 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Document, Report> {
             .hint("correct the file, or move it away and create the contexts again")
     };
     let document: Document = serde_json::from_slice(bytes)
-        .map_err(|error| damaged(format!("it is not JSON in the format of this version: {error}")))?;
+        .map_err(|error| damaged(format!("it is not valid JSON for this version of wardroom: {error}")))?;
     match document.format {
         ..=FORMAT => Ok(document),
-        newer => Err(damaged(format!("its format is {newer}, newer than this wardroom's {FORMAT}"))),
+        newer => {
+            Err(damaged(format!("it has format {newer}, but this version of wardroom supports only format {FORMAT}")))
+        }
     }
 }
 

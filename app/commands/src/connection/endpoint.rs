@@ -93,8 +93,10 @@ impl ClusterEndpoint {
         };
         match target.place {
             EndpointKind::Socket(_) => Ok(target),
-            _ => Err(Report::usage(format!("only the daemon of this machine can do this, but {target} was selected"))
-                .hint("run the command on that machine, or select this machine with --context default")),
+            _ => Err(Report::usage(format!(
+                "this command works only on this machine's daemon, but {target} is selected"
+            ))
+            .hint("run the command on that machine, or select this machine with --context default")),
         }
     }
 
@@ -107,8 +109,8 @@ impl ClusterEndpoint {
             EndpointKind::Swarm(_) => Err(Report::usage(format!("{target} is a Docker Swarm, which has its own lock"))
                 .hint("use `docker swarm unlock`")),
             EndpointKind::Managers { .. } => Err(Report::usage(format!(
-                "managers are locked and unlocked only over the socket of their machine, but {target} is reached over \
-                 the network; no unlock key was sent"
+                "a manager can be locked or unlocked only through its local socket, but {target} is a network address; \
+                 no unlock key was sent"
             ))
             .hint("run the command on that machine, or select this machine with --context default")),
         }
@@ -121,8 +123,8 @@ impl ClusterEndpoint {
                 if path == Path::new(DAEMON_SOCKET) && is_down(path, Path::new(DAEMON_STATE)) =>
             {
                 Err(Report::failure("this machine belongs to a cluster, but its daemon is down").hint(
-                    "start it again with `systemctl start wardroom`, or as you started it before; \
-                     `journalctl -u wardroom` shows why it ended",
+                    "start the daemon with `systemctl start wardroom`, or the way you started it before; `journalctl \
+                     -u wardroom` shows why it stopped",
                 ))
             }
             EndpointKind::Socket(path) => Ok(Client::unix(path)),
@@ -141,13 +143,13 @@ impl ClusterEndpoint {
                 if UnixStream::connect(DAEMON_SOCKET)
                     .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
                 {
-                    return Err(Report::failure("this user may not use the daemon of this machine")
+                    return Err(Report::failure("this user does not have permission to use this machine's daemon")
                         .hint("use sudo, or add the user to the group `wardroom` and log in again"));
                 }
                 Err(Report::failure("no cluster is running here").hint(
-                    "start one with `wardroom` or `wardroom demo`, create one on this machine with `wardroom daemon` \
-                     and `wardroom swarm init`, or select another one with --host, --context NAME or WARDROOM_HOST: \
-                     unix://PATH, or docker:///var/run/docker.sock for the Docker Swarm of this machine",
+                    "start a cluster with `wardroom` or `wardroom demo`, create one on this machine with `wardroom \
+                     daemon` and `wardroom swarm init`, or select another one with --host, --context NAME or \
+                     WARDROOM_HOST (unix://PATH, or docker:///var/run/docker.sock for this machine's Docker Swarm)",
                 ))
             }
         }
@@ -168,13 +170,11 @@ impl ClusterEndpoint {
 
     pub fn engine(&self) -> Result<wardroom_engine::Engine, Report> {
         let EndpointKind::Swarm(host) = &self.place else {
-            return Err(
-                Report::usage(format!("{self} is not a Docker Swarm")).hint("select one with --host or --context")
-            );
+            return Err(Report::usage(format!("{self} is not a Docker Swarm"))
+                .hint("select a Docker Swarm with --host or --context"));
         };
         wardroom_engine::Engine::find(host, &|name| std::env::var(name).ok()).map_err(|reason| {
-            Report::usage(format!("cannot use {self}: {reason}"))
-                .hint("`docker context ls` lists the contexts of Docker's client")
+            Report::usage(format!("cannot use {self}: {reason}")).hint("`docker context ls` lists the Docker contexts")
         })
     }
 
@@ -208,7 +208,7 @@ impl ClusterEndpoint {
         }
         let host = text(HOST);
         if selection.bundle.is_some() && host.is_none() {
-            return Err(Report::usage("--bundle needs a host").hint("add --host wardroom://HOST:PORT"));
+            return Err(Report::usage("--bundle requires --host").hint("add --host wardroom://HOST:PORT"));
         }
         if let Some(name) = &selection.context {
             return of_context(name, variable);
@@ -236,7 +236,7 @@ fn named(host: &str, bundle: Option<PathBuf>) -> Result<ClusterEndpoint, Report>
         Host::Managers(addresses) => {
             let bundle = bundle.ok_or_else(|| {
                 Report::usage(format!("{host} requires a client certificate")).hint(
-                    "give --bundle FILE or WARDROOM_BUNDLE, or store both in a context with `wardroom context \
+                    "specify --bundle FILE or WARDROOM_BUNDLE, or save the host and the bundle with `wardroom context \
                      create`; an administrator creates the bundle with `wardroom operator add`",
                 )
             })?;
@@ -259,7 +259,7 @@ fn of_context(name: &str, variable: Variable<'_>) -> Result<Option<ClusterEndpoi
 
 pub fn no_config_dir() -> Report {
     Report::failure("neither XDG_CONFIG_HOME nor HOME is set, so there is no directory for contexts")
-        .hint("set one of them")
+        .hint("set one of these variables")
 }
 
 /// Whether a process listens on the socket and accepts this user. A crash can leave a socket file without a listener.
@@ -287,7 +287,7 @@ pub fn own_cluster_dir(variable: Variable<'_>) -> Result<PathBuf, Report> {
         return Ok(home.join(Path::new(".local/state/wardroom")));
     }
     Err(Report::failure("neither XDG_STATE_HOME nor HOME is set, so there is no directory for the cluster")
-        .hint("set one of them, or choose a directory with `wardroom demo --dir DIR`"))
+        .hint("set one of these variables, or choose a directory with `wardroom demo --dir DIR`"))
 }
 
 #[cfg(test)]

@@ -114,7 +114,7 @@ fn explain(address: &str, tls: &NodeTls, failures: &[Failure]) -> ConnectFailure
         }
     };
     let most_serious = failures.iter().map(diagnose).max_by_key(|diagnosis| diagnosis.stage);
-    let hint = most_serious.map_or("give the address of a manager", |diagnosis| diagnosis.hint).to_owned();
+    let hint = most_serious.map_or("specify the address of a manager", |diagnosis| diagnosis.hint).to_owned();
     let is_denied = failures.iter().any(|failure| matches!(failure.error, HandshakeError::ToldRefused));
     ConnectFailure { address: address.to_owned(), cause, hint, is_denied }
 }
@@ -148,9 +148,9 @@ fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
         // TLS has one alert for both causes. By this machine's clock, the certificate has not expired.
         HandshakeError::RefusedAsExpired => Diagnosis {
             stage: Stage::Validity,
-            cause: "by the manager's clock, your certificate is not valid yet or has expired".to_owned(),
-            hint: "compare this machine's clock with the manager's; if both are right, ask an administrator for a \
-                   new bundle",
+            cause: "according to the manager's clock, your certificate is not valid yet or has expired".to_owned(),
+            hint: "compare this machine's clock with the manager's; if both are correct, ask an administrator for a \
+                 new bundle",
         },
         HandshakeError::ToldRefused => Diagnosis {
             stage: Stage::NotAccepted,
@@ -163,7 +163,7 @@ fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
         HandshakeError::Refused(PeerRefusal::Expired { .. } | PeerRefusal::NotYetValid { .. }) => Diagnosis {
             stage: Stage::Validity,
             cause: error.to_string(),
-            hint: "compare this machine's clock with the manager's, and correct the wrong one",
+            hint: "compare this machine's clock with the manager's, and correct whichever is wrong",
         },
         HandshakeError::Refused(refusal) => {
             let cause = match refusal {
@@ -174,8 +174,8 @@ fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
                 }
                 _ => error.to_string(),
             };
-            let hint = "do not continue until you know the cause: check the address; if the cluster was created again, \
-                        ask for a new bundle";
+            let hint = "do not continue until you know the cause: check the address; if the cluster was re-created, \
+                 ask for a new bundle";
             Diagnosis { stage: Stage::Untrusted, cause, hint }
         }
         HandshakeError::Timeout => Diagnosis { stage: Stage::Handshake, cause: "timeout".to_owned(), hint: NO_MANAGER },
@@ -191,7 +191,7 @@ fn diagnosis(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
             Diagnosis {
                 stage: Stage::Connection,
                 cause,
-                hint: "check the address, and that the manager runs and can be reached from here",
+                hint: "check the address, and check that the manager is running and reachable from this machine",
             }
         }
     }

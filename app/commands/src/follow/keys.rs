@@ -127,7 +127,7 @@ impl KeyProgress {
         std::iter::once(head).chain(owing).collect::<Vec<_>>().join(", ")
     }
 
-    /// `manager-3 is down: DEK epoch 1, opens with the unlock key of epoch 1; ...` for every manager that has not
+    /// `manager-3 is down: DEK epoch 1, requires the unlock key of epoch 1; ...` for every manager that has not
     /// finished.
     pub fn owing_text(&self) -> String {
         self.owing().map(ManagerProgress::owes).collect::<Vec<_>>().join("; ")
@@ -162,7 +162,7 @@ impl ManagerProgress {
         let what = match &self.stage {
             Stage::Done(_) => "is done".to_owned(),
             Stage::Working(step) if step == "waiting" => "has not started".to_owned(),
-            Stage::Working(step) => format!("is at the step {step}"),
+            Stage::Working(step) => format!("is at step {step}"),
             Stage::Stuck(reason) => format!("cannot continue ({reason})"),
             Stage::Down => "is down".to_owned(),
         };
@@ -201,9 +201,9 @@ impl ManagerProgress {
 /// Whether the manager's disk needs the unlock key, and which one.
 pub fn opens_with(keys: &v1::ManagerKeys) -> String {
     if keys.locks {
-        format!("opens with the unlock key of epoch {}", keys.unlock_key_epoch)
+        format!("requires the unlock key of epoch {}", keys.unlock_key_epoch)
     } else {
-        "opens without a key".to_owned()
+        "requires no unlock key".to_owned()
     }
 }
 
@@ -256,14 +256,14 @@ pub fn check(what: &str, parts: &KeyProgress, session: &mut Session) -> Result<(
     }
     if parts.only_down_managers_left() {
         let owing = parts.owing_text();
-        session.output.note(&format!("these managers apply the change when they are back: {owing}"));
+        session.output.note(&format!("these managers will apply the change when they are back online: {owing}"));
         return Ok(());
     }
     Err(incomplete_error(&format!("{what}, but not every manager has applied the change yet"), parts))
 }
 
 pub fn incomplete_error(what: &str, parts: &KeyProgress) -> Report {
-    let owing = if parts.0.is_empty() { "no manager reports its progress".to_owned() } else { parts.owing_text() };
+    let owing = if parts.0.is_empty() { "no manager has reported its progress".to_owned() } else { parts.owing_text() };
     Report::new(Exit::Timeout, format!("{what}: {owing}"))
         .hint("the change continues; `wardroom swarm dek` shows the progress of each manager")
 }

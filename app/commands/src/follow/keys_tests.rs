@@ -66,11 +66,11 @@ fn the_progress_of_each_manager_comes_from_the_cluster() {
     assert_eq!(parts.text(), "1 of 3 managers done, host-m2: snapshot, host-m10: down");
     assert_eq!(
         parts.owing_text(),
-        "host-m2 is at the step snapshot: DEK epoch 3, opens without a key; \
-         host-m10 is down: DEK epoch 4, opens with the unlock key of epoch 2"
+        "host-m2 is at step snapshot: DEK epoch 3, requires no unlock key; \
+         host-m10 is down: DEK epoch 4, requires the unlock key of epoch 2"
     );
     assert_eq!(parts.0[0].stage, Stage::Done(60), "the time at which the cluster recorded it");
-    assert_eq!(parts.0[0].arrived(), "host-m1: DEK epoch 5, opens with the unlock key of epoch 3");
+    assert_eq!(parts.0[0].arrived(), "host-m1: DEK epoch 5, requires the unlock key of epoch 3");
     assert!(!parts.is_complete() && !parts.only_down_managers_left());
 }
 
@@ -85,7 +85,7 @@ fn managers_that_are_down_are_named_and_not_waited_for() {
     assert_eq!(report.exit, Exit::Timeout);
     assert_eq!(
         report.message,
-        "the order 4 is given: host-m10 is down: DEK epoch 4, opens with the unlock key of epoch 2"
+        "the order 4 is given: host-m10 is down: DEK epoch 4, requires the unlock key of epoch 2"
     );
 }
 
@@ -129,5 +129,5 @@ fn turning_autolock_off_waits_until_no_disk_needs_a_key() {
 fn a_view_without_managers_is_not_a_success() {
     let nothing = parts(&ClusterView::default(), TARGET);
     assert!(!nothing.is_complete() && !nothing.only_down_managers_left());
-    assert!(incomplete_error("it is done", &nothing).message.contains("no manager reports"));
+    assert!(incomplete_error("it is done", &nothing).message.contains("no manager has reported"));
 }

@@ -53,21 +53,23 @@ impl Proof {
         proof
     }
 
-    /// `proven in 4 tasks on worker-1, worker-2`.
+    /// `verified in 4 tasks on worker-1, worker-2`.
     pub fn proven_text(&self) -> String {
         if self.proven.is_empty() {
             let is_used = !self.waiting.is_empty() || !self.unreachable.is_empty();
-            return if is_used { "no task has it yet" } else { "no task uses it" }.to_owned();
+            return if is_used { "no task has received it yet" } else { "no task uses it" }.to_owned();
         }
         let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
         let in_swarm = match self.swarm_services.as_deref() {
             None => String::new(),
             Some([]) => "; the Docker Swarm stores it, and none of its services uses it".to_owned(),
-            Some(services) => format!("; the Docker Swarm runs {} with it (not verified)", copies::list(services)),
+            Some(services) => {
+                format!("; the Docker Swarm runs {} with this version (not verified)", copies::list(services))
+            }
         };
         format!(
             "{} in {} on {}{in_swarm}",
-            if self.is_unverified { "there" } else { "proven" },
+            if self.is_unverified { "present" } else { "verified" },
             enum_names::count(self.proven.len(), "task"),
             hosts.join(", ")
         )
@@ -79,8 +81,8 @@ impl Proof {
             return None;
         }
         Some(format!(
-            "the rotation did not wait for {}; a node that is down catches up when it is back, and a failure then is \
-             not rolled back",
+            "the rotation did not wait for {}; an offline node is updated when it reconnects, and a failure at that \
+             point is not rolled back",
             copies::list(&self.unreachable)
         ))
     }
@@ -88,7 +90,7 @@ impl Proof {
     /// The tasks that have not confirmed the version yet.
     pub fn waiting_text(&self) -> String {
         if self.waiting.is_empty() {
-            return "its tasks are still being placed".to_owned();
+            return "the tasks are still being scheduled".to_owned();
         }
         format!("waiting for {}", self.waiting.join(", "))
     }

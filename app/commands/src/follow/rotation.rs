@@ -75,8 +75,10 @@ pub async fn wait(
             seen = rotation.map(|rotation| followed(&view, rotation));
             match rotation.and_then(|rotation| rotations::blocking_node(&view, rotation)) {
                 Some(node) => {
-                    let text = format!("the rollback waits for {}, which is down, to erase its files", node.hostname);
-                    Err(Report::new(Exit::Timeout, text).hint("it ends once that node is back, or is removed"))
+                    let text =
+                        format!("the rollback is waiting for {}, which is down, to erase its files", node.hostname);
+                    Err(Report::new(Exit::Timeout, text)
+                        .hint("the rollback finishes when that node is back online or is removed"))
                 }
                 None => Err(incomplete_error(seen.as_ref(), is_swarm)),
             }
@@ -120,9 +122,9 @@ fn timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
     longest_ms.map_or(wait::DEADLINE, Duration::from_millis)
 }
 
-/// `rolling: web 1 of 4 tasks proven, 0 stable`. A Docker Swarm proves nothing, but its tasks run with the version.
+/// `rolling: web 1 of 4 tasks verified, 0 stable`. A Docker Swarm proves nothing, but its tasks run with the version.
 fn progress(rotation: &v1::Rotation, is_swarm: bool) -> String {
-    let verb = if is_swarm { "run with it" } else { "proven" };
+    let verb = if is_swarm { "updated" } else { "verified" };
     let of_service = |progress: &v1::RotationProgress| {
         let tasks = enum_names::count(progress.tasks as usize, "task");
         format!("{} {} of {tasks} {verb}, {} stable", progress.service_name, progress.proven, progress.settled)
@@ -141,9 +143,9 @@ fn check(rotation: &v1::Rotation, expected: ExpectedEnd, is_swarm: bool) -> Resu
     let name = &rotation.secret_name;
     let to = rotation.to;
     if let Some(service) = rotations::blocking_service(rotation).filter(|_| !rotation.paused) {
-        let text = format!("version {to} of {name} was created, but its rotation cannot go on: {}", rotation.message);
+        let text = format!("version {to} of {name} was created, but its rotation is blocked: {}", rotation.message);
         return Err(Report::new(Exit::Timeout, text).hint(format!(
-            "it continues once you correct the service with `wardroom service update`, or run `wardroom service \
+            "the rotation continues after you fix the service with `wardroom service update` or run `wardroom service \
              rollback {service}`"
         )));
     }
@@ -151,7 +153,7 @@ fn check(rotation: &v1::Rotation, expected: ExpectedEnd, is_swarm: bool) -> Resu
         (RotationPhase::Done, ExpectedEnd::Forward) | (RotationPhase::RolledBack, ExpectedEnd::Back) => Ok(()),
         (RotationPhase::Done, ExpectedEnd::Back) => Err(Report::new(
             Exit::Conflict,
-            format!("the rotation of {name} to version {to} was finished before it could be cancelled"),
+            format!("the rotation of {name} to version {to} finished before it could be cancelled"),
         )
         .hint(format!("rotate to the old value again, or revoke the new version: wardroom secret revoke {name}@{to}"))),
         _ if !is_over(rotation) => Err(Report::failure(format!(
@@ -160,12 +162,12 @@ fn check(rotation: &v1::Rotation, expected: ExpectedEnd, is_swarm: bool) -> Resu
             progress(rotation, is_swarm)
         ))
         .hint(format!(
-            "continue with `wardroom rotation resume {name}`, or return with `wardroom rotation cancel {name}` to \
+            "continue with `wardroom rotation resume {name}`, or run `wardroom rotation cancel {name}` to return to \
              version {}",
             rotation.from
         ))),
         _ => Err(Report::failure(format!(
-            "the rotation of {name} to version {to} ended {}: {}",
+            "the rotation of {name} to version {to} did not complete ({}): {}",
             rotation.phase().word(),
             rotation.message
         ))
@@ -189,9 +191,12 @@ fn incomplete_error(seen: Option<&RotationState>, is_swarm: bool) -> Report {
     let name = &rotation.secret_name;
     let progress = progress(rotation, is_swarm);
     let waiting = format!("{}{}", proof.waiting_text(), reason_suffix(rotation));
-    let verb = if is_swarm { "have it" } else { "have confirmed it" };
+    let verb = if is_swarm { "have received it" } else { "have confirmed it" };
     let hint = if is_swarm {
-        format!("`wardroom rotation ls` shows whether it is paused, and `wardroom rotation resume {name}` continues it")
+        format!(
+            "`wardroom rotation ls` shows whether the rotation is paused, and `wardroom rotation resume {name}` \
+             resumes it"
+        )
     } else {
         format!("the rotation continues; follow it with `wardroom rotation inspect {}`", rotation.id)
     };
@@ -229,8 +234,8 @@ mod tests {
     #[test]
     fn progress_is_reported_for_each_service() {
         let rotation = rotation(RotationPhase::Rolling);
-        assert_eq!(progress(&rotation, false), "rolling: web 1 of 4 tasks proven, 0 stable");
-        assert_eq!(progress(&rotation, true), "rolling: web 1 of 4 tasks run with it, 0 stable");
+        assert_eq!(progress(&rotation, false), "rolling: web 1 of 4 tasks verified, 0 stable");
+        assert_eq!(progress(&rotation, true), "rolling: web 1 of 4 tasks updated, 0 stable");
     }
 
     #[test]
@@ -250,7 +255,7 @@ mod tests {
         assert!(check(&rotation(RotationPhase::Done), ExpectedEnd::Forward, false).is_ok());
         assert!(check(&rotation(RotationPhase::RolledBack), ExpectedEnd::Back, false).is_ok());
         let back = check(&rotation(RotationPhase::RolledBack), ExpectedEnd::Forward, false).unwrap_err();
-        assert_eq!(back.message, "the rotation of db to version 2 ended rolled back: web.1 exited with 1");
+        assert_eq!(back.message, "the rotation of db to version 2 did not complete (rolled back): web.1 exited with 1");
         assert_eq!(check(&rotation(RotationPhase::Done), ExpectedEnd::Back, false).unwrap_err().exit, Exit::Conflict);
         assert!(check(&rotation(RotationPhase::Failed), ExpectedEnd::Back, false).is_err());
     }
@@ -262,7 +267,7 @@ mod tests {
         assert_eq!(
             report.message,
             "the rotation of db to version 2 is paused (web.1 exited with 1): rolling, paused: web 1 of 4 tasks \
-             proven, \
+             verified, \
              0 stable"
         );
         let hint = report.hint.unwrap();

@@ -62,7 +62,9 @@ pub async fn wait(
     let message = match verdict {
         // Such a program may still fail, so this is not its result.
         ServiceStatus::Settled if may_end && (spec.global || spec.replicas > 0) => {
-            format!("verify: Service {id} started and still runs; `wardroom service ps {name}` shows how it ends")
+            format!(
+                "verify: Service {id} started and is still running; `wardroom service ps {name}` will show its result"
+            )
         }
         ServiceStatus::Settled | ServiceStatus::Waiting(_) => format!("verify: Service {id} converged"),
         ServiceStatus::Done => format!("verify: Service {id} converged: its job is done"),
@@ -83,7 +85,7 @@ pub async fn wait(
 /// Prints a note if the command does not wait for the result.
 pub fn accepted(session: &mut Session, command: &str, quiet: bool) {
     if !quiet {
-        let text = format!("accepted; the change continues, and `{command}` shows its progress");
+        let text = format!("the change was accepted and continues in the background; `{command}` shows its progress");
         session.output.info(&text);
     }
 }
@@ -120,7 +122,7 @@ async fn follow(
         }
     };
     view.until_stalled(change.index, observe, on_progress).await.unwrap_or_else(|| {
-        Err(Report::new(Exit::Timeout, "the change was accepted, but the cluster no longer answers")
+        Err(Report::new(Exit::Timeout, "the change was accepted, but the cluster has stopped responding")
             .hint(format!("the change continues; `wardroom service ps {}` shows its progress", change.service_id)))
     })
 }

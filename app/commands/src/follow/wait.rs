@@ -41,7 +41,7 @@ pub async fn unless_interrupted<T>(command: &str, waiting: impl Future<Output = 
             Err(swarm_rotation_interrupted())
         }
         _ = tokio::signal::ctrl_c() => Err(
-            Report::new(Exit::Interrupted, "interrupted; the change was accepted and continues")
+            Report::new(Exit::Interrupted, "interrupted; the change was accepted and continues in the background")
                 .hint(format!("`{command}` shows its progress")),
         ),
     }
@@ -148,7 +148,7 @@ pub async fn next_message(feed: &mut WatchFeed, output: &Output) -> Result<Watch
             FeedEvent::Connected => {}
             // The operator was removed, or has lost the role. Another attempt gets the same answer.
             FeedEvent::Lost(refused @ CallError::PermissionDenied(_)) => return Err(refused.into()),
-            FeedEvent::Lost(reason) => output.note(&format!("{reason}; trying again")),
+            FeedEvent::Lost(reason) => output.note(&format!("{reason}; retrying")),
         }
     }
 }

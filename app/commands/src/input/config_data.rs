@@ -16,14 +16,16 @@ const TOO_LONG: usize = 1_024_000;
 pub fn read(path: &Path, input: &Input, output: &Output) -> Result<v1::Value, Report> {
     let mut bytes = input.read(path, TOO_LONG).map_err(|error| {
         let text = format!("cannot read the config from {}: {error}", path.display());
-        Report::failure(text).hint("name a file, or use - for standard input")
+        Report::failure(text).hint("specify a file, or use - for standard input")
     })?;
     if bytes.is_empty() || bytes.len() >= TOO_LONG {
         return Err(Report::usage(format!("config data must be larger than 0 and less than {TOO_LONG} bytes"))
             .hint("mount a larger file as a volume"));
     }
     for addition in additions(&bytes).into_iter().filter(|addition| *addition != Addition::Newline) {
-        output.note(&format!("{addition}, which is kept; if its program needs plain UTF-8, save it so"));
+        output.note(&format!(
+            "{addition}, which was kept; if the program needs plain UTF-8, save the file as plain UTF-8"
+        ));
     }
     Ok(v1::Value::from_bytes(std::mem::take(&mut *bytes)))
 }

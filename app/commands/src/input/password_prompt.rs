@@ -20,7 +20,7 @@ pub fn from_file(path: &Path, limit: usize, input: &Input) -> Result<SecretBytes
     let shown = if is_stdin { "standard input".to_owned() } else { sanitize(&path.to_string_lossy()).into_owned() };
     if is_stdin && input.is_terminal() {
         return Err(Report::usage("standard input is a terminal, which would show the typed text")
-            .hint("pipe the text in, name a file, or omit the option to get a prompt"));
+            .hint("pipe the text in, specify a file, or omit the option to be prompted"));
     }
     let unreadable = |error: io::Error| {
         Report::failure(format!("cannot read {shown}: {error}")).hint("check the path and its permissions")
@@ -42,7 +42,7 @@ pub fn ask(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes, Repor
     match input {
         Input::Standard => {}
         Input::Form(Some(typed)) => return Ok(SecretBytes::new(typed.bytes.clone())),
-        Input::Form(None) => return Err(Report::usage("this command asks for hidden input").hint(hint)),
+        Input::Form(None) => return Err(Report::usage("this command prompts for hidden input").hint(hint)),
     }
     let (typed, has_more) = typed(prompt, hint)?;
     if has_more {
@@ -60,7 +60,7 @@ pub fn ask_or_end(prompt: &str, hint: &str) -> Result<Option<SecretBytes>, Repor
 fn typed(prompt: &str, hint: &str) -> Result<(Option<SecretBytes>, bool), Report> {
     let stdin = io::stdin();
     if !stdin.is_terminal() || !io::stderr().is_terminal() {
-        return Err(Report::usage("cannot ask for input: standard input is not a terminal").hint(hint));
+        return Err(Report::usage("cannot prompt for input: standard input is not a terminal").hint(hint));
     }
     let terminal = |error: io::Error| Report::failure(format!("cannot use the terminal: {error}")).hint(hint);
     let mut notes = io::stderr();
@@ -86,11 +86,11 @@ pub fn ask_twice(prompt: &str, hint: &str, input: &Input) -> Result<SecretBytes,
     if first.is_empty() {
         return Err(Report::usage("the input is empty").hint(hint));
     }
-    let again = ask("Once more: ", hint, input)?;
+    let again = ask("Enter it again: ", hint, input)?;
     if again.equals(first.expose()) {
         return Ok(first);
     }
-    Err(Report::usage("the two inputs differ").hint("run the command again"))
+    Err(Report::usage("the two entries do not match").hint("run the command again"))
 }
 
 /// A terminal without echo that passes all keys to this program, also control-C, which would otherwise end it in

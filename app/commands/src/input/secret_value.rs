@@ -18,17 +18,20 @@ use crate::output::Output;
 use crate::secret_value::{Addition, TOO_LONG, additions, certificate_warnings, checked, date_note};
 use crate::time;
 
-const NO_ARGUMENT: &str = "values cannot be given on the command line: use a file, or pipe the value into -";
+const NO_ARGUMENT: &str =
+    "a value cannot be passed as an argument: use a file, or use - and pipe the value to standard input";
 
 pub fn read(source: &Source, input: &Input, output: &Output) -> Result<v1::Value, Report> {
     if let Some(length) = source.generate {
         return Ok(v1::Value::generated(length));
     }
     let Some(path) = &source.file else {
-        return Err(Report::usage("secret file is required").hint("give a file, - for standard input, or --generate N"));
+        return Err(
+            Report::usage("secret file is required").hint("specify a file, - for standard input, or --generate N")
+        );
     };
     if path.as_os_str() == "-" && input.is_terminal() {
-        const INSTEAD: &str = "pipe the value in, name a file, or use --generate N";
+        const INSTEAD: &str = "pipe the value in, specify a file, or use --generate N";
         let typed = password_prompt::ask_twice("Value (hidden): ", INSTEAD, input)?;
         return Ok(v1::Value::from_bytes(typed.expose().to_vec()));
     }
@@ -52,7 +55,7 @@ pub fn note_certificate(value: &v1::Value, is_swarm: bool, output: &Output) {
     }
     if is_swarm && ForeignCertificate::of(bytes).is_some() {
         let lack = wardroom_api::not_on_docker_swarm("expiry dates");
-        output.note(&format!("nothing will warn before this certificate expires: {lack}"));
+        output.note(&format!("you will not be warned before this certificate expires: {lack}"));
     } else if let Some(note) = date_note(bytes).filter(|_| !is_swarm) {
         output.note(&format!("{}", sanitize(&note)));
     }
@@ -67,7 +70,8 @@ pub fn of_file(path: &Path, input: &Input) -> Result<(v1::Value, Vec<Addition>),
 /// Reads an environment variable that a compose file names.
 pub fn of_variable(name: &str) -> Result<(v1::Value, Vec<Addition>), Report> {
     let value = std::env::var_os(name).ok_or_else(|| {
-        Report::failure(format!("the variable {name} is not set")).hint("export it, or put the value into a file")
+        Report::failure(format!("the variable {name} is not set"))
+            .hint("export the variable, or put the value in a file")
     })?;
     whole(Zeroizing::new(value.into_encoded_bytes()), name)
 }
@@ -86,7 +90,7 @@ fn open(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Repo
                 Report::failure(format!("open {shown}: no such file or directory")).hint(NO_ARGUMENT)
             }
             io::ErrorKind::IsADirectory => {
-                Report::failure(format!("read {shown}: is a directory")).hint("name a file that contains the value")
+                Report::failure(format!("read {shown}: is a directory")).hint("specify a file that contains the value")
             }
             _ => Report::failure(format!("error reading from {shown}: {error}"))
                 .hint("check the file's permissions, then run the command again"),
@@ -99,11 +103,15 @@ fn open(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Repo
 fn shown(path: &Path) -> String {
     let text = path.to_string_lossy();
     let is_path = path.exists() || text.contains('/') || path.extension().is_some_and(|extension| extension.len() <= 5);
-    if is_path { sanitize(&text).into_owned() } else { "the given file (name hidden, as it may be a value)".to_owned() }
+    if is_path {
+        sanitize(&text).into_owned()
+    } else {
+        "the specified file (name hidden in case it is a secret value)".to_owned()
+    }
 }
 
 fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
-    let kept = format!("(kept: {} bytes); use --trim to", value.len());
+    let kept = format!("(stored as is, {} bytes); use --trim to", value.len());
     let mut notes = Vec::new();
     for addition in additions(value) {
         match addition {
@@ -158,7 +166,7 @@ mod tests {
     fn a_note_reports_a_trailing_newline_and_the_length() {
         assert_eq!(
             addition_notes(b"sixteen-letters.\n", false),
-            ["the value ends with a newline (kept: 17 bytes); use --trim to strip it"]
+            ["the value ends with a newline (stored as is, 17 bytes); use --trim to strip it"]
         );
         assert!(addition_notes(b"no newline", false).is_empty());
     }
@@ -178,7 +186,7 @@ mod tests {
     fn a_value_of_only_white_space_is_refused() {
         let file = file_with(b"\n");
         let report = read(&source(file.path(), false)).unwrap_err();
-        assert!(report.message.ends_with("contains only white space"), "{report}");
+        assert!(report.message.ends_with("contains only whitespace"), "{report}");
     }
 
     #[test]
@@ -187,7 +195,7 @@ mod tests {
         let report = read(&source(empty.path(), false)).unwrap_err();
         assert_eq!(report.message, format!("error reading from {}: data is empty", empty.path().display()));
         let only_a_newline = file_with(b"\n");
-        assert!(read(&source(only_a_newline.path(), true)).unwrap_err().message.ends_with("only white space"));
+        assert!(read(&source(only_a_newline.path(), true)).unwrap_err().message.ends_with("only whitespace"));
         let large = file_with(&vec![7; 511_999]);
         assert_eq!(bytes_of(read(&source(large.path(), false)).unwrap()).len(), 511_999);
         let too_large = file_with(&vec![7; 512_000]);

@@ -14,7 +14,7 @@ const FILE_BYTES_MAX: usize = 1024 * 1024;
 /// Reads a text file in any encoding that editors use, without surrounding white space.
 pub fn read(path: &Path, input: &Input) -> Result<Zeroizing<String>, Report> {
     let shown = path.display();
-    let failed = |reason: &str| Report::failure(format!("cannot read {shown}: {reason}")).hint("name a text file");
+    let failed = |reason: &str| Report::failure(format!("cannot read {shown}: {reason}")).hint("specify a text file");
     let bytes = input.read(path, FILE_BYTES_MAX).map_err(|error| failed(&error.to_string()))?;
     if bytes.len() > FILE_BYTES_MAX {
         return Err(failed("it is larger than 1 MiB"));

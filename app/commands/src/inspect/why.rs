@@ -31,13 +31,13 @@ pub fn page(why: &Why, now_ms: i64, advice: &Advice) -> String {
             let tasks = wardroom_spec::enum_names::count(why.tasks.len(), "file");
             let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
             let is_open = links.any(|link| link.step == Step::Digest && link.holds == StepResult::Open);
-            let proven = if is_open { "" } else { " and proven" };
+            let proven = if is_open { "" } else { " and verified" };
             let _ = writeln!(text, "complete: {tasks} in place{proven}, at index {}", why.index);
         }
         Some((chain, link)) => {
             let at = chain.map_or_else(String::new, |chain| format!(" in {}", sanitize(&chain.task)));
             let word = if link.holds == StepResult::No { "broken" } else { "not complete yet" };
-            let _ = writeln!(text, "{word} at the {}{at}: {}", link.step.name(), sanitize(&link.text));
+            let _ = writeln!(text, "{word} at the {} step{at}: {}", link.step.name(), sanitize(&link.text));
             let _ = writeln!(text, "Next: {}", advice.complete(&sanitize(&link.next)));
         }
     }

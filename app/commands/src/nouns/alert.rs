@@ -36,12 +36,12 @@ pub enum Alert {
     Add(AlertAdd),
     Ls,
     Test {
-        /// Names of receivers (default: all)
+        /// Receiver names (default: all)
         #[arg(value_name = "NAME")]
         names: Vec<String>,
     },
     Rm {
-        /// Names of receivers
+        /// Receiver names
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
     },
@@ -58,11 +58,11 @@ pub enum Alert {
 pub const COMMANDS: &[Command] = &[
     command("alert", "add", "Add a receiver: a webhook, Slack, Alertmanager or a hook").key(":alerts n").changing(),
     command("alert", "ls", "List receivers, settings and mutes").key(":alerts").alias("list"),
-    command("alert", "test", "Send a test message, and show the result").key(":alerts t"),
+    command("alert", "test", "Send a test message and show the result").key(":alerts t"),
     command("alert", "rm", "Remove receivers").key(":alerts x").alias("remove").changing().destroying(),
-    command("alert", "mute", "Mute a finding, with a reason and an end").key("1 ] z").changing(),
-    command("alert", "unmute", "End the mute of a finding").key("1 ] z").changing(),
-    command("alert", "update", "Set the delay, and the hours and networks of people").key(":alerts .").changing(),
+    command("alert", "mute", "Mute a finding for a limited time").key("1 ] z").changing(),
+    command("alert", "unmute", "Unmute a finding").key("1 ] z").changing(),
+    command("alert", "update", "Set the alert delay, working hours and expected networks").key(":alerts .").changing(),
 ];
 
 pub async fn dispatch(command: &Alert, session: &mut Session) -> Result<(), Report> {
@@ -79,22 +79,22 @@ pub async fn dispatch(command: &Alert, session: &mut Session) -> Result<(), Repo
 
 const RECEIVER_KINDS: &[Choice<ReceiverKind>] = &[
     Choice { word: "webhook", help: "Post plain JSON", value: ReceiverKind::Webhook },
-    Choice { word: "slack", help: "Post to a channel of Slack or Mattermost", value: ReceiverKind::Slack },
+    Choice { word: "slack", help: "Post to a Slack or Mattermost channel", value: ReceiverKind::Slack },
     Choice { word: "alertmanager", help: "Post to Prometheus Alertmanager", value: ReceiverKind::Alertmanager },
-    Choice { word: "hook", help: "Run a program in the managers' hooks folder", value: ReceiverKind::Hook },
+    Choice { word: "hook", help: "Run a program from the managers' hooks directory", value: ReceiverKind::Hook },
 ];
 
 #[derive(Debug, Args)]
 pub struct AlertAdd {
     /// Name of the receiver
     pub name: String,
-    /// Kind of the receiver
+    /// Kind of receiver
     #[arg(value_parser = choice(RECEIVER_KINDS))]
     pub kind: ReceiverKind,
-    /// Post to this address; other users can see it, so prefer --url-file
+    /// Post to this URL; other users can see arguments, so prefer --url-file
     #[arg(long, value_name = "URL", conflicts_with = "url_file")]
     pub url: Option<String>,
-    /// Read the address from a file (- for stdin; default: prompt)
+    /// Read the URL from a file (- for stdin; default: prompt)
     #[arg(long, value_name = "FILE|-")]
     pub url_file: Option<PathBuf>,
     /// Hook: run the program with this name
@@ -106,39 +106,39 @@ pub struct AlertAdd {
     /// Trust only the CA certificates in this file
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
-    /// Set the time between heartbeats; 0 for none (default: by kind)
+    /// Set the heartbeat interval, or 0 for none (default: depends on the kind)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub heartbeat: Option<Duration>,
-    /// Change this receiver; with the same kind, omitted settings stay
+    /// Update an existing receiver; omitted options keep their values unless the kind changes
     #[arg(long)]
     pub replace: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct AlertMute {
-    /// Name of a finding, or of a check for all its findings
+    /// Name of a finding, or name of a check to mute all its findings
     #[arg(value_name = "FINDING")]
     pub name: String,
-    /// End the mute at this date or after this time, e.g. 7d
+    /// Mute until this date or for this duration, e.g. 7d
     #[arg(long, alias = "for", value_name = "DATE|DURATION", value_parser = End::parse)]
     pub until: End,
-    /// Say why, for others and for the audit chain
+    /// Explain why; shown to other operators and recorded in the audit log
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
 }
 
 #[derive(Debug, Args)]
 pub struct AlertUpdate {
-    /// Set how long a finding lasts before it is sent (default 30s)
+    /// Set how long a finding must last before an alert is sent (default 30s)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub delay: Option<Duration>,
-    /// Expect people only then: 'mon-fri 07:00-19:00 Europe/Berlin', or any
+    /// Warn when a person acts outside these hours: 'mon-fri 07:00-19:00 Europe/Berlin', or any
     #[arg(long, value_name = "HOURS")]
     pub hours: Option<String>,
-    /// Expect people only from there: 10.0.0.0/8,192.168.1.0/24, or any
+    /// Warn when a person acts from outside these networks: 10.0.0.0/8,192.168.1.0/24, or any
     #[arg(long, value_name = "NETWORKS")]
     pub networks: Option<String>,
-    /// Stop expecting this forwarder of audit records (repeatable)
+    /// Stop monitoring this audit forwarder (repeatable)
     #[arg(long = "forwarder-gone", value_name = "NAME")]
     pub forwarders_gone: Vec<String>,
 }
@@ -155,21 +155,21 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
         return Err(Report::new(Exit::Conflict, text).hint("add --replace to change it, or choose another name"));
     }
     if add.key_file.is_some() && add.kind != ReceiverKind::Webhook {
-        return Err(Report::usage("only the messages of a webhook are signed").hint("leave out --key-file"));
+        return Err(Report::usage("only webhook messages can be signed").hint("omit --key-file"));
     }
     let name = &add.name;
     let kind = add.kind.word();
     let plan = if known.is_some() {
-        Plan::new(format!("Edit receiver {name}"), "test it, and store it", name).with_step(
+        Plan::new(format!("Edit receiver {name}"), "test and save it", name).with_step(
             PlanAction::Swap,
             name,
-            format!("{kind}; changes only if a test message arrives"),
+            format!("{kind}; changed only if a test message is delivered"),
         )
     } else {
-        Plan::new(format!("New receiver {name}"), "test it, and store it", name).with_step(
+        Plan::new(format!("New receiver {name}"), "test and save it", name).with_step(
             PlanAction::Create,
             name,
-            format!("{kind}; is stored only if a test message arrives"),
+            format!("{kind}; saved only if a test message is delivered"),
         )
     };
     if !session.approve_plan(Ask::Never, plan).await? {
@@ -193,7 +193,7 @@ pub async fn add(add: &AlertAdd, session: &mut Session) -> Result<(), Report> {
     };
     let kept = if request.address.is_none() { " at the same address" } else { "" };
     let index = session.call(request).await?.index;
-    let text = format!("{} has accepted a test message{kept}, and gets alerts from now on", add.name);
+    let text = format!("{} accepted a test message{kept} and now receives alerts", add.name);
     session.output.created(CreatedKind::Receiver, name, &text);
     session.output.line_or_json(&text, &json!({ "name": add.name, "index": index }))
 }
@@ -210,12 +210,14 @@ fn address(add: &AlertAdd, input: &Input) -> Result<v1::Confidential, Report> {
     match (add.kind, &add.program, &add.url, &add.url_file) {
         (ReceiverKind::Hook, Some(program), ..) => given(program),
         (ReceiverKind::Hook, None, ..) => {
-            Err(Report::usage("a hook needs the name of its program").hint("add --program NAME"))
+            Err(Report::usage("a hook receiver requires a program name").hint("add --program NAME"))
         }
-        (_, Some(_), ..) => Err(Report::usage("--program is only for a hook").hint("give --url-file FILE instead")),
+        (_, Some(_), ..) => {
+            Err(Report::usage("--program applies only to hook receivers").hint("use --url-file FILE instead"))
+        }
         (_, _, Some(url), _) => given(url),
         (_, _, _, Some(file)) => line_of(file, input),
-        _ => Ok(bare(&password_prompt::ask("Address (not shown): ", "give --url-file FILE|- or --url URL", input)?)),
+        _ => Ok(bare(&password_prompt::ask("URL (hidden): ", "specify --url-file FILE|- or --url URL", input)?)),
     }
 }
 
@@ -236,11 +238,11 @@ pub async fn test(names: &[String], session: &mut Session) -> Result<(), Report>
     let receivers = session.monitoring(FEATURE).await?.receivers;
     let names = if names.is_empty() { receivers.into_iter().map(|it| it.name).collect() } else { names.to_vec() };
     if names.is_empty() {
-        return Err(Report::failure("alerts have no receiver").hint("`wardroom alert add` adds one"));
+        return Err(Report::failure("no alert receiver is configured").hint("add one with `wardroom alert add`"));
     }
     batch::each(&names, session, async |session, name| {
         session.call(v1::TestReceiverRequest { name: name.to_owned() }).await?;
-        session.output.line_or_json(&format!("{name} has accepted a test message"), &json!({ "name": name }))
+        session.output.line_or_json(&format!("{name} accepted a test message"), &json!({ "name": name }))
     })
     .await
 }
@@ -261,13 +263,13 @@ pub async fn remove(names: &[String], session: &mut Session) -> Result<(), Repor
 fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) -> Result<Plan, Report> {
     let Some(receiver) = receivers.iter().find(|receiver| receiver.name == name) else {
         let report = Report::new(Exit::NotFound, format!("receiver {name} not found"));
-        return Err(report.hint("`wardroom alert ls` lists them"));
+        return Err(report.hint("`wardroom alert ls` lists all receivers"));
     };
     let mut plan = Plan::new(format!("Remove receiver {name}"), "remove it", name);
-    plan.step(PlanAction::Cut, name, format!("no more messages go to {}", receiver.target));
-    plan.step(PlanAction::Destroy, "its address", "you need it to add the receiver again");
+    plan.step(PlanAction::Cut, name, format!("messages are no longer sent to {}", receiver.target));
+    plan.step(PlanAction::Destroy, "its address", "you will need it to add the receiver again");
     if receivers.iter().all(|receiver| all_removed.contains(&receiver.name)) {
-        plan.warn("no other receiver is left: nobody will be told of a problem");
+        plan.warn("this is the last receiver: nobody will be notified of problems");
     }
     Ok(plan)
 }
@@ -275,9 +277,8 @@ fn removal_plan(name: &str, all_removed: &[String], receivers: &[v1::Receiver]) 
 pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report> {
     session.monitoring(FEATURE).await?;
     if mute.until == End::Never {
-        return Err(
-            Report::usage("a mute needs an end, so that it is not forgotten").hint("give for example --until 90d")
-        );
+        return Err(Report::usage("a mute must have an expiry date, so that it is not forgotten")
+            .hint("specify one, for example --until 90d"));
     }
     let name = &mute.name;
     let until_ms = mute.until.at_ms();
@@ -291,7 +292,7 @@ pub async fn mute(mute: &AlertMute, session: &mut Session) -> Result<(), Report>
         session.call(v1::MuteFindingRequest { name: name.clone(), reason: mute.reason.clone(), until_ms }).await?.index;
     let is_covered = |it: &wardroom_view::attention::Attention| it.mute.as_ref().is_some_and(|mute| mute.name == *name);
     if !status::read(session).await?.findings.iter().any(is_covered) {
-        session.output.note(&format!("no finding has the name {name} now; `wardroom status --all` lists them"));
+        session.output.note(&format!("no current finding is named {name}; `wardroom status --all` lists all findings"));
     }
     let until = time::rfc3339(until_ms);
     let text = format!("{name} is muted until {date} UTC");
@@ -327,20 +328,20 @@ pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), R
         forwarders_gone: update.forwarders_gone.clone(),
     };
     if request == v1::UpdateMonitoringRequest::default() {
-        return Err(Report::usage("nothing to change").hint("give --delay, --hours, --networks or --forwarder-gone"));
+        return Err(Report::usage("nothing to change").hint("specify --delay, --hours, --networks or --forwarder-gone"));
     }
     let before = session.monitoring(FEATURE).await?;
     if !session.approve_plan(Ask::Never, update_plan(&before, &request)).await? {
         return Ok(());
     }
     let index = session.call(request).await?.index;
-    let text = "the settings of alerts are changed";
+    let text = "updated the alert settings";
     session.output.done(text);
     session.output.line_or_json(text, &json!({ "index": index }))
 }
 
 fn update_plan(before: &v1::Monitoring, request: &v1::UpdateMonitoringRequest) -> Plan {
-    let mut plan = Plan::new("Settings of alerts", "change them", "");
+    let mut plan = Plan::new("Alert settings", "change them", "");
     let settings = [
         ("delay", duration::text(before.delay_ms), request.delay_ms.map(duration::text)),
         ("hours", before.hours.clone(), request.hours.clone()),
@@ -351,12 +352,12 @@ fn update_plan(before: &v1::Monitoring, request: &v1::UpdateMonitoringRequest) -
             plan.step(
                 PlanAction::Swap,
                 setting,
-                format!("{}, instead of {}", alerts::or_any(&after), alerts::or_any(&before)),
+                format!("{} (was {})", alerts::or_any(&after), alerts::or_any(&before)),
             );
         }
     }
     for name in &request.forwarders_gone {
-        plan.step(PlanAction::Cut, name, "nobody is told any more if this audit forwarder is silent");
+        plan.step(PlanAction::Cut, name, "no alert is sent if this audit forwarder stops reporting");
     }
     plan
 }
@@ -384,7 +385,7 @@ fn remarks(view: &ClusterView, monitoring: &v1::Monitoring) -> Vec<String> {
     let dropping = monitoring.receivers.iter().filter(|it| it.dropped > 0);
     lines.extend(dropping.map(|it| {
         format!(
-            "warning: {} messages for {} were dropped, because it refused them or too many waited",
+            "warning: {} messages for {} were dropped, because the receiver refused them or the queue was full",
             it.dropped, it.name
         )
     }));

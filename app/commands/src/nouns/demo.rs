@@ -30,18 +30,18 @@ pub struct FaultOption {
 /// Each fault is followed by what undoes it.
 pub const FAULTS: [FaultOption; 8] = [
     FaultOption { fault: Fault::Stop, word: "stop", effect: "stops" },
-    FaultOption { fault: Fault::Start, word: "start", effect: "runs again without a fault" },
-    FaultOption { fault: Fault::Freeze, word: "freeze", effect: "freezes: it does not answer" },
-    FaultOption { fault: Fault::Thaw, word: "thaw", effect: "answers again" },
-    FaultOption { fault: Fault::Cut, word: "cut", effect: "loses its network" },
-    FaultOption { fault: Fault::Join, word: "join", effect: "gets its network back" },
-    FaultOption { fault: Fault::FillDisk, word: "fill-disk", effect: "has a full disk" },
-    FaultOption { fault: Fault::FreeDisk, word: "free-disk", effect: "gets room on its disk" },
+    FaultOption { fault: Fault::Start, word: "start", effect: "runs normally again" },
+    FaultOption { fault: Fault::Freeze, word: "freeze", effect: "freezes and stops responding" },
+    FaultOption { fault: Fault::Thaw, word: "thaw", effect: "responds again" },
+    FaultOption { fault: Fault::Cut, word: "cut", effect: "is disconnected from the network" },
+    FaultOption { fault: Fault::Join, word: "join", effect: "is reconnected to the network" },
+    FaultOption { fault: Fault::FillDisk, word: "fill-disk", effect: "runs out of disk space" },
+    FaultOption { fault: Fault::FreeDisk, word: "free-disk", effect: "has free disk space again" },
 ];
 
 pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report> {
     let option = FAULTS.iter().find(|option| option.word == command.fault);
-    let option = option.ok_or_else(|| Report::usage(format!("there is no fault {}", command.fault)))?;
+    let option = option.ok_or_else(|| Report::usage(format!("unknown fault {}", command.fault)))?;
     if !session.approve(Ask::Never, plan(option, &command.node, session)).await? {
         return Ok(());
     }
@@ -49,8 +49,8 @@ pub async fn fault(command: &DemoFault, session: &Session) -> Result<(), Report>
         if !matches!(error, CallError::UnknownCall(_)) {
             return error.into();
         }
-        Report::failure(format!("{} is no demo, and only a demo can have faults on demand", session.target))
-            .hint("start one with `wardroom demo`, and select it with --host if there are several")
+        Report::failure(format!("{} is not a demo cluster, and faults can be simulated only in a demo", session.target))
+            .hint("start a demo with `wardroom demo`; if several are running, select one with --host")
     })?;
     session.output.done(&caused.text);
     session.output.line(&caused.text)
@@ -83,9 +83,9 @@ async fn plan(option: &FaultOption, name: &str, session: &Session) -> Result<Pla
         return Ok(plan);
     };
     if Quorum::of(&view).tolerates() == 0 {
-        plan.warn("then nothing can be changed until enough managers are back");
+        plan.warn("the cluster will lose its quorum: nothing can be changed until enough managers are back");
     } else if view.leader().is_some_and(|leader| leader.node_id == manager.id) {
-        plan.warn("it leads: changes wait until another manager is elected");
+        plan.warn("this manager is the leader: changes will wait until another manager is elected");
     }
     Ok(plan)
 }

@@ -20,7 +20,7 @@ use crate::session::Session;
 
 /// How long a commit waits for a sign of life from the cluster.
 const REACH_DEADLINE: Duration = Duration::from_secs(3);
-const NO_VALUES: &str = "the cluster has no value that can be searched for";
+const NO_VALUES: &str = "the cluster has no values to search for";
 
 /// A place with a value. Sorts as the table does.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -63,8 +63,8 @@ pub async fn staged(session: &mut Session) -> Result<(), Report> {
         Err(unsearched) if rows.is_empty() => session.output.warn(&unsearched.message),
         Err(found) => {
             return Err(found.hint(
-                "remove the values from these files and stage them again; rotate a secret if its value was committed \
-                 before",
+                "remove the values from these files and stage them again; if a value was already committed, rotate its \
+                 secret",
             ));
         }
     }
@@ -173,7 +173,7 @@ fn show(
         }
         if !too_plain.is_empty() {
             let names = too_plain.join(", ");
-            session.output.note(&format!("public, too short or too simple to search for: {names}"));
+            session.output.note(&format!("skipped because the value is public, too short or too simple: {names}"));
         }
     }
     Ok(())
@@ -194,9 +194,10 @@ fn verdict(rows: &BTreeSet<Leak>, seen: &PassagePlaces) -> Result<String, Report
             Err(Report::failure(format!("cannot search {missed}")).hint("check the name"))
         }
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
-            .hint("unpack the file or make it readable, then search again; the rest contains no value")),
+            .hint("unpack the file or make it readable, then search again; no secret value was found elsewhere")),
         missed => Err(Report::failure(format!("cannot search {} places completely", missed.len())).hint(
-            "the notes name them; unpack them or make them readable, then search again; the rest contains no value",
+            "the notes above list them; unpack them or make them readable, then search again; no secret value was \
+             found elsewhere",
         )),
     }
 }

@@ -259,7 +259,7 @@ fn indented(value: &Value) -> Result<String, Report> {
     let mut text = Vec::new();
     let indent = serde_json::ser::PrettyFormatter::with_indent(b"    ");
     let mut serializer = serde_json::Serializer::with_formatter(&mut text, indent);
-    let failed = |error: &dyn std::error::Error| Report::failure(format!("cannot encode the answer: {error}"));
+    let failed = |error: &dyn std::error::Error| Report::failure(format!("cannot encode the response: {error}"));
     serde::Serialize::serialize(value, &mut serializer).map_err(|error| failed(&error))?;
     let text = String::from_utf8(text).map_err(|error| failed(&error))?;
     Ok(escape_json(&text).into_owned())

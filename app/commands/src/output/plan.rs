@@ -117,7 +117,7 @@ pub fn check_runnable(plan: &v1::Plan) -> Result<(), Report> {
     let blocks = |check: &&v1::PlanCheck| check.level == v1::CheckLevel::Blocked as i32;
     let reasons: Vec<&str> = plan.checks.iter().filter(blocks).map(|check| check.text.as_str()).collect();
     let reason = if reasons.is_empty() { "the plan cannot run now".to_owned() } else { reasons.join("; ") };
-    Err(Report::new(Exit::Conflict, sanitize(&reason)).hint("resolve the reason, then check the plan again"))
+    Err(Report::new(Exit::Conflict, sanitize(&reason)).hint("fix the cause, then check the plan again"))
 }
 
 #[cfg(test)]

@@ -26,7 +26,8 @@ impl<'a> SelectedObject<'a> {
             return Ok(());
         }
         Err(Report::new(Exit::NotFound, format!("{noun} {reference} not found")).hint(format!(
-            "a change needs a name, or at least {ID_PREFIX_MIN} characters of an id; `wardroom {noun} ls` lists them"
+            "to change an object, specify its name or at least {ID_PREFIX_MIN} characters of its id; `wardroom {noun} \
+             ls` lists them"
         )))
     }
 
@@ -56,7 +57,7 @@ impl ExplainedPrefixes {
         let key = (noun.to_owned(), reference.to_owned());
         let is_new = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
         if is_new && is_id_prefix(reference, id, name) {
-            output.note(&format!("{reference} begins the id of {noun} {name}"));
+            output.note(&format!("{reference} is an id prefix of {noun} {name}"));
         }
     }
 }

@@ -85,7 +85,7 @@ impl Session {
     pub fn call<M: Method>(&self, mut message: M) -> CallFuture<M::Answer> {
         let is_change = message.is_change();
         if is_change && self.only_plans() {
-            let text = format!("a plan must change nothing, so {} was not called", M::PATH);
+            let text = format!("a plan must not change anything, so {} was not called", M::PATH);
             return Box::pin(std::future::ready(Err(CallError::Internal(text))));
         }
         let has_changed = Arc::clone(&self.has_changed);
@@ -133,7 +133,7 @@ impl Session {
             if !matches!(error, CallError::UnknownCall(_)) {
                 return error.into();
             }
-            Report::failure(format!("{} has no lock", self.target))
+            Report::failure(format!("{} cannot be locked", self.target))
                 .hint("check that wardroom and the manager have the same version")
         })
     }
@@ -144,7 +144,7 @@ impl Session {
         if !matches!(error, CallError::UnknownCall(_)) {
             return error.into();
         }
-        Report::failure(format!("{} is an embedded cluster, not the daemon of a machine", self.target))
+        Report::failure(format!("{} is an embedded cluster, not a machine's daemon", self.target))
             .hint("start `wardroom daemon`, and select its socket with --host if it is not the default")
     }
 
@@ -269,7 +269,7 @@ impl Session {
         }
         let view = self.view(kinds).await?;
         if view.cluster.as_ref().is_none_or(|cluster| cluster.format < MONITORING_FORMAT) {
-            return Err(Report::new(Exit::Conflict, format!("this cluster has no {feature} yet"))
+            return Err(Report::new(Exit::Conflict, format!("this cluster does not support {feature} yet"))
                 .hint("upgrade all managers first; `wardroom node ls` shows their versions"));
         }
         Ok(view)
@@ -354,7 +354,7 @@ impl Session {
         }
         let noun = noun(kind);
         match did_you_mean::suggest(reference, names.iter().map(String::as_str)) {
-            Some(name) => report.hint(format!("did you mean {name}? `wardroom {noun} ls` lists all")),
+            Some(name) => report.hint(format!("did you mean {name}? `wardroom {noun} ls` lists them all")),
             None => report.hint(format!("`wardroom {noun} ls` lists them")),
         }
     }

@@ -61,7 +61,7 @@ impl Records {
         let head = self.earlier.iter().fold(self.cluster.earlier_changes_base.clone(), after);
         if head != self.cluster.earlier_changes_head {
             let sequence = self.earlier.last().map_or(0, |record| record.sequence);
-            return Err(broken(sequence, "the earlier changes are not complete"));
+            return Err(broken(sequence, "the list of earlier changes is incomplete"));
         }
         Ok(())
     }
@@ -79,16 +79,16 @@ impl Records {
     pub fn reach(&self) -> Option<String> {
         let kept = self.cluster.audit_kept;
         let first = self.newest.first().filter(|_| kept > 0)?;
-        let limit = format!("the cluster keeps the newest {kept}, and {kept} earlier changes by operators");
-        let remedy = "`wardroom audit forward` stores all of them elsewhere";
+        let limit = format!("the cluster keeps the newest {kept} records, plus {kept} earlier changes by operators");
+        let remedy = "to keep all records, use `wardroom audit forward`";
         if first.sequence == 1 {
-            return Some(format!("records: all since the cluster was created; {limit}; {remedy}"));
+            return Some(format!("records: complete since the cluster was created; {limit}; {remedy}"));
         }
         let earlier = self.earlier.first().map_or_else(String::new, |oldest| {
-            format!(", and {} since {}", count(self.earlier.len(), "earlier change"), time::rfc3339(oldest.at_ms))
+            format!(", plus {} since {}", count(self.earlier.len(), "earlier change"), time::rfc3339(oldest.at_ms))
         });
         let since = time::rfc3339(first.at_ms);
-        Some(format!("records: all since {since}{earlier}; older ones are deleted, because {limit}; {remedy}"))
+        Some(format!("records: complete since {since}{earlier}; older records were deleted, because {limit}; {remedy}"))
     }
 }
 
@@ -103,8 +103,8 @@ pub fn check_link(before: &AuditRecord, record: &AuditRecord) -> Result<(), Repo
 }
 
 fn broken(sequence: u64, reason: &str) -> Report {
-    Report::failure(format!("the audit chain is broken at record {sequence}: {reason}"))
-        .hint("records were changed or lost; compare with another manager (--host), and save both answers")
+    Report::failure(format!("the audit log's hash chain is broken at record {sequence}: {reason}"))
+        .hint("records were changed or lost; run the command against another manager (--host), and save both outputs")
 }
 
 /// The hash that a manager computes for a record: over the previous one and every field, with the length before each
@@ -199,6 +199,6 @@ mod tests {
         let reach = kept.reach().unwrap();
         assert!(reach.contains("2 earlier changes since") && reach.contains("`wardroom audit forward`"), "{reach}");
         records.remove(0);
-        assert!(check(&records, &own).unwrap_err().contains("the earlier changes are not complete"));
+        assert!(check(&records, &own).unwrap_err().contains("the list of earlier changes is incomplete"));
     }
 }

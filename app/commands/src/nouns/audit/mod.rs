@@ -30,7 +30,7 @@ pub enum Audit {
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
     command("audit", "ls", "List audit records and verify their hash chain").alias("list").key("7"),
-    command("audit", "verify", "Verify the hash chain of the audit records").key("7"),
+    command("audit", "verify", "Verify the hash chain of the audit log").key("7"),
     command("audit", "forward", "Forward audit records to a file, syslog or webhook"),
 ];
 
@@ -122,7 +122,9 @@ async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(
     }
     session.output.table(&table(records.iter()))?;
     let found = wardroom_view::format::count(records.len(), "record");
-    session.output.info(&format!("{found}; with a filter the chain is not checked, `wardroom audit verify` does that"));
+    session.output.info(&format!(
+        "{found}; the hash chain is not verified when a filter is used, so run `wardroom audit verify` to verify it"
+    ));
     Ok(())
 }
 

@@ -9,13 +9,13 @@ use wardroom_view::time::{DAY, midnight};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TermError {
-    #[error("{0} is no filter; use who=NAME, object=NAME, since=2d, day=2026-12-24 or refused")]
+    #[error("{0} is not a valid filter; use who=NAME, object=NAME, since=2d, day=2026-12-24 or refused")]
     Unknown(String),
-    #[error("{0} is no time; write a duration such as 2d, a date such as 2026-12-24, today or yesterday")]
+    #[error("{0} is not a valid time; use a duration such as 2d, a date such as 2026-12-24, today or yesterday")]
     Time(String),
-    #[error("{0} is no day; write a date such as 2026-12-24, today or yesterday")]
+    #[error("{0} is not a valid day; use a date such as 2026-12-24, today or yesterday")]
     Day(String),
-    #[error("{0}= needs a name")]
+    #[error("{0}= requires a name")]
     NoName(&'static str),
 }
 

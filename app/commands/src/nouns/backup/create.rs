@@ -39,9 +39,8 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     let path = create.file.as_path();
     let is_stdout = path.as_os_str() == "-";
     if is_stdout && io::stdout().is_terminal() {
-        return Err(
-            Report::usage("standard output is a terminal, but a backup is binary").hint("name a file, or use a pipe")
-        );
+        return Err(Report::usage("standard output is a terminal, but a backup is binary")
+            .hint("specify a file, or use a pipe"));
     }
     crate::backup_file::refuse_private_keys(&create.recipients)?;
     if !session.approve_plan(Ask::Never, plan(create)).await? {
@@ -73,7 +72,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
         return Ok(());
     }
     let path = path.display().to_string();
-    session.output.done(format!("the backup is in {path}"));
+    session.output.done(format!("saved the backup to {path}"));
     if session.output.is_json() {
         return session.output.json(&json!({ "file": path, "index": written.index, "bytes": written.bytes }));
     }
@@ -85,13 +84,14 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
 fn plan(create: &BackupCreate) -> Plan {
     let path = create.file.display().to_string();
     let key = if create.recipients.is_empty() {
-        "opened by the passphrase; anybody with the file can guess without a limit, so make it long".to_owned()
+        "encrypted with a passphrase; use a long one, because anyone with the file can make unlimited guesses"
+            .to_owned()
     } else {
-        format!("opened by {}", create.recipients.join(", "))
+        format!("encrypted for {}", create.recipients.join(", "))
     };
     Plan::new("Back up the cluster", "write it", &path)
         .with_step(PlanAction::Create, &path, key)
-        .caution("the file contains every secret: store it and its key separately")
+        .caution("the file contains every secret: store the file and its key in separate places")
 }
 
 /// The passphrase, unless the backup is encrypted for recipients.
@@ -108,7 +108,7 @@ fn passphrase(create: &BackupCreate, input: &Input) -> Result<Option<v1::Confide
         )?,
     };
     if passphrase.is_empty() {
-        return Err(Report::usage("the passphrase is empty").hint("write a long passphrase into the file"));
+        return Err(Report::usage("the passphrase is empty").hint("put a long passphrase in the file"));
     }
     crate::backup_file::check_new_passphrase(passphrase.expose())?;
     Ok(Some(v1::Confidential::new(passphrase.expose().to_vec())))

@@ -71,8 +71,8 @@ pub fn open(
     take: Option<TakeValue<'_>>,
 ) -> Result<BackupContents, Report> {
     let Some(open_backup) = OPEN_BACKUP.get() else {
-        return Err(Report::failure("this wardroom is an operator's client and cannot open a backup")
-            .hint("install a wardroom that was built with the feature `embedded`"));
+        return Err(Report::failure("this wardroom binary is a client-only build and cannot open backups")
+            .hint("install a binary that was built with the `embedded` feature"));
     };
     open_backup(backup, read(opening, backup, input)?, take)
 }
@@ -80,14 +80,13 @@ pub fn open(
 /// Reads the credential that the options name, or prompts for it. Refuses the wrong kind before decryption.
 pub fn read(opening: &Opening, backup: &Path, input: &Input) -> Result<BackupCredential, Report> {
     if backup == Path::new("-") {
-        return Err(
-            Report::usage("a backup cannot be read from standard input").hint("save it to a file, and name that")
-        );
+        return Err(Report::usage("a backup cannot be read from standard input")
+            .hint("save the backup to a file, and specify that file"));
     }
     let by_passphrase = wants_passphrase(backup)?;
     match (&opening.identity_file, &opening.passphrase_file) {
         (Some(_), _) if by_passphrase => Err(Report::usage("this backup is encrypted with a passphrase")
-            .hint("use --passphrase-file FILE|-, or omit the option to get a prompt")),
+            .hint("use --passphrase-file FILE|-, or omit the option to be prompted")),
         (_, Some(_)) if !by_passphrase => Err(to_recipients()),
         (Some(file), _) => identity(file, input).map(BackupCredential::Identity),
         (None, Some(file)) => {
@@ -95,7 +94,7 @@ pub fn read(opening: &Opening, backup: &Path, input: &Input) -> Result<BackupCre
         }
         (None, None) if by_passphrase => {
             let instead = "use --passphrase-file FILE|-";
-            password_prompt::ask("Passphrase of the backup: ", instead, input).map(BackupCredential::Passphrase)
+            password_prompt::ask("Backup passphrase: ", instead, input).map(BackupCredential::Passphrase)
         }
         (None, None) => Err(to_recipients()),
     }
@@ -104,7 +103,7 @@ pub fn read(opening: &Opening, backup: &Path, input: &Input) -> Result<BackupCre
 fn identity(file: &Path, input: &Input) -> Result<SecretBytes, Report> {
     let text = password_prompt::from_file(file, IDENTITY_BYTES_MAX, input)?;
     if text.expose().starts_with(FIRST_LINE) || text.expose().starts_with(ARMOR) {
-        return Err(Report::usage("the identity file is encrypted itself, usually with a passphrase")
+        return Err(Report::usage("the identity file is itself encrypted, usually with a passphrase")
             .hint("pipe the output of `age -d FILE` into --identity-file -"));
     }
     Ok(text)
@@ -112,7 +111,7 @@ fn identity(file: &Path, input: &Input) -> Result<SecretBytes, Report> {
 
 fn to_recipients() -> Report {
     Report::usage("this backup is encrypted for age recipients")
-        .hint("use the identity of a recipient with --identity-file FILE")
+        .hint("specify a recipient's identity with --identity-file FILE")
 }
 
 /// Whether the file's header requires a passphrase. A file that is not an age file is refused.
@@ -124,12 +123,12 @@ fn wants_passphrase(backup: &Path) -> Result<bool, Report> {
     read.map_err(|error: io::Error| Report::failure(format!("cannot read {shown}: {error}")).hint("check the path"))?;
     let header = unarmored(header);
     if let Some(change) = changed_as_text(&header) {
-        return Err(Report::failure(format!("{shown} is a backup that was changed as if it were text: {change}"))
+        return Err(Report::failure(format!("the backup {shown} was corrupted by a text conversion: {change}"))
             .hint("copy the original again in binary mode; in git, mark it as binary in .gitattributes"));
     }
     if !header.starts_with(FIRST_LINE) {
         return Err(Report::failure(format!("{shown} is not a backup: expected an age file"))
-            .hint("name a file from `wardroom backup create`"));
+            .hint("specify a file that was created by `wardroom backup create`"));
     }
     let mut stanzas = header[FIRST_LINE.len()..].split(|&byte| byte == b'\n');
     Ok(stanzas.next().is_some_and(|stanza| stanza.starts_with(b"-> scrypt ")))
@@ -142,8 +141,8 @@ fn changed_as_text(header: &[u8]) -> Option<&'static str> {
         return None;
     }
     Some(match encoding(header) {
-        Encoding::Plain => "its line ends are CRLF",
-        Encoding::MarkedUtf8 => "it begins with a byte order mark",
+        Encoding::Plain => "it has CRLF line endings",
+        Encoding::MarkedUtf8 => "it starts with a byte order mark",
         Encoding::Utf16 => "it is encoded as UTF-16",
     })
 }
@@ -209,10 +208,10 @@ mod tests {
     #[test]
     fn a_changed_backup_and_an_encrypted_identity_are_named() {
         let crlf = file("age-encryption.org/v1\r\n-> scrypt abc 18\r\n");
-        assert!(wants_passphrase(crlf.path()).unwrap_err().message.ends_with("its line ends are CRLF"));
+        assert!(wants_passphrase(crlf.path()).unwrap_err().message.ends_with("it has CRLF line endings"));
         for text in ["age-encryption.org/v1\n-> scrypt abc 18\n", "-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n"] {
             assert!(
-                identity(file(text).path(), &Input::Standard).err().unwrap().message.contains("encrypted itself"),
+                identity(file(text).path(), &Input::Standard).err().unwrap().message.contains("itself encrypted"),
                 "{text}"
             );
         }

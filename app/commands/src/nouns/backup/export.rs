@@ -27,7 +27,7 @@ pub struct BackupExport {
     pub opening: Opening,
     /// Backup file
     pub file: PathBuf,
-    /// New folder for the values
+    /// New directory to write the values to
     #[arg(value_name = "DIR")]
     pub folder: PathBuf,
 }
@@ -38,23 +38,24 @@ const KINDS: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("",
 pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), Report> {
     let shown = sanitize(&export.folder.display().to_string()).into_owned();
     if export.folder.symlink_metadata().is_ok() {
-        return Err(Report::new(Exit::Conflict, format!("{shown} exists already")).hint("name a new folder"));
+        return Err(Report::new(Exit::Conflict, format!("{shown} already exists"))
+            .hint("specify a directory that does not exist yet"));
     }
     output.warn(&format!(
-        "every current value of the backup is written to {shown} in plain text. No audit chain records who \
-         reads these files, and no revocation erases them. Prefer a folder in memory, such as one below /dev/shm."
+        "every current value in the backup will be written to {shown} in plain text. Reads of these files are not \
+         audited, and revoking a secret does not erase them. Prefer an in-memory directory, for example under /dev/shm."
     ));
     let plan = Plan::new("Export the values of a backup", "write them", "export").with_step(
         PlanAction::Create,
         &shown,
-        "a file in plain text for each secret, config and source",
+        "one plain-text file for each secret, config and source",
     );
     if !output.approve(Ask::Always, plan)? {
         return Ok(());
     }
     let failed = |error: io::Error| {
         Report::failure(format!("cannot write {shown}: {error}"))
-            .hint("nothing was left there; check that the folder above it exists, and its permissions and free space")
+            .hint("no files were left behind; check that the parent directory exists, is writable and has free space")
     };
     let mut folder = NewFolder::create(&export.folder).map_err(failed)?;
     let mut take = |name: &str, value: &SecretBytes| folder.write(name, value).map_err(failed);
@@ -62,7 +63,7 @@ pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), 
     folder.is_complete = true;
     let [configs, sources, secrets] = folder.files;
     let made = time::rfc3339(facts.created_at_ms);
-    let files = [count(secrets, "secret"), count(configs, "config"), count(sources, "login")].join(", ");
+    let files = [count(secrets, "secret"), count(configs, "config"), count(sources, "source")].join(", ");
     let document =
         json!({ "folder": shown, "created": made, "secrets": secrets, "configs": configs, "sources": sources });
     let text = format!("{shown}: {files}, as of {made}");
@@ -90,7 +91,7 @@ impl NewFolder {
         let name = &name[prefix.len()..];
         // Whoever knows the recipient can make a file that it opens, with any names in it.
         if name.contains('/') || name.starts_with('.') {
-            return Err(io::Error::other("the backup has a name that no secret can have"));
+            return Err(io::Error::other("the backup contains an invalid secret name"));
         }
         let folder = self.path.join(folder);
         DirBuilder::new().mode(0o700).recursive(true).create(&folder)?;

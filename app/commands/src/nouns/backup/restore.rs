@@ -25,7 +25,7 @@ use crate::{object, time};
 
 #[derive(Debug, Args)]
 pub struct BackupVerify {
-    /// Mark the backup as verified in its cluster's list
+    /// Mark the backup as verified in the cluster's backup list
     #[arg(long)]
     pub record: bool,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub async fn verify_and_record(verify: &BackupVerify, session: &mut Session) -> 
     print_contents(verify, &facts, &session.output)?;
     let backup = Some(v1::BackupRecord { index: facts.index, ..Default::default() });
     if let Err(error) = session.call(v1::RecordBackupRequest { backup, verified_cluster: facts.cluster_id }).await {
-        session.output.warn(&format!("the backup is good, but was not marked as verified: {error}"));
+        session.output.warn(&format!("the backup is valid, but could not be marked as verified: {error}"));
     }
     session.output.done(format!("{}: complete, and all secrets can be decrypted", verify.file.display()));
     Ok(())
@@ -86,9 +86,9 @@ fn print_contents(verify: &BackupVerify, facts: &BackupContents, output: &Output
             .map(|(number, noun)| enum_names::count(number, noun))
             .into();
     output.line(&format!("{file}: complete, and all secrets can be decrypted"))?;
-    output.line(&format!("Cluster: {} ({})", facts.cluster_name, facts.cluster_id))?;
-    output.line(&format!("Made:    {}, as of index {}", time::rfc3339(facts.created_at_ms), facts.index))?;
-    output.line(&format!("Holds:   {}", held.join(", ")))?;
+    output.line(&format!("Cluster:  {} ({})", facts.cluster_name, facts.cluster_id))?;
+    output.line(&format!("Created:  {}, as of index {}", time::rfc3339(facts.created_at_ms), facts.index))?;
+    output.line(&format!("Contains: {}", held.join(", ")))?;
     output.flush()
 }
 
@@ -146,8 +146,8 @@ fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(
         session.output.warn(&warning);
     }
     session.output.note(
-        "services that fit this machine start here, with their real secrets. Alerts, hooks, new database \
-         logins and syncing into a Docker Swarm wait until the old cluster is gone: \
+        "services that can run on this machine will start here, with their real secrets. Alerts, hooks, new database \
+         credentials and syncing to a Docker Swarm are suspended until you confirm that the old cluster has stopped: \
          `wardroom swarm update --old-cluster-gone`",
     );
     if session.output.is_json() {
@@ -172,24 +172,24 @@ fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(
 fn restore_warnings(answer: &v1::RestoreResponse, now_ms: i64) -> Vec<String> {
     // A daemon of an earlier release does not report the time.
     let made = match answer.backup_at_ms {
-        0 => "was made".to_owned(),
-        at_ms => format!("was made, {} ({})", time::ago(at_ms, now_ms).to_lowercase(), time::rfc3339(at_ms)),
+        0 => "was created".to_owned(),
+        at_ms => format!("was created, {} ({})", time::ago(at_ms, now_ms).to_lowercase(), time::rfc3339(at_ms)),
     };
     let mut warnings = vec![format!(
-        "the cluster is as it was when the backup {made}: values and join tokens that were rotated or revoked since \
-         are valid again, so rotate or revoke them once more"
+        "the cluster is back in the state it had when the backup {made}: values and join tokens that were rotated or \
+         revoked since then are valid again, so rotate or revoke them again"
     )];
     if !answer.operators.is_empty() {
         warnings.push(format!(
-            "these operators and runners have access, even if they were removed since: {}; `wardroom operator rm NAME` \
-             removes one",
+            "these operators and runners have access, even if they were removed after the backup: {}; to remove one, \
+             run `wardroom operator rm NAME`",
             answer.operators.join(", ")
         ));
     }
     if answer.autolock {
         warnings.push(
-            "this manager needs the unlock key of the backup's time at its next start, and no newer one; before that, \
-             get a new key with `wardroom swarm unlock-key --rotate`"
+            "at its next start, this manager will need the unlock key that was in use when the backup was created, not \
+             a newer key; before you restart it, get a new key with `wardroom swarm unlock-key --rotate`"
                 .to_owned(),
         );
     }
@@ -206,7 +206,7 @@ mod tests {
     fn a_restore_names_what_it_may_have_brought_back() {
         let plain = v1::RestoreResponse { backup_at_ms: 1_000, ..Default::default() };
         let warnings = restore_warnings(&plain, 1_000 + 3 * 86_400_000);
-        assert!(warnings.len() == 1 && warnings[0].contains("was made, 3 days ago"), "{warnings:?}");
+        assert!(warnings.len() == 1 && warnings[0].contains("was created, 3 days ago"), "{warnings:?}");
         let locked = v1::RestoreResponse { operators: vec!["ada".into(), "ci".into()], autolock: true, ..plain };
         let warnings = restore_warnings(&locked, 2_000);
         assert!(warnings[1].contains("ada, ci") && warnings[2].contains("unlock key"), "{warnings:?}");

@@ -27,16 +27,16 @@ pub struct BackupSchedule {
     /// Encrypt for this age recipient, age1... (repeatable)
     #[arg(long = "recipient", short = 'r', value_name = "RECIPIENT")]
     pub recipients: Vec<String>,
-    /// Set the time between two backups (default 24h)
+    /// Set the interval between backups (default 24h)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub every: Option<Duration>,
-    /// Set the folder on the managers (default /var/backups/wardroom)
+    /// Set the backup directory on the managers (default /var/backups/wardroom)
     #[arg(long, value_name = "DIR")]
     pub folder: Option<String>,
     /// Set the number of backups to keep (default 7)
     #[arg(long, value_name = "N")]
     pub keep: Option<u32>,
-    /// Write no more backups; the files stay
+    /// Turn scheduled backups off; existing files are kept
     #[arg(long, conflicts_with_all = ["recipients", "every", "folder", "keep"])]
     pub off: bool,
 }
@@ -49,15 +49,15 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     let monitoring = session.monitoring("scheduled backups").await?;
     let before = monitoring.backup_schedule.clone();
     if arguments.off {
-        let plan = Plan::new("End the schedule of backups", "end it", "")
-            .with_step(PlanAction::Cut, "the schedule", "the leader writes no more backups")
-            .with_step(PlanAction::Keep, "the files", "stay where they are");
+        let plan = Plan::new("Turn scheduled backups off", "turn them off", "")
+            .with_step(PlanAction::Cut, "the schedule", "the leader stops writing backups")
+            .with_step(PlanAction::Keep, "the files", "are kept");
         if !session.approve_plan(Ask::Never, plan).await? {
             return Ok(());
         }
         session.call(v1::ScheduleBackupsRequest { schedule: None }).await?;
-        session.output.done("the schedule is off");
-        session.output.info("no more backups are written; the existing files stay");
+        session.output.done("scheduled backups are off");
+        session.output.info("no more backups will be written; the existing files are kept");
         return Ok(());
     }
     let BackupSchedule { recipients, every, folder, keep, off: _ } = arguments;
@@ -72,7 +72,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
         return print(last, session);
     }
     let held_since_ms = session.cluster().await?.outside_held_since_ms;
-    let mut plan = Plan::new("Schedule of backups", "set it", "");
+    let mut plan = Plan::new("Backup schedule", "set it", "");
     plan.step(PlanAction::Create, "backups", format!("one now, then {}", backups::schedule(&schedule)));
     for warning in former_recipients(&monitoring, &schedule) {
         plan.warn(warning);
@@ -82,7 +82,7 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
             .map(backups::place)
             .collect();
     for place in &surplus {
-        plan.step(PlanAction::Destroy, place, "beyond the number of backups to keep");
+        plan.step(PlanAction::Destroy, place, "exceeds the number of backups to keep");
     }
     if !session.approve_plan(Ask::Never, plan).await? {
         return Ok(());
@@ -92,25 +92,25 @@ pub async fn set(arguments: &BackupSchedule, session: &mut Session) -> Result<()
     let index =
         set.map_err(|it| if it.exit == Exit::Conflict { Report { exit: Exit::Failure, ..it } } else { it })?.index;
     let late = |_elapsed| {
-        Report::new(Exit::Timeout, "the schedule is set, but its first backup is not finished")
-            .hint("`wardroom backup ls` shows it later")
+        Report::new(Exit::Timeout, "the schedule is set, but the first backup has not finished yet")
+            .hint("check it later with `wardroom backup ls`")
     };
     let first = tokio::time::timeout(FIRST_BACKUP_TIMEOUT, first_backup(index, session)).await.map_err(late)??;
     print(&first, session)?;
-    session.output.done("the schedule is set, and its first backup is written");
+    session.output.done("the schedule is set, and the first backup was written");
     session.output.info(&format!("recipients: {}", schedule.recipients.join(", ")));
     for warning in former_recipients(&monitoring, &schedule) {
         session.output.warn(&warning);
     }
     if let Some(old) = monitoring.backup_schedule.filter(|old| Path::new(&old.folder) != Path::new(&schedule.folder)) {
-        session.output.note(&format!("the backups in {} stay until you delete them", old.folder));
+        session.output.note(&format!("the backups in {} are kept until you delete them", old.folder));
     }
     for place in surplus {
-        session.output.info(&format!("beyond --keep, and removed by its manager: {place}"));
+        session.output.info(&format!("exceeds --keep and is removed by its manager: {place}"));
     }
     session.output.note(&format!(
-        "backups are written {}. Whichever manager leads writes them, so each needs that folder; copy them to \
-         another machine, and keep the identity elsewhere",
+        "backups are written {}. The current leader writes them, so every manager needs that directory; copy the \
+         backups to another machine, and store the age identity separately",
         backups::schedule(&schedule)
     ));
     Ok(())
@@ -126,7 +126,11 @@ fn print(backup: &v1::BackupRecord, session: &mut Session) -> Result<(), Report>
 fn former_recipients(before: &v1::Monitoring, new: &v1::BackupSchedule) -> Vec<String> {
     let old = before.backup_schedule.iter().flat_map(|old| &old.recipients);
     let former = old.filter(|recipient| !new.recipients.contains(recipient));
-    former.map(|recipient| format!("{recipient} opens no new backup; --recipient replaces the whole list")).collect()
+    former
+        .map(|recipient| {
+            format!("{recipient} will not be able to decrypt new backups, because --recipient replaces the whole list")
+        })
+        .collect()
 }
 
 /// Omitted options stay as they are.
@@ -137,8 +141,9 @@ fn changed(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>) -> Re
     crate::backup_file::refuse_private_keys(&arguments.recipients)?;
     let recipients = if arguments.recipients.is_empty() { before.recipients } else { arguments.recipients.clone() };
     if recipients.is_empty() {
-        return Err(Report::usage("a schedule needs somebody to encrypt for")
-            .hint("create a key with `age-keygen -o backup.key`, and give its public key with --recipient age1..."));
+        return Err(Report::usage("a backup schedule requires at least one recipient").hint(
+            "create a key with `age-keygen -o backup.key`, and specify its public key with --recipient age1...",
+        ));
     }
     Ok(v1::BackupSchedule {
         every_ms: arguments.every.map_or(before.every_ms, duration::millis),
@@ -161,16 +166,16 @@ async fn first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRec
         }
         if let Some(schedule) = monitoring.backup_schedule.as_ref().filter(|schedule| !schedule.error.is_empty()) {
             return Err(Report::failure(format!(
-                "the schedule is set, but its first backup has failed: {}",
+                "the schedule is set, but the first backup failed: {}",
                 schedule.error
             ))
-            .hint("the leader tries again in a few minutes, or at once if you repeat this command"));
+            .hint("the leader retries in a few minutes, or immediately if you repeat this command"));
         }
     }
 }
 
 pub async fn list(session: &mut Session) -> Result<(), Report> {
-    let monitoring = session.monitoring("record of backups").await?;
+    let monitoring = session.monitoring("backup history").await?;
     if session.output.is_json() {
         return session.output.json(&monitoring.backups.iter().rev().map(document).collect());
     }
@@ -188,14 +193,14 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
     }
     session.output.table(&table)?;
     let Some(schedule) = &monitoring.backup_schedule else {
-        session.output.note("there is no schedule; `wardroom backup schedule` sets one");
+        session.output.note("no backups are scheduled; set a schedule with `wardroom backup schedule`");
         return Ok(());
     };
     session.output.info(&format!("schedule: {}", backups::schedule(schedule)));
     session.output.info(&format!("recipients: {}", schedule.recipients.join(", ")));
     if !schedule.error.is_empty() {
         let ago = time::ago(schedule.failed_at_ms, now_ms).to_lowercase();
-        session.output.warn(&format!("the last backup has failed ({ago}): {}", schedule.error));
+        session.output.warn(&format!("the last backup failed ({ago}): {}", schedule.error));
     }
     Ok(())
 }

@@ -46,8 +46,8 @@ pub const COMMANDS: &[Command] = &[
     command("config", "create", "Create a config from a file or standard input").key("4 ] n").changing(),
     command("config", "ls", "List configs").key("4 ]").alias("list"),
     command("config", "inspect", "Show configs with their data").key("4 ] d"),
-    command("config", "rotate", "Give a config new data").key("4 ] e").changing().asking(),
-    command("config", "rollback", "Make kept data of a config current again").key("4 ] b").changing().asking(),
+    command("config", "rotate", "Replace the data of a config").key("4 ] e").changing().asking(),
+    command("config", "rollback", "Roll a config back to an earlier version").key("4 ] b").changing().asking(),
     command("config", "rm", "Remove configs that no service uses").key("4 ] x").alias("remove").changing().destroying(),
 ];
 
@@ -66,7 +66,7 @@ pub async fn dispatch(command: &Config, session: &mut Session) -> Result<(), Rep
 pub struct ConfigCreate {
     /// Name of the new config
     pub name: String,
-    /// File with the data (- for stdin)
+    /// File that contains the data (- for stdin)
     #[arg(value_name = "FILE|-")]
     pub file: PathBuf,
     /// Set a label (repeatable)
@@ -81,7 +81,7 @@ pub struct ConfigCreate {
 pub struct ConfigRotate {
     /// Id, name or unique id prefix
     pub name: String,
-    /// File with the data (- for stdin)
+    /// File that contains the data (- for stdin)
     #[arg(value_name = "FILE|-")]
     pub file: PathBuf,
     /// Return without waiting for the tasks to confirm
@@ -105,7 +105,7 @@ pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), 
     };
     let plan = async {
         let mut plan = Plan::new(format!("New config {name}"), "create it", name);
-        plan.step(PlanAction::Create, name, "v1, which no service has yet");
+        plan.step(PlanAction::Create, name, "v1, not used by any service yet");
         secret::create::check_new_name(&message.name, &mut plan, session).await?;
         Ok(plan)
     };
@@ -137,8 +137,7 @@ async fn one(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
         [config] => Ok((*config).clone()),
         [] => Err(Report::new(Exit::NotFound, format!("config {reference} not found"))
             .hint("`wardroom config ls` lists all configs")),
-        _ => Err(Report::usage(format!("{reference} is the beginning of several ids"))
-            .hint("write more characters of the id")),
+        _ => Err(Report::usage(format!("the prefix {reference} matches several ids")).hint("use a longer prefix")),
     }
 }
 
@@ -263,7 +262,7 @@ pub async fn remove(references: &[String], session: &mut Session) -> Result<(), 
         }
         let message = v1::RemoveSecretRequest { reference: config.id };
         let answer = session.explained(session.call(message).await, Kind::Secret, reference).await?;
-        session.output.done(format!("config {} is removed", shown(&config.name)));
+        session.output.done(format!("removed config {}", shown(&config.name)));
         Ok(Some(answer.id))
     })
     .await

@@ -29,13 +29,13 @@ use crate::session::Session;
 pub struct ContextImport {
     /// Context of a Docker Swarm
     pub name: String,
-    /// Read values from the files in this folder, named as the secrets
-    #[arg(long, value_name = "FOLDER")]
+    /// Read values from this directory, which has one file named after each secret
+    #[arg(long, value_name = "DIR")]
     pub values: Option<PathBuf>,
     /// Read missing values with a temporary service on the Swarm
     #[arg(long)]
     pub read_values: bool,
-    /// Set the image of the temporary service; it needs only cat
+    /// Set the image of the temporary service; it only needs to contain cat
     #[arg(long, value_name = "IMAGE", default_value = "busybox", requires = "read_values")]
     pub image: String,
 }
@@ -58,7 +58,7 @@ impl Fate {
     fn detail(self) -> &'static str {
         match self {
             Self::Copied(detail) | Self::Left(detail) => detail,
-            Self::ReadByService => "copied with the value that a service reads",
+            Self::ReadByService => "copied, with the value read by a temporary service",
         }
     }
 }
@@ -76,7 +76,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
     let theirs = ClusterEndpoint::of_name(&import.name, &endpoint::environment)?;
     if !theirs.is_swarm() || session.target.is_swarm() {
         return Err(Report::usage("secrets can only be imported from a Docker Swarm into a wardroom cluster")
-            .hint("name the context of the Swarm, and select the target cluster with --context or --host"));
+            .hint("specify the Swarm's context, and select the destination cluster with --context or --host"));
     }
     let source = Session::connect(theirs, session.output.clone())?;
     let here: BTreeSet<String> = session.secrets().await?.into_iter().map(|secret| secret.name).collect();
@@ -85,7 +85,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
         let current = secret.versions.iter().find(|version| version.number == secret.current);
         let current = current.cloned().unwrap_or_default();
         let (value, fate) = if here.contains(&secret.name) {
-            (None, Fate::Left("exists already"))
+            (None, Fate::Left("already exists"))
         } else {
             value_of(&secret, &current.name, import, &source).await?
         };
@@ -169,21 +169,23 @@ async fn value_of(
     if let Some(path) = import.values.as_deref().and_then(file) {
         let (value, additions) = secret_value::of_file(&path, &source.input)?;
         let state = match additions.first() {
-            None => "copied with the value in its file",
-            Some(Addition::ByteOrderMark) => "copied with the value in its file, which begins with a byte order mark",
-            Some(Addition::Utf16) => "copied with the value in its file, which is encoded as UTF-16",
-            Some(Addition::Newline) => "copied with the value in its file, which ends with a newline",
+            None => "copied, with the value from its file",
+            Some(Addition::ByteOrderMark) => {
+                "copied, with the value from its file, which starts with a byte order mark"
+            }
+            Some(Addition::Utf16) => "copied, with the value from its file, which is encoded as UTF-16",
+            Some(Addition::Newline) => "copied, with the value from its file, which ends with a newline",
         };
         return Ok((Some(value), Fate::Copied(state)));
     }
     if !secret.template_driver.is_empty() {
         // A service would read the expanded template, not the template itself.
-        return Ok((None, Fate::Left("is a template, which Docker does not return; use --values FOLDER")));
+        return Ok((None, Fate::Left("is a template, which Docker does not return; use --values DIR")));
     }
     Ok(if import.read_values {
         (None, Fate::ReadByService)
     } else {
-        (None, Fate::Left("has no known value; use --values FOLDER or --read-values"))
+        (None, Fate::Left("has no known value; use --values DIR or --read-values"))
     })
 }
 
@@ -198,7 +200,7 @@ async fn read(found: &mut [SwarmSecret], import: &ContextImport, source: &Sessio
     let values = wardroom_docker::read_values::read(&source.target.engine()?, &import.image, &names).await;
     let values = values.map_err(|detail| {
         Report::failure(format!("cannot read the values, so nothing was imported: {detail}"))
-            .hint("choose an image with --image that the engine can pull and that contains `cat`")
+            .hint("use --image to choose an image that the engine can pull and that contains `cat`")
     })?;
     for (one, value) in open.iter_mut().zip(values) {
         one.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
@@ -218,7 +220,7 @@ async fn create(one: &mut SwarmSecret, session: &Session) -> Result<(), Report> 
     made.map_err(|error| {
         Report::from(error)
             .after(&one.secret.name)
-            .hint("resolve the cause, then import again; existing secrets are skipped")
+            .hint("fix the cause, then import again; existing secrets are skipped")
     })
 }
 

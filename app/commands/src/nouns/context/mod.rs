@@ -34,7 +34,7 @@ pub enum Context {
     },
     Import(ContextImport),
     Use {
-        /// Name of a context, or default for the cluster of this machine
+        /// Context name, or default for this machine's cluster
         #[arg(value_name = "NAME|default")]
         name: String,
     },
@@ -44,10 +44,10 @@ pub enum Context {
         quiet: bool,
     },
     Rm {
-        /// Remove even the current context
+        /// Remove the context even if it is the current one
         #[arg(short, long)]
         force: bool,
-        /// Names of contexts
+        /// Context names
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
     },
@@ -94,17 +94,20 @@ fn create(name: &str, selection: &Selection, folder: &Path, output: &Output) -> 
     let host = match (host, &bundle) {
         (Some(host), None) if !matches!(host, Host::Managers(_)) => host,
         (Some(Host::Socket(_) | Host::Engine(_)), Some(_)) => {
-            return Err(Report::usage("an engine or a local socket needs no bundle").hint("remove --bundle"));
+            return Err(
+                Report::usage("a Docker Engine or a local socket does not use a bundle").hint("remove --bundle")
+            );
         }
         (Some(managers), Some(_)) => managers,
         (None, Some(bundle)) => Host::Managers(bundle.managers.clone()),
         (Some(_), None) => {
             return Err(Report::usage("managers require a client certificate")
-                .hint("give --bundle FILE; an administrator creates it with `wardroom operator add`"));
+                .hint("specify --bundle FILE; an administrator creates the bundle with `wardroom operator add`"));
         }
         (None, None) => {
-            return Err(Report::usage("a context needs the address of its cluster").hint(
-                "give --host unix://PATH, or --bundle FILE (with --host wardroom://HOST:PORT for other addresses)",
+            return Err(Report::usage("a context requires a cluster address").hint(
+                "specify --host unix://PATH or --bundle FILE (add --host wardroom://HOST:PORT to override the bundle's \
+                 addresses)",
             ));
         }
     };
@@ -206,14 +209,14 @@ fn remove(names: &[String], force: bool, folder: &Path, output: &Output) -> Resu
         let removed = context_store::change(folder, |contexts| {
             if name == DEFAULT {
                 return Err(Report::usage("default: context \"default\" cannot be removed")
-                    .hint("it stands for the cluster of this machine"));
+                    .hint("this context refers to this machine's cluster"));
             }
             if contexts.current() == Some(name) && !force {
                 return Err(Report::new(
                     Exit::Conflict,
                     format!("context \"{name}\" is in use, set -f flag to force remove"),
                 )
-                .hint("or select another one first: `wardroom context use default`"));
+                .hint("or select another context first: `wardroom context use default`"));
             }
             contexts.remove(name)
         });

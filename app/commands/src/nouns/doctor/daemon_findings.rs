@@ -14,40 +14,40 @@ struct DeliveryCheck {
 }
 
 const DELIVERY_CHECKS: [DeliveryCheck; 6] = [
-    DeliveryCheck {
-        name: "secret files",
-        ability: Ability::Files,
-        success: "the daemon has written a file of its own to memory",
-    },
-    DeliveryCheck { name: "host programs", ability: Ability::Host, success: "this command has read the daemon's file" },
+    DeliveryCheck { name: "secret files", ability: Ability::Files, success: "the daemon wrote a test file to memory" },
+    DeliveryCheck { name: "host programs", ability: Ability::Host, success: "this command read the test file" },
     DeliveryCheck {
         name: "processes",
         ability: Ability::Process,
-        success: "a process of the daemon has read the file",
+        success: "a process started by the daemon read the test file",
     },
-    DeliveryCheck { name: "other users", ability: Ability::User, success: "a process of user 65534 has read the file" },
+    DeliveryCheck {
+        name: "other users",
+        ability: Ability::User,
+        success: "a process running as user 65534 read the test file",
+    },
     DeliveryCheck {
         name: "reads",
         ability: Ability::Reads,
-        success: "the kernel has reported that the process read the file",
+        success: "the kernel reported that the process read the test file",
     },
     DeliveryCheck {
         name: "containers",
         ability: Ability::Container,
-        success: "the engine has read the file through the mount of a container",
+        success: "the container engine read the test file through a container mount",
     },
 ];
 
 /// Why the daemon has not tested itself.
 #[derive(Debug, thiserror::Error)]
 pub enum SelfTestError {
-    #[error("it needs the daemon")]
+    #[error("this check requires the daemon")]
     NoDaemon,
-    #[error("the daemon's test has not ended in time")]
+    #[error("the daemon's self-test timed out")]
     Timeout,
-    #[error("the running daemon is an earlier version, which cannot test itself: restart it")]
+    #[error("the running daemon is an older version without a self-test: restart the daemon")]
     Unsupported,
-    #[error("the daemon has not tested itself: {0}")]
+    #[error("the daemon's self-test did not run: {0}")]
     Call(#[source] CallError),
     #[error("the daemon has stopped")]
     DaemonStopped,
@@ -56,7 +56,7 @@ pub enum SelfTestError {
 /// Why this process has not found the expected content in the daemon's file.
 #[derive(Debug, thiserror::Error)]
 pub enum TestFileError {
-    #[error("it has another content")]
+    #[error("its content is not as expected")]
     OtherContent,
     #[error(transparent)]
     Read(std::io::Error),
@@ -101,13 +101,15 @@ fn of_ability(tested: &SelfTest, ability: Ability, success: &str) -> Finding {
     }
     match (ability, &tested.read_here) {
         (Ability::Files, _) if !tested.response.swap_free && !tested.swap.is_empty() => Finding::problem(
-            format!("files with secrets may be swapped to {}", tested.swap.join(", ")),
-            "encrypt the swap, switch it off, or use Linux 6.4 or later",
+            format!("secret files may be swapped to {}", tested.swap.join(", ")),
+            "encrypt or disable swap, or use Linux 6.4 or later",
         ),
-        (Ability::Host, None) => Finding::NotChecked("only root and the daemon's user can read its file".to_owned()),
+        (Ability::Host, None) => {
+            Finding::NotChecked("only root and the daemon's user can read the test file".to_owned())
+        }
         (Ability::Host, Some(Err(error))) => Finding::problem(
-            format!("this command cannot read the daemon's file: {error}"),
-            "start the daemon with the package's unit, or in the mount namespace of the machine",
+            format!("this command cannot read the daemon's test file: {error}"),
+            "start the daemon with the packaged systemd unit, or in the host's mount namespace",
         ),
         _ => Finding::Ok(success.to_owned()),
     }
@@ -117,10 +119,10 @@ fn why_not_tried(response: &SelfTestResponse, ability: Ability) -> &'static str 
     let has_failed =
         |needed| response.trials.iter().any(|trial| trial.ability() == needed && !trial.problem.is_empty());
     match ability {
-        _ if has_failed(Ability::Files) => "the daemon could not write its file",
-        Ability::Container => "there is no container engine that the daemon may use",
+        _ if has_failed(Ability::Files) => "the daemon could not write its test file",
+        Ability::Container => "no container engine is available to the daemon",
         _ if has_failed(Ability::Process) => "the daemon could not start a process",
-        _ => "the daemon does not run as root",
+        _ => "the daemon is not running as root",
     }
 }
 
@@ -128,12 +130,12 @@ fn unit(tested: Result<&SelfTest, &SelfTestError>, failed: &[&str]) -> Finding {
     match tested {
         Err(reason) => Finding::NotChecked(reason.to_string()),
         Ok(tested) if !tested.response.system_service => {
-            Finding::NotChecked("systemd has not started this daemon".to_owned())
+            Finding::NotChecked("this daemon was not started by systemd".to_owned())
         }
         Ok(tested) if tested.is_drained => Finding::NotChecked("this node is drained, and runs no tasks".to_owned()),
-        Ok(_) if failed.is_empty() => Finding::Ok("it has allowed all that was tried above".to_owned()),
+        Ok(_) if failed.is_empty() => Finding::Ok("the unit allows everything that was tested above".to_owned()),
         Ok(_) => Finding::problem(
-            format!("the unit or the kernel may be the cause for: {}", failed.join(", ")),
+            format!("the unit or the kernel may have caused these failures: {}", failed.join(", ")),
             "`systemctl cat wardroom` shows the unit; change it with `systemctl edit wardroom`, then restart the \
              daemon",
         ),
@@ -145,12 +147,12 @@ pub fn node(info: &InfoResponse) -> Finding {
     match info.state() {
         LocalState::Active => Finding::Ok(format!("{role} of cluster {}, not locked", info.cluster_id)),
         LocalState::Inactive | LocalState::Unspecified => {
-            Finding::Ok("the daemon answers, and is in no cluster yet".to_owned())
+            Finding::Ok("the daemon is responding, but is not in a cluster yet".to_owned())
         }
         LocalState::Locked => Finding::problem("this manager is locked", "run `wardroom swarm unlock`"),
         LocalState::Pending => Finding::problem(
-            format!("this {role} has not reached its cluster since the daemon started"),
-            "most of the managers must run and be unlocked",
+            format!("this {role} has not connected to its cluster since the daemon started"),
+            "a majority of the managers must be running and unlocked",
         ),
         LocalState::Error => match info.error.rsplit_once("; ") {
             Some((cause, advice)) => Finding::problem(cause, advice),
@@ -163,11 +165,11 @@ pub fn node(info: &InfoResponse) -> Finding {
 pub fn managers(info: &InfoResponse, response: &SelfTestResponse) -> Vec<Finding> {
     let finding = |address: &str, problem: &str| match problem {
         // The daemon reaches its own manager locally, whatever has become of its address.
-        "" if address == info.address => Finding::Ok("the manager of this machine answers".to_owned()),
-        "" => Finding::Ok(format!("{address} answers with a manager's certificate")),
+        "" if address == info.address => Finding::Ok("this machine's manager is responding".to_owned()),
+        "" => Finding::Ok(format!("{address} responds with a manager certificate")),
         _ => Finding::problem(
-            format!("{address} cannot be reached: {problem}"),
-            "run `wardroom doctor` there: it may be down or locked, or a firewall may be in the way",
+            format!("{address} is unreachable: {problem}"),
+            "run `wardroom doctor` on that machine: the manager may be down, locked or blocked by a firewall",
         ),
     };
     response.managers.iter().map(|manager| finding(&manager.address, &manager.problem)).collect()
@@ -175,12 +177,12 @@ pub fn managers(info: &InfoResponse, response: &SelfTestResponse) -> Vec<Finding
 
 pub fn address(info: &InfoResponse, response: &SelfTestResponse) -> Finding {
     match (info.role(), response.address_problem.as_str()) {
-        (Role::Worker, _) => Finding::NotChecked("no node connects to a worker".to_owned()),
+        (Role::Worker, _) => Finding::NotChecked("workers do not accept connections from other nodes".to_owned()),
         _ if info.address.parse::<std::net::SocketAddr>().is_err() => {
-            Finding::NotChecked(format!("{} is a name, which other machines may resolve differently", info.address))
+            Finding::NotChecked(format!("{} is a hostname, which other machines may resolve differently", info.address))
         }
-        (_, "") => Finding::Ok(format!("{} leads to this machine", info.address)),
-        (_, problem) => Finding::problem(problem, "restore it, or see `wardroom help recovery`"),
+        (_, "") => Finding::Ok(format!("{} points to this machine", info.address)),
+        (_, problem) => Finding::problem(problem, "restore the address, or see `wardroom help recovery`"),
     }
 }
 

@@ -36,7 +36,7 @@ pub fn clock(ahead_ms: i64) -> Finding {
     if ahead_ms.unsigned_abs() <= CLOCK_TOLERANCE_MS {
         return Finding::Ok(what);
     }
-    Finding::problem(what, "set the clock, for instance with chrony; certificates depend on it")
+    Finding::problem(what, "synchronize the clock, for example with chrony; certificates depend on the correct time")
 }
 
 /// Who should listen at the managers' port of this machine.
@@ -55,38 +55,39 @@ pub fn port(
     spare: Option<u16>,
 ) -> Finding {
     let other =
-        if expected == ExpectedListener::DockerSwarm { "the Docker Swarm of this machine" } else { "another program" };
+        if expected == ExpectedListener::DockerSwarm { "this machine's Docker Swarm" } else { "another program" };
     match (attempt, expected) {
         (Ok(()), ExpectedListener::Nobody | ExpectedListener::DockerSwarm) => {
-            Finding::Ok(format!("{address} is free here; firewalls were not tested"))
+            Finding::Ok(format!("{address} is available; firewalls were not tested"))
         }
         (Err(io::ErrorKind::AddrInUse), ExpectedListener::OwnManager) => {
-            Finding::Ok(format!("{address} is in use, as it should be by the daemon; firewalls were not tested"))
+            Finding::Ok(format!("{address} is in use, as expected while the daemon runs; firewalls were not tested"))
         }
         (Err(io::ErrorKind::AddrInUse), _) => match spare {
             Some(port) => Finding::Ok(format!(
-                "{other} listens at {address}, so a new manager here uses port {port}; firewalls were not tested"
+                "{other} is listening on {address}, so a new manager on this machine will use port {port}; firewalls \
+                 were not tested"
             )),
             None => Finding::problem(
-                format!("{other} listens at {address}"),
-                "stop it (`ss -ltnp` names it), or choose another port with --listen-addr when you create or join a \
-                 cluster",
+                format!("{other} is listening on {address}"),
+                "stop that program (`ss -ltnp` shows it), or choose another port with --listen-addr when you create or \
+                 join a cluster",
             ),
         },
         (Ok(()), ExpectedListener::OwnManager) => Finding::problem(
-            format!("the manager of this machine does not listen at {address}"),
+            format!("this machine's manager is not listening on {address}"),
             "see `wardroom swarm info` and `journalctl -u wardroom`",
         ),
-        (Err(error), _) => Finding::NotChecked(format!("cannot listen at {address}: {error}")),
+        (Err(error), _) => Finding::NotChecked(format!("cannot listen on {address}: {error}")),
     }
 }
 
 pub fn disk_space(folder: &str, free: u64) -> Finding {
-    let what = format!("{} MB are free in {folder}", free / 1_000_000);
+    let what = format!("{} MB free in {folder}", free / 1_000_000);
     if free >= FREE_BYTES_MIN {
         return Finding::Ok(what);
     }
-    Finding::problem(what, format!("make room: a manager needs at least {} MB", FREE_BYTES_MIN / 1_000_000))
+    Finding::problem(what, format!("free up disk space: a manager needs at least {} MB", FREE_BYTES_MIN / 1_000_000))
 }
 
 pub fn disk_speed(folder: &str, write_us: u64) -> Finding {
@@ -94,7 +95,10 @@ pub fn disk_speed(folder: &str, write_us: u64) -> Finding {
     if write_us < SLOW_WRITE_MS * 1000 {
         return Finding::Ok(what);
     }
-    Finding::problem(what, "use an SSD that no other busy program uses: each change waits for the managers' disks")
+    Finding::problem(
+        what,
+        "use an SSD that is not shared with other busy programs, because every change waits for the managers' disks",
+    )
 }
 
 /// `whose` is the process that was asked, as a genitive.
@@ -106,7 +110,7 @@ pub fn key_memory(whose: &str, memory: KeyMemory) -> Finding {
         )),
         KeyMemory::Plain => Finding::problem(
             format!("{whose} keys may be swapped to disk"),
-            "allow it to lock memory: `LimitMEMLOCK=infinity` in the unit, or `ulimit -l unlimited`",
+            "allow the process to lock memory: `LimitMEMLOCK=infinity` in the unit, or `ulimit -l unlimited`",
         ),
     }
 }
@@ -122,8 +126,8 @@ pub struct Certificate {
 pub fn certificate(certificate: &Certificate, now_ms: i64) -> Finding {
     let Certificate { whose, not_before_ms, not_after_ms, next } = certificate;
     if *not_before_ms > now_ms {
-        let what = format!("{whose}: it is not valid before {}", time::rfc3339(*not_before_ms));
-        return Finding::problem(what, "set the clock of this machine");
+        let what = format!("{whose}: not valid before {}", time::rfc3339(*not_before_ms));
+        return Finding::problem(what, "correct this machine's clock");
     }
     let what = format!("{whose}: {}", time::validity(*not_after_ms, now_ms));
     if is_expiring(now_ms, *not_before_ms, *not_after_ms) { Finding::problem(what, *next) } else { Finding::Ok(what) }
@@ -160,8 +164,8 @@ impl EngineInfo {
 pub fn engine_answer(answer: Result<Option<EngineInfo>, LocalEngineError>) -> Finding {
     match answer {
         Ok(Some(info)) => engine(&info),
-        Ok(None) => Finding::NotChecked("there is no container engine that this user may use".to_owned()),
-        Err(error) => Finding::problem(error.to_string(), "services with images need it"),
+        Ok(None) => Finding::NotChecked("no container engine is available to this user".to_owned()),
+        Err(error) => Finding::problem(error.to_string(), "services that run images need a container engine"),
     }
 }
 
@@ -171,12 +175,12 @@ pub fn engine(info: &EngineInfo) -> Finding {
         missing.push("memory");
     }
     if info.cpu_cfs_quota == Some(false) {
-        missing.push("processor time");
+        missing.push("CPU time");
     }
     if missing.is_empty() {
         let version = info.server_version.as_deref().unwrap_or("unknown");
         let cgroups = info.cgroup_version.as_deref().unwrap_or("unknown");
-        return Finding::Ok(format!("version {version}, with cgroups of version {cgroups}"));
+        return Finding::Ok(format!("version {version}, cgroup version {cgroups}"));
     }
     Finding::problem(
         format!("the engine cannot limit the {} of containers", missing.join(" and ")),
@@ -205,9 +209,9 @@ pub fn state_dir(files: &[StateFile], user: u32) -> Finding {
             return Finding::problem(format!("other users can access {path}"), format!("run `chmod {mode} {path}`"));
         }
     }
-    let inside = if files.len() > 1 { " with its keys" } else { "" };
+    let inside = if files.len() > 1 { ", including its keys," } else { "" };
     let path = files.first().map_or("", |folder| &folder.path);
-    Finding::Ok(format!("{path}{inside} is closed to other users"))
+    Finding::Ok(format!("{path}{inside} is not accessible to other users"))
 }
 
 #[cfg(test)]

@@ -28,16 +28,16 @@ fn a_clock_may_differ_by_ten_seconds() {
 fn a_port_is_free_or_ours() {
     let at = "0.0.0.0:2377";
     let used = Err(io::ErrorKind::AddrInUse);
-    let moves =
-        "another program listens at 0.0.0.0:2377, so a new manager here uses port 2378; firewalls were not tested";
+    let moves = "another program is listening on 0.0.0.0:2377, so a new manager on this machine will use port 2378; \
+         firewalls were not tested";
     assert_eq!(port(at, ExpectedListener::Nobody, used, Some(2378)), ok(moves));
     let port = |at, expected, attempt| port(at, expected, attempt, None);
-    assert_eq!(port(at, ExpectedListener::Nobody, Ok(())), ok("0.0.0.0:2377 is free here; firewalls were not tested"));
-    let in_use = "0.0.0.0:2377 is in use, as it should be by the daemon; firewalls were not tested";
+    assert_eq!(port(at, ExpectedListener::Nobody, Ok(())), ok("0.0.0.0:2377 is available; firewalls were not tested"));
+    let in_use = "0.0.0.0:2377 is in use, as expected while the daemon runs; firewalls were not tested";
     assert_eq!(port(at, ExpectedListener::OwnManager, used), ok(in_use));
     is_problem(&port(at, ExpectedListener::Nobody, used), "another program", "--listen-addr");
-    is_problem(&port(at, ExpectedListener::DockerSwarm, used), "the Docker Swarm", "--listen-addr");
-    is_problem(&port(at, ExpectedListener::OwnManager, Ok(())), "does not listen", "journalctl");
+    is_problem(&port(at, ExpectedListener::DockerSwarm, used), "this machine's Docker Swarm", "--listen-addr");
+    is_problem(&port(at, ExpectedListener::OwnManager, Ok(())), "is not listening", "journalctl");
     assert!(matches!(
         port(at, ExpectedListener::OwnManager, Err(io::ErrorKind::PermissionDenied)),
         Finding::NotChecked(_)
@@ -46,8 +46,8 @@ fn a_port_is_free_or_ours() {
 
 #[test]
 fn a_disk_has_room_and_is_fast() {
-    assert_eq!(disk_space("/srv", 2_000_000_000), ok("2000 MB are free in /srv"));
-    is_problem(&disk_space("/srv", 80_000_000), "80 MB are free", "at least 536 MB");
+    assert_eq!(disk_space("/srv", 2_000_000_000), ok("2000 MB free in /srv"));
+    is_problem(&disk_space("/srv", 80_000_000), "80 MB free", "at least 536 MB");
     assert_eq!(disk_speed("/srv", 1_250), ok("a write to /srv takes 1.2 ms"));
     is_problem(&disk_speed("/srv", 50_000), "takes 50.0 ms", "SSD");
 }
@@ -74,7 +74,7 @@ fn a_certificate_has_to_be_renewed_before_its_end() {
 #[test]
 fn an_engine_can_limit_its_containers() {
     let mut info = json!({ "ServerVersion": "28.2.2", "CgroupVersion": "2", "MemoryLimit": true, "CpuCfsQuota": true });
-    assert_eq!(engine(&EngineInfo::from_json(&info)), ok("version 28.2.2, with cgroups of version 2"));
+    assert_eq!(engine(&EngineInfo::from_json(&info)), ok("version 28.2.2, cgroup version 2"));
     info["MemoryLimit"] = false.into();
     is_problem(&engine(&EngineInfo::from_json(&info)), "cannot limit the memory of containers", "cgroup controllers");
 }
@@ -83,9 +83,9 @@ fn an_engine_can_limit_its_containers() {
 fn the_state_directory_is_closed_to_other_users() {
     let file = |path: &str, owner, mode| StateFile { path: path.into(), owner, mode, is_public: path.ends_with("pem") };
     let folder = || file("/s", 0, 0o40_700);
-    assert_eq!(state_dir(&[folder()], 0), ok("/s is closed to other users"));
+    assert_eq!(state_dir(&[folder()], 0), ok("/s is not accessible to other users"));
     let files = [folder(), file("/s/cert.pem", 0, 0o100_644), file("/s/key", 0, 0o100_600)];
-    assert_eq!(state_dir(&files, 0), ok("/s with its keys is closed to other users"));
+    assert_eq!(state_dir(&files, 0), ok("/s, including its keys, is not accessible to other users"));
     is_problem(&state_dir(&files, 7), "/s belongs to user 0, but the daemon runs as user 7", "chown -R 7 /s");
     is_problem(&state_dir(&[file("/s", 0, 0o40_755)], 0), "can access /s", "chmod 700 /s");
     is_problem(&state_dir(&[folder(), file("/s/key", 0, 0o100_640)], 0), "can access /s/key", "chmod 600 /s/key");

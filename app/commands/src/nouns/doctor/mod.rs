@@ -146,7 +146,7 @@ impl MachineFacts {
             }
             None if info.state() == LocalState::Inactive => {}
             None => {
-                let reason = "it needs a node that runs, is unlocked and has tested itself";
+                let reason = "this check requires a running, unlocked node that has completed its self-test";
                 checks.extend(["manager", "address"].map(|name| (name, Finding::NotChecked(reason.to_owned()))));
             }
         }
@@ -160,7 +160,7 @@ impl MachineFacts {
             Ok(_) => Finding::NotChecked("the selected cluster has no daemon".to_owned()),
             Err(io::ErrorKind::PermissionDenied) => Finding::NotChecked(ONLY_ROOT.to_owned()),
             Err(_) if is_member => Finding::problem("this machine is in a cluster, but its daemon is down", START),
-            Err(_) => Finding::NotChecked(format!("no daemon runs here: {START}")),
+            Err(_) => Finding::NotChecked(format!("no daemon is running on this machine: {START}")),
         }
     }
 
@@ -168,9 +168,11 @@ impl MachineFacts {
         let status = match &self.cluster {
             Ok(status) => status,
             Err(_) if self.daemon.as_ref().is_ok_and(|info| info.role() == Role::Worker) => {
-                return Finding::NotChecked("a worker cannot ask the managers: select them with --context".to_owned());
+                return Finding::NotChecked(
+                    "a worker cannot query the managers: select them with --context".to_owned(),
+                );
             }
-            Err(reason) => return Finding::NotChecked(format!("no manager tells the time: {reason}")),
+            Err(reason) => return Finding::NotChecked(format!("no manager reported its time: {reason}")),
         };
         let managers = || status.managers.iter().map(|manager| manager.node_id.as_str());
         let is_embedded = match &self.daemon {
@@ -181,17 +183,18 @@ impl MachineFacts {
         };
         let is_only = self.daemon.as_ref().is_ok_and(|info| managers().all(|manager| manager == info.node_id));
         if is_embedded || is_only {
-            return Finding::NotChecked("no other machine has a manager whose clock could be compared".to_owned());
+            return Finding::NotChecked("there is no manager on another machine to compare clocks with".to_owned());
         }
         if status.clocks_ms == 0 {
-            return Finding::NotChecked("Docker Swarms and older managers do not tell the time".to_owned());
+            return Finding::NotChecked("Docker Swarms and older managers do not report their time".to_owned());
         }
         let is_own = self.daemon.as_ref().is_ok_and(|info| managers().any(|manager| manager == info.node_id));
         match decisions::clock(self.ahead_ms) {
             // Two clocks have no majority: the earlier one counts, so the manager that is behind sees no difference.
-            Finding::Ok(_) if is_own && managers().count() == 2 => {
-                Finding::NotChecked("only the manager that is ahead sees a difference: check both".to_owned())
-            }
+            Finding::Ok(_) if is_own && managers().count() == 2 => Finding::NotChecked(
+                "with two managers, only the one whose clock is ahead detects a difference: run this check on both"
+                    .to_owned(),
+            ),
             finding => finding,
         }
     }
@@ -229,7 +232,7 @@ impl MachineFacts {
         });
         match running {
             Some(memory) => decisions::key_memory("the manager's", memory),
-            None => decisions::key_memory("no manager was asked; this command's", process_hardening::key_memory()),
+            None => decisions::key_memory("no manager was queried; this command's", process_hardening::key_memory()),
         }
     }
 
@@ -239,7 +242,8 @@ impl MachineFacts {
         let socket = if self.daemon.is_ok() { self.socket.as_path() } else { Path::new(DAEMON_SOCKET) };
         let user = fs::metadata(socket).map_or(0, |found| found.uid());
         if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none()) {
-            let text = format!("{} is still empty; the daemon closes it to other users", folder.display());
+            let text =
+                format!("{} is still empty; the daemon will make it inaccessible to other users", folder.display());
             return Finding::NotChecked(text);
         }
         let mut files = Vec::new();
@@ -265,7 +269,7 @@ impl MachineFacts {
                 }
                 Err(_) if !name.is_empty() => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    return Finding::NotChecked(format!("there is no {shown} yet: the daemon creates it"));
+                    return Finding::NotChecked(format!("{shown} does not exist yet; the daemon will create it"));
                 }
                 Err(error) => return Finding::NotChecked(format!("cannot read {shown}: {error}")),
             }
@@ -283,14 +287,16 @@ impl MachineFacts {
                     whose: format!("node {}", identity.node_id),
                     not_before_ms: facts.not_before_ms,
                     not_after_ms: facts.not_after_ms,
-                    next: "start the daemon, which renews it; if it has expired, run `wardroom swarm join` with a \
-                           token",
+                    next: "start the daemon, which renews the certificate; if it has already expired, run `wardroom \
+                         swarm join` with a token",
                 };
                 found.push(decisions::certificate(&certificate, now_ms));
             }
             Err(_) if !geteuid().is_root() => found.push(Finding::NotChecked(ONLY_ROOT.to_owned())),
             Err(_) if !folder.join("identity/cert.pem").exists() => {
-                found.push(Finding::NotChecked("this machine is in no cluster, so its node has none".to_owned()));
+                found.push(Finding::NotChecked(
+                    "this machine is not in a cluster, so it has no node certificate".to_owned(),
+                ));
             }
             Err(error) => found.push(Finding::problem("the node's certificate cannot be used", error.to_string())),
         }
@@ -323,7 +329,7 @@ fn disk_space(folder: &Path) -> Finding {
     let shown = folder.display().to_string();
     match statvfs(folder) {
         Ok(found) => decisions::disk_space(&shown, found.f_bavail.saturating_mul(found.f_frsize)),
-        Err(error) => Finding::NotChecked(format!("cannot ask for the free space in {shown}: {error}")),
+        Err(error) => Finding::NotChecked(format!("cannot determine the free space in {shown}: {error}")),
     }
 }
 

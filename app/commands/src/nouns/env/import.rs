@@ -32,14 +32,14 @@ pub struct EnvImport {
     pub name: String,
     /// File with variables, such as .env
     pub file: PathBuf,
-    /// Set how a dollar sign in a value is read
+    /// Set how a dollar sign in a value is interpreted
     #[arg(long, value_enum, value_name = "MEANING")]
     pub dollar: Option<DollarChoice>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum DollarChoice {
-    /// As a plain character
+    /// As a literal character
     Literal,
     /// As the start of a variable, as in Compose
     Expand,
@@ -91,8 +91,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     let variables = dotenv::parse_decrypted(&file, &bytes, dollar, &mut problems);
     for (_, at) in variables.iter().filter(|(_, at)| at.value.is_none()) {
         // Without its text, which can be a line of a key.
-        problems
-            .refuse(&at.place, "this line has no value; write NAME=value, or put a value of several lines in quotes");
+        problems.refuse(&at.place, "this line has no value; use NAME=value, and put multi-line values in quotes");
     }
     check_secrets(&import.name, &variables, &mut problems);
     let mut spellings = BTreeMap::new();
@@ -100,7 +99,10 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
         if let Some(other) = spellings.insert(name.to_ascii_lowercase(), name) {
             problems.refuse(
                 &at.place,
-                format!("{name} and {other} would be the same secret, because names ignore case; remove one"),
+                format!(
+                    "{name} and {other} would be the same secret, because names are case-insensitive; remove one \
+                     of them"
+                ),
             );
         }
     }
@@ -108,7 +110,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     problems.check_as("cannot import the file")?;
     if variables.is_empty() {
         return Err(Report::usage(format!("{file} contains no variables"))
-            .hint("check that it is the right file, and that the command that writes it has not failed"));
+            .hint("check that it is the right file, and that the command that generates it did not fail"));
     }
     warn_unless_ignored(&import.file, &session.output);
 
@@ -122,7 +124,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     for secret in secrets.filter(|secret| !existing.contains_key(secret)) {
         if let Some(other) = in_lower_case.get(&secret.to_ascii_lowercase()) {
             return Err(Report::new(Exit::Conflict, format!("{secret} would be the same secret as {other}"))
-                .hint("names ignore case: use the existing spelling, or remove that secret"));
+                .hint("names are case-insensitive: use the existing spelling, or remove the existing secret"));
         }
     }
     let mut table = Table::new(&["VARIABLE", "SECRET", "BYTES", "STATE"]);
@@ -188,8 +190,8 @@ fn warn_unless_ignored(path: &Path, output: &Output) {
             "{file} is in a git work tree and is not ignored; add it to .gitignore, or delete it after the import"
         )),
         Some(GitStatus::Tracked) => output.warn(&format!(
-            "{file} is tracked by git; untrack it with `git rm --cached` and add it to .gitignore; if its values \
-             were ever committed, rotate them, because the history keeps them"
+            "{file} is tracked by git; untrack it with `git rm --cached` and add it to .gitignore; if its values were \
+             ever committed, rotate them, because they remain in the git history"
         )),
         Some(GitStatus::Ignored) | None => {}
     }
@@ -208,23 +210,29 @@ async fn import_one(
         ImportStep::Create => return create(env, secret, value, session).await.map(Some),
         ImportStep::Rotate => return import_value(secret, value, session).await.map(Some),
         ImportStep::Restore(version) => {
-            session.output.note(&format!("{secret} gets the value of its version {version} again"));
+            session.output.note(&format!("{secret} is set back to the value of version {version}"));
             return import_value(secret, value, session).await.map(Some);
         }
         ImportStep::Revive(version) => {
             session.output.warn(&format!(
-                "{secret} gets the value of its version {version} again, which was revoked or destroyed; if \
-                 it has leaked, rotate the secret"
+                "{secret} is set back to the value of version {version}, which was revoked or destroyed; if that value \
+                 has leaked, rotate the secret"
             ));
             return import_value(secret, value, session).await.map(Some);
         }
         ImportStep::Stays => return Ok(None),
         ImportStep::Record(version) => return note_deployed(secret, version, session).await.map(|()| None),
         ImportStep::Replaced(Replaced::Since(version)) => {
-            format!("stays: the file still has the value of version {version}, which was replaced since; {rotate}")
+            format!(
+                "was not changed: the file still has the value of version {version}, which has since been replaced; \
+                 {rotate}"
+            )
         }
         ImportStep::Replaced(Replaced::Unknown(version)) => {
-            format!("stays: version {version} was deleted, so it is unknown whether the file has changed; {rotate}")
+            format!(
+                "was not changed: version {version} was deleted, so it is unknown whether the file has changed; \
+                 {rotate}"
+            )
         }
         ImportStep::Empty => "was not created, because the value is empty".to_owned(),
     };
@@ -265,8 +273,9 @@ fn note_kept(env: &str, kept: &BTreeMap<String, Absence>, table: &mut Table, out
                 "not in the file"
             }
         };
-        output
-            .note(&format!("{secret} is {reason}, and keeps its value; remove it with `wardroom secret rm {secret}`"));
+        output.note(&format!(
+            "{secret} is {reason}, so it keeps its value; to remove the secret, run `wardroom secret rm {secret}`"
+        ));
     }
 }
 
@@ -275,14 +284,13 @@ fn check_secrets(env: &str, variables: &[Variable], problems: &mut Problems) {
     for (name, at) in variables {
         if !is_name(&format!("{env}.{name}"), 64, "-_.") {
             let text = format!(
-                "{env}. and the name of this variable are not a valid name of a secret; use letters, digits, -, _ \
-                 and ., with \
-                 a letter or digit at both ends, at most 64"
+                "{env}. followed by this variable's name is not a valid secret name; use at most 64 letters, digits, \
+                 -, _ and ., and start and end with a letter or digit"
             );
             problems.refuse(&at.place, text);
         }
         if at.value.as_ref().is_some_and(|value| value.len() >= TOO_LONG) {
-            problems.refuse(&at.place, "this value is too long for a secret, which has less than 500 KiB");
+            problems.refuse(&at.place, "this value is too long: a secret must be smaller than 500 KiB");
         }
     }
 }
@@ -383,14 +391,11 @@ mod tests {
         assert_eq!(refused("prod", &long(TOO_LONG - 1)), [""; 0]);
         assert_eq!(
             refused("prod", &long(TOO_LONG)),
-            ["f:2:1: this value is too long for a secret, which has less than 500 KiB"]
+            ["f:2:1: this value is too long: a secret must be smaller than 500 KiB"]
         );
         for (env, name) in [("prod/x", "A"), ("prod", "A_"), ("prod", &"A".repeat(60))] {
             let lines = refused(env, &format!("{name}=1\n"));
-            assert!(
-                lines.len() == 1 && lines[0].contains("are not a valid name of a secret"),
-                "{env} {name}: {lines:?}"
-            );
+            assert!(lines.len() == 1 && lines[0].contains("is not a valid secret name"), "{env} {name}: {lines:?}");
         }
     }
 }

@@ -12,10 +12,10 @@ use crate::session::Session;
 
 #[derive(Debug, Args)]
 pub struct EnvLs {
-    /// Names of environments (default: all)
+    /// Environment names (default: all)
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Show only variables that some of the environments lack
+    /// Show only variables that are missing from some environments
     #[arg(long)]
     pub differing: bool,
 }

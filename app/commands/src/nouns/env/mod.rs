@@ -21,7 +21,7 @@ use crate::session::Session;
 #[derive(Debug, Subcommand)]
 pub enum Env {
     Check {
-        /// Compare with this file, which lists every variable
+        /// Compare with this template file, which lists every variable
         #[arg(long, value_name = "FILE")]
         template: PathBuf,
         /// Files with variables, such as .env
@@ -54,7 +54,7 @@ fn file_bytes(path: &Path, input: &Input) -> Result<(String, Zeroizing<Vec<u8>>)
     let is_stdin = path.as_os_str() == "-";
     let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
     let failed = |reason: String| {
-        Report::failure(format!("cannot read {name}: {reason}")).hint("name a .env file, or - for standard input")
+        Report::failure(format!("cannot read {name}: {reason}")).hint("specify a .env file, or - for standard input")
     };
     match input.read(path, FILE_BYTES_MAX) {
         Err(error) => Err(failed(error.to_string())),

@@ -18,7 +18,9 @@ pub fn update_request(update: &NodeUpdate) -> Result<v1::UpdateNodeRequest, Repo
     };
     let unchanged = v1::UpdateNodeRequest { reference: update.reference.clone(), ..Default::default() };
     if request == unchanged {
-        return Err(Report::usage("nothing to change").hint("give --availability, --label-add, --label-rm or --role"));
+        return Err(
+            Report::usage("nothing to change").hint("specify --availability, --label-add, --label-rm or --role")
+        );
     }
     Ok(request)
 }

@@ -25,7 +25,7 @@ pub const ROLES: &[Choice<v1::Role>] = &[
 
 #[derive(Debug, Default, Args)]
 pub struct NodeUpdate {
-    /// Set whether the node takes tasks
+    /// Set whether the node accepts tasks
     #[arg(long, value_parser = choice(AVAILABILITIES))]
     pub availability: Option<v1::Availability>,
     /// Add or change a label (repeatable)
@@ -100,7 +100,7 @@ fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
     }
     let each = named.iter().map(|node| format!("{} ({})", node.id, enum_names::node_state(node.state).to_lowercase()));
     Err(Report::usage(format!("node {reference} is ambiguous ({} matches found)", named.len()))
-        .hint(format!("give the id: {}", each.collect::<Vec<_>>().join(" or "))))
+        .hint(format!("specify one of these ids: {}", each.collect::<Vec<_>>().join(" or "))))
 }
 
 async fn set_one(reference: &str, role: Role, session: &mut Session) -> Result<Option<Value>, Report> {
@@ -145,12 +145,12 @@ fn update_plan(request: &v1::UpdateNodeRequest) -> Plan {
     let name = &request.reference;
     match (request.role(), request.availability()) {
         (Role::Manager, _) => Plan::new(format!("Make {name} a manager"), "promote it", name)
-            .caution("a manager stores every secret, encrypted, and their key"),
+            .caution("a manager stores every secret in encrypted form, and also the encryption key"),
         (Role::Worker, _) => Plan::new(format!("Make {name} a worker"), "demote it", name)
-            .caution("its copies of the state and the keys are wiped"),
+            .caution("the node's copy of the cluster state and its keys will be erased"),
         (_, v1::Availability::Drain) => Plan::new(format!("Drain {name}"), "drain it", name),
         (_, v1::Availability::Unspecified) => Plan::new(format!("Change the labels of {name}"), "change them", name),
-        (_, availability) => Plan::new(format!("Make {name} {}", availability.word()), "change it", name),
+        (_, availability) => Plan::new(format!("Set {name} to {}", availability.word()), "change it", name),
     }
 }
 
@@ -167,12 +167,12 @@ pub async fn remove(remove: &NodeRm, session: &mut Session) -> Result<(), Report
             v1::RemoveNodeRequest { reference: reference.to_owned(), force: remove.force, ..Default::default() };
         let plan = Plan::new(format!("Remove {reference}"), "remove it", reference)
             .about(Kind::Node)
-            .caution("to return, the machine must join again with a token");
+            .caution("to rejoin the cluster, the machine will need a join token");
         if !session.approve_request(ask_for_manager(reference, session).await?, &mut request, plan).await? {
             return Ok(None);
         }
         let answer = session.call_about(request, Kind::Node, reference).await?;
-        session.output.done(format!("{reference} is removed, and can no longer connect"));
+        session.output.done(format!("removed {reference}; it can no longer connect"));
         Ok(Some(answer.id))
     })
     .await
@@ -201,7 +201,7 @@ mod tests {
         ];
         let report = check_name("M3", &nodes).unwrap_err();
         assert_eq!(report.exit, Exit::Usage);
-        assert_eq!(report.hint.unwrap(), "give the id: old (down) or new (ready)");
+        assert_eq!(report.hint.unwrap(), "specify one of these ids: old (down) or new (ready)");
         assert!(check_name("old", &nodes).is_ok() && check_name("m1", &nodes).is_ok());
     }
 

@@ -48,13 +48,19 @@ pub async fn of_secret(reference: &str, session: &mut Session) -> Result<(), Rep
     session.output.table(&table)?;
     session.output.flush()?;
     let owner = owner.map_or("No team".to_owned(), |team| format!("Team {team}"));
-    session.output.info(&format!("{owner} owns {}. Also admins: {}.", secret.name, access::unnamed_admins(&view)));
+    session.output.info(&format!(
+        "{owner} owns {}. The following also have admin access: {}.",
+        secret.name,
+        access::unnamed_admins(&view)
+    ));
     if !former.is_empty() {
         let former: Vec<String> = former.iter().map(Reader::text).collect();
-        session.output.info(&format!("These could read its current value earlier: {}.", former.join(", ")));
+        session.output.info(&format!("Previously able to read the current value: {}.", former.join(", ")));
     }
     if !services.is_empty() {
-        session.output.info(&format!("Root on a node can read it while that runs {}.", services.join(", ")));
+        session
+            .output
+            .info(&format!("Root on a node can read the secret while the node runs {}.", services.join(", ")));
     }
     Ok(())
 }
@@ -85,10 +91,11 @@ pub async fn of_operator(reference: &str, session: &mut Session) -> Result<(), R
         return session.output.json(&document);
     }
     let team = access::team_of(&view, &operator);
-    let team = team.map_or("in no team".to_owned(), |it| format!("of team {} ({})", it.name, it.patterns.join(" ")));
+    let team =
+        team.map_or("without a team".to_owned(), |it| format!("in team {} ({})", it.name, it.patterns.join(" ")));
     let comes_with = members::comes_in_with(&operator);
     session.output.line(&format!(
-        "{} is {} {team}, and comes in with {comes_with}.",
+        "{} has the role {} {team}, and authenticates with {comes_with}.",
         operator.name,
         operator.role().word()
     ))?;

@@ -20,9 +20,9 @@ use crate::time;
 
 #[derive(Debug, Args)]
 pub struct OperatorExposure {
-    /// Name of an operator or runner that was removed, or has left a team
+    /// Name of an operator or runner that was removed or has left a team
     pub name: String,
-    /// Rotate those of the values that the managers can generate
+    /// Rotate the values that the managers can replace automatically
     #[arg(long)]
     pub rotate: bool,
 }
@@ -48,8 +48,8 @@ impl KnownValue {
         match (self.next(), wardroom_view::sources::followed(&self.secret)) {
             (Some(_), Some(follow)) => format!("gets a new value from {}", follow.from),
             (Some(_), None) => "gets a generated value".to_owned(),
-            (None, Some(follow)) => format!("by hand: change it at {}", follow.from),
-            (None, None) => format!("by hand: wardroom secret rotate {} FILE", self.secret.name),
+            (None, Some(follow)) => format!("manual: change it at {}", follow.from),
+            (None, None) => format!("manual: wardroom secret rotate {} FILE", self.secret.name),
         }
     }
 }
@@ -94,8 +94,7 @@ pub async fn mention(operators: &[&str], session: &mut Session) -> Result<(), Re
         let Some(known) = records.known_values(name).filter(|known| !known.is_empty()) else { continue };
         let names: Vec<String> = known.iter().map(|value| value.secret.name.clone()).collect();
         session.output.note(&format!(
-            "{name} has set or could read {}: {}; `wardroom operator exposure --rotate {name}` plans their \
-             rotation",
+            "{name} set or could read {}: {}; to rotate them, run `wardroom operator exposure --rotate {name}`",
             count(names.len(), "current value"),
             wardroom_view::copies::list(&names)
         ));
@@ -104,11 +103,11 @@ pub async fn mention(operators: &[&str], session: &mut Session) -> Result<(), Re
 }
 
 pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<(), Report> {
-    session.monitoring("record of removed operators").await?;
+    session.monitoring("history of removed operators").await?;
     let name = &arguments.name;
     let known = Records::read(session).await?.known_values(name).ok_or_else(|| {
-        Report::new(Exit::NotFound, format!("no operator {name} who has lost access to values is on record"))
-            .hint("`wardroom operator ls` lists those who still have access")
+        Report::new(Exit::NotFound, format!("there is no record of an operator {name} who has lost access to values"))
+            .hint("`wardroom operator ls` lists the operators who still have access")
     })?;
     let automatic: Vec<String> =
         known.iter().filter(|it| it.next().is_some()).map(|it| it.secret.name.clone()).collect();
@@ -127,7 +126,7 @@ async fn rotate(name: &str, known: &[KnownValue], automatic: &[String], session:
         let action = if value.next().is_some() { PlanAction::Swap } else { PlanAction::Keep };
         plan.step(action, &value.secret.name, value.remedy());
     }
-    plan.warn(format!("the values that {name} knows are kept for a rollback, until you prune them"));
+    plan.warn(format!("the values that {name} knows are kept for rollback until you prune them"));
     plan.listing = Some(table(name, known).into());
     if !session.approve_plan(Ask::Always, plan).await? {
         return batch::each(automatic, session, async |session, secret| {
@@ -144,14 +143,15 @@ async fn rotate(name: &str, known: &[KnownValue], automatic: &[String], session:
         Ok(Some(session.call(request).await?.rotation_id))
     })
     .await?;
-    session.output.done(format!("{} begun", count(automatic.len(), "rotation")));
+    session.output.done(format!("{} started", count(automatic.len(), "rotation")));
     let left = known.len() - automatic.len();
-    let by_hand = if left == 0 { String::new() } else { format!("; {} must be rotated by hand", count(left, "value")) };
+    let by_hand =
+        if left == 0 { String::new() } else { format!("; {} must be rotated manually", count(left, "value")) };
     session
         .output
-        .note(&format!("{} begun, which `wardroom rotation ls` shows{by_hand}", count(automatic.len(), "rotation")));
+        .note(&format!("{} started (see `wardroom rotation ls`){by_hand}", count(automatic.len(), "rotation")));
     session.output.warn(&format!(
-        "the values that {name} knows stay for a rollback; `wardroom secret prune --keep 0 NAME` destroys them"
+        "the values that {name} knows are kept for rollback; to destroy them, run `wardroom secret prune --keep 0 NAME`"
     ));
     Ok(())
 }

@@ -16,7 +16,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, &["id", "name"])?;
     if session.target.is_swarm() {
         session.output.note(&wardroom_api::not_on_docker_swarm("operators"));
-        session.output.note("whoever reaches the engine of a Swarm's manager is an admin");
+        session.output.note("anyone who can access the Docker Engine of a Swarm manager is an admin");
     }
     let mut operators = session.operators().await?;
     operators.retain(|operator| filters.named(&operator.id, &operator.name, &BTreeMap::new()));
@@ -38,7 +38,7 @@ fn table(operators: &[v1::Operator], now_ms: i64) -> Table {
                 v1::OperatorRole::Runner => {
                     let limit = match &operator.identity {
                         Some(identity) if identity.pins_owner() => format!("for jobs of {}", identity.issuer),
-                        Some(identity) => format!("for jobs of every owner at {}; add it again", identity.issuer),
+                        Some(identity) => format!("for jobs of any owner at {}; add the runner again", identity.issuer),
                         None => time::validity(operator.ends_at_ms, now_ms),
                     };
                     format!("token for {}, {limit}", operator.secrets.join(" "))

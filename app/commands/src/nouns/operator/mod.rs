@@ -54,13 +54,13 @@ pub enum Operator {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("operator", "add", "Give a role to a person or program").key("9 n").changing(),
+    command("operator", "add", "Give a person or program access, with a role").key("9 n").changing(),
     command("operator", "ls", "List operators and their certificates").key("9").alias("list"),
-    command("operator", "inspect", "Show an operator, and the secrets that it can read").key("9"),
-    command("operator", "update", "Change the team of an operator, or the role of a Unix user").key("9 e").changing(),
-    command("operator", "renew", "Replace a certificate or token, and reject the old one")
+    command("operator", "inspect", "Show an operator and the secrets it can read").key("9"),
+    command("operator", "update", "Change an operator's team or a Unix user's role").key("9 e").changing(),
+    command("operator", "renew", "Replace a certificate or token and revoke the old one")
         .key("9 r").changing().asking(),
-    command("operator", "rm", "Remove operators and reject their certificates")
+    command("operator", "rm", "Remove operators and revoke their certificates")
         .key("9 x").alias("remove").changing().asking().destroying(),
     command("operator", "exposure", "List or rotate the values that a removed operator could read")
         .changing_with("rotate").asking(),
@@ -80,55 +80,59 @@ pub async fn dispatch(command: &Operator, session: &mut Session) -> Result<(), R
 
 const OPERATOR_ROLES: &[Choice<v1::OperatorRole>] = &[
     Choice { word: "viewer", help: "Read the state of the cluster", value: v1::OperatorRole::Viewer },
-    Choice { word: "operator", help: "Also change secrets and services", value: v1::OperatorRole::Operator },
+    Choice {
+        word: "operator",
+        help: "Read the state, and change secrets and services",
+        value: v1::OperatorRole::Operator,
+    },
     Choice { word: "admin", help: "Change everything", value: v1::OperatorRole::Admin },
     Choice {
         word: "runner",
-        help: "Run programs with some secrets, in CI jobs for example",
+        help: "Run programs with specific secrets, for example in CI jobs",
         value: v1::OperatorRole::Runner,
     },
 ];
 
 #[derive(Debug, Default, Args)]
 pub struct OperatorAdd {
-    /// Name of the operator, also in audit records
+    /// Name of the operator, as shown in audit records
     pub name: String,
-    /// Set the permissions of the operator
+    /// Set the operator's permissions
     #[arg(long, value_parser = choice(OPERATOR_ROLES))]
     pub role: v1::OperatorRole,
-    /// Limit the operator to what this team owns
+    /// Limit the operator to this team's secrets and services
     #[arg(long, value_name = "TEAM")]
     pub team: Option<String>,
-    /// Give the role to this user at the managers' sockets, without a certificate
+    /// Give the role to this Unix user on the managers' local sockets, without a certificate
     #[arg(long, value_name = "USER")]
     #[arg(conflicts_with_all = ["out", "expiry", "save_context", "secrets", "issuer", "ttl"])]
     pub unix_user: Option<String>,
     /// Write the key and certificate to this file (default NAME.bundle)
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Set the validity of the certificate (default: as for nodes)
+    /// Set how long the certificate is valid (default: same as node certificates)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub expiry: Option<Duration>,
-    /// Also create a context (default name: the name of the operator)
+    /// Also create a context (default name: the operator's name)
     // An empty value stands for the operator's name.
     #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     pub save_context: Option<String>,
-    /// Allow a runner these secrets; * stands for any text (repeatable)
+    /// Allow a runner to read these secrets; * matches any text (repeatable)
     #[arg(long = "secret", value_name = "PATTERN")]
     pub secrets: Vec<String>,
-    /// Let only jobs of the CI system at this address use the token
+    /// Accept the token only from jobs of the CI system at this URL
     #[arg(long, value_name = "URL", requires = "claims")]
     pub issuer: Option<String>,
-    /// Also trust the CA in this PEM file when the issuer's keys are read
+    /// Also trust the CA in this PEM file when fetching the issuer's keys
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub ca_file: Option<PathBuf>,
     /// Set the audience of the jobs' identity tokens
     #[arg(long, value_name = "NAME", default_value = "wardroom")]
     pub audience: String,
-    /// Let only jobs with this claim use the token; * stands for any text (repeatable)
+    /// Accept the token only from jobs with this claim; * matches any text (repeatable)
     #[arg(long = "claim", value_name = "NAME=PATTERN", requires = "issuer")]
     pub claims: Vec<String>,
-    /// Set how long the token of a runner is valid (default 1d, at most 90d)
+    /// Set how long a runner token is valid (default 1d, at most 90d)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub ttl: Option<Duration>,
 }
@@ -138,13 +142,13 @@ pub struct OperatorRenew {
     /// Id, name or unique id prefix
     #[arg(value_name = "OPERATOR")]
     pub reference: String,
-    /// Give a person another role
+    /// Change the person's role
     #[arg(long, value_parser = choice(OPERATOR_ROLES))]
     pub role: Option<v1::OperatorRole>,
     /// Write the new key and certificate to this file (default NAME.bundle)
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Set how long the certificate or token is valid (default: as long as before)
+    /// Set how long the certificate or token is valid (default: same as before)
     #[arg(long, visible_alias = "ttl", value_name = "DURATION", value_parser = duration::parse_positive)]
     pub expiry: Option<Duration>,
 }
@@ -172,7 +176,7 @@ pub async fn add(add: &OperatorAdd, session: &mut Session) -> Result<(), Report>
         return add_runner(add, Occasion::New, session).await;
     }
     if !add.secrets.is_empty() || add.ttl.is_some() || add.issuer.is_some() {
-        return Err(Report::usage("--secret, --ttl and --issuer are only for runners").hint("add --role runner"));
+        return Err(Report::usage("--secret, --ttl and --issuer apply only to runners").hint("add --role runner"));
     }
     add_with_certificate(add, Occasion::New, session).await
 }
@@ -199,7 +203,7 @@ pub async fn renew(renew: &OperatorRenew, session: &mut Session) -> Result<(), R
         ..Default::default()
     };
     if is_runner && renew.out.is_some() {
-        return Err(Report::usage("a runner has a token, which is printed").hint("leave out --out"));
+        return Err(Report::usage("a runner's token is printed, not written to a file").hint("omit --out"));
     }
     if !session.approve_plan(Ask::Always, plans::renew(&known, renew, time::now_ms())).await? {
         return Ok(());
@@ -235,7 +239,7 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion, session: &m
     bundle.write(&out, false).map_err(|error| {
         let name = &add.name;
         Report::failure(error.to_string())
-            .hint(format!("operator {name} has no key; `wardroom operator renew {name}` makes a new one"))
+            .hint(format!("operator {name} has no key; create a new one with `wardroom operator renew {name}`"))
     })?;
     if let Some(name) = &context {
         make_context(name, &bundle)?;
@@ -248,8 +252,8 @@ async fn add_with_certificate(add: &OperatorAdd, occasion: Occasion, session: &m
         CreatedKind::Operator,
         &add.name,
         format!(
-            "{done} {} as {}. The key is in {}: hand that file over safely, and delete it here. With it, they run: \
-             wardroom context create NAME --bundle FILE",
+            "{done} {} as {}. The key is in {}: send that file to the operator securely, then delete it here. The \
+             operator then runs: wardroom context create NAME --bundle FILE",
             add.name,
             add.role.word(),
             out.display()
@@ -268,7 +272,7 @@ fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Repor
     if Bundle::read(path).is_ok_and(|used| used.name == bundle.name) {
         let hint = "create the context again with the new file";
         bundle.write(path, true).map_err(|error| Report::failure(error.to_string()).hint(hint))?;
-        session.output.info(&format!("Context {context} has the new certificate."));
+        session.output.info(&format!("Context {context} now uses the new certificate."));
     }
     Ok(())
 }
@@ -276,7 +280,7 @@ fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Repor
 /// An unset variable in a script must not give somebody everything.
 fn check_not_empty<const N: usize>(options: [&Option<String>; N]) -> Result<(), Report> {
     if options.into_iter().flatten().any(String::is_empty) {
-        return Err(Report::usage("the name of the team or the Unix user is empty").hint("give a name"));
+        return Err(Report::usage("the team name or Unix user name is empty").hint("specify a name"));
     }
     Ok(())
 }
@@ -291,23 +295,23 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
     };
     let v1::AddOperatorResponse { id, index, .. } = session.call(message).await?;
     let role = add.role.word();
-    session.output.created(CreatedKind::Operator, &add.name, format!("Unix user {user} is {role} now"));
+    session.output.created(CreatedKind::Operator, &add.name, format!("Unix user {user} now has the role {role}"));
     let document =
         json!({ "id": id, "name": add.name, "role": role, "team": add.team, "unix_user": user, "index": index });
     session.output.line_or_json(&id, &document)?;
     session.output.flush()?;
-    let team = add.team.as_ref().map(|team| format!(" of team {team}")).unwrap_or_default();
+    let team = add.team.as_ref().map(|team| format!(" in team {team}")).unwrap_or_default();
     session.output.info(&format!(
-        "Unix user {user} is {role}{team} on every manager. The user must also be in the daemon's --group, which is \
-         wardroom in the package."
+        "Unix user {user} has the role {role}{team} on every manager. The user must also be a member of the daemon's \
+         --group (wardroom, if you installed the package)."
     ));
     if matches!(nix::unistd::User::from_name(user), Ok(None)) {
         session.output.warn(&format!("this machine has no user {user}; check the name"));
     }
     if session.cluster().await.is_ok_and(|cluster| !cluster.refuses_group_admins) {
-        session
-            .output
-            .note("all other users of that group are admins, until `wardroom swarm update --group-admins=false`");
+        session.output.note(
+            "all other members of that group are admins until you run `wardroom swarm update --group-admins=false`",
+        );
     }
     Ok(())
 }
@@ -324,13 +328,13 @@ fn free_file(add: &OperatorAdd) -> Result<PathBuf, Report> {
         }
     };
     if out.exists() {
-        return Err(Report::new(Exit::Conflict, format!("{} exists already", out.display()))
-            .hint("bundles never replace a file; choose another one with --out FILE"));
+        return Err(Report::new(Exit::Conflict, format!("{} already exists", out.display()))
+            .hint("a bundle never overwrites a file; choose another file with --out FILE"));
     }
     let folder = out.parent().filter(|folder| !folder.as_os_str().is_empty());
     if folder.is_some_and(|folder| !folder.is_dir()) {
-        return Err(Report::failure(format!("{} cannot be written: its folder does not exist", out.display()))
-            .hint("create the folder, or choose another file with --out FILE"));
+        return Err(Report::failure(format!("{} cannot be written: its directory does not exist", out.display()))
+            .hint("create the directory, or choose another file with --out FILE"));
     }
     Ok(out)
 }
@@ -382,17 +386,21 @@ fn print_result(
     let next = match context {
         Some(context) => format!("Use it with: wardroom --context {context} status"),
         None => format!(
-            "This file authenticates as {}. Copy it safely to the operator's machine, delete it here, and create a \
+            "This file authenticates as {}. Copy it securely to the operator's machine, delete it here, and create a \
              context there:\n\n    wardroom context create NAME --bundle {}\n",
             sanitize(&add.name),
             sanitize(&out.display().to_string())
         ),
     };
-    let done = if occasion == Occasion::New { "was added" } else { "was renewed, and the old certificate is rejected" };
-    session.output.info(&format!("{} ({role}) {done}. Key and certificate are in {}.", add.name, out.display()));
+    let done = if occasion == Occasion::New {
+        "was added"
+    } else {
+        "was renewed, and the old certificate is no longer accepted"
+    };
+    session.output.info(&format!("{} ({role}) {done}. The key and certificate are in {}.", add.name, out.display()));
     next.lines().for_each(|line| session.output.info(line));
     if occasion == Occasion::Renewal {
-        session.output.info("`wardroom context rm NAME` first removes a context that has the old certificate.");
+        session.output.info("If a context has the old certificate, remove it first with `wardroom context rm NAME`.");
     }
     Ok(())
 }

@@ -72,8 +72,8 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
     let name = &add.name;
     let role = add.role.word();
     let credentials = match &add.unix_user {
-        Some(user) => format!("{role} as the Unix user {user}, at the socket of every manager"),
-        None if add.role == OperatorRole::Runner => "a token for CI jobs, shown once and stored nowhere".to_owned(),
+        Some(user) => format!("{role} as the Unix user {user}, on every manager's local socket"),
+        None if add.role == OperatorRole::Runner => "a token for CI jobs, shown only once and not stored".to_owned(),
         None => format!("{role}, with a key and certificate in {}", super::free_file(add)?.display()),
     };
     let mut plan =
@@ -93,7 +93,7 @@ pub fn new_position(request: &v1::UpdateOperatorRequest) -> String {
     let role = if request.role() == OperatorRole::Unspecified { "" } else { request.role().word() };
     let team = match request.team.as_deref() {
         None => String::new(),
-        Some("") => "in no team".to_owned(),
+        Some("") => "without a team".to_owned(),
         Some(team) => format!("in team {team}"),
     };
     format!("{role} {team}").trim().to_owned()
@@ -110,7 +110,7 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
         after.role = request.role;
     }
     let mut plan = Plan::new(format!("Change the access of {name}"), "change it", name);
-    plan.step(PlanAction::Swap, name, format!("is {} at once", new_position(request)));
+    plan.step(PlanAction::Swap, name, format!("becomes {} immediately", new_position(request)));
     let view = session.view(KINDS).await?;
     if !after.team.is_empty() {
         find_team(&view, &after.team)?;
@@ -125,15 +125,15 @@ pub fn renew(known: &v1::Operator, renew: &OperatorRenew, now_ms: i64) -> Plan {
     let what = if is_runner { "token" } else { "certificate" };
     let mut plan = Plan::new(format!("New {what} for {name}"), "renew it", &renew.reference);
     let jobs = if is_runner { ", and running jobs lose their secrets" } else { "" };
-    plan.step(PlanAction::Cut, format!("the present {what}"), format!("stops working at once{jobs}"));
+    plan.step(PlanAction::Cut, format!("the current {what}"), format!("stops working immediately{jobs}"));
     let (_, before_ms) = members::operator_life(known);
-    let mut expiry = "for you to hand over".to_owned();
+    let mut expiry = "to be sent to the operator".to_owned();
     if before_ms > 0 {
         let life_ms = renew.expiry.map_or(before_ms.abs_diff(known.created_at_ms), duration::millis);
         let after_ms = now_ms.saturating_add_unsigned(life_ms);
-        expiry = format!("expires {} UTC, instead of {}", time::date(after_ms), time::date(before_ms));
+        expiry = format!("expires {} UTC (was {})", time::date(after_ms), time::date(before_ms));
         if renew.expiry.is_none() && after_ms < now_ms + SOON_MS {
-            plan.warn(format!("it expires again {}; give a longer time", time::relative(now_ms, after_ms)));
+            plan.warn(format!("it will expire again {}; specify a longer validity", time::relative(now_ms, after_ms)));
         }
     }
     plan.with_step(PlanAction::Create, format!("a new {what}"), expiry)
@@ -147,11 +147,11 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
     plan.step(
         PlanAction::Cut,
         name,
-        format!("{}; its connections are closed at once", members::operator_role(&operator)),
+        format!("{}; open connections are closed immediately", members::operator_role(&operator)),
     );
     let admins = view.operators.values().filter(|other| other.role() == OperatorRole::Admin).count();
     if operator.role() == OperatorRole::Admin && admins == 1 {
-        plan.warn("the last admin: then only a manager's local socket gives admin access");
+        plan.warn("this is the last admin: afterwards, admin access is possible only through a manager's local socket");
     }
     let reach = Reach::of(&view, &operator);
     let past = PastAccess::of(name, history(&view), former_operators(&view), crate::time::now_ms());
@@ -161,7 +161,7 @@ pub async fn remove(reference: &str, session: &Session) -> Result<Plan, Report> 
     known.sort();
     if !known.is_empty() {
         let values = count(known.len(), "current value");
-        plan.warn(format!("{name} could read {values}, to be rotated afterwards: {}", copies::list(&known)));
+        plan.warn(format!("{name} could read {values}, which you should rotate afterwards: {}", copies::list(&known)));
     }
     Ok(plan)
 }
@@ -171,7 +171,7 @@ pub async fn create_team(name: &str, patterns: &[String], session: &Session) -> 
     let mut plan = Plan::new(format!("New team {name}"), "create it", name);
     plan.step(PlanAction::Create, name, format!("its members can access {}", patterns.join(" ")));
     if find_team(&view, name).is_ok() {
-        plan.refuse(format!("the name {name} is taken: choose another one"));
+        plan.refuse(format!("the name {name} is already in use: choose another name"));
     } else {
         add_new_patterns(view, v1::Team { name: name.to_owned(), patterns: patterns.to_vec() }, &mut plan);
     }
@@ -205,7 +205,7 @@ fn add_new_patterns(mut view: ClusterView, team: v1::Team, plan: &mut Plan) {
         for theirs in &other.patterns {
             if let Some(own) = team.patterns.iter().find(|own| includes(own, theirs) || includes(theirs, own)) {
                 let other = &other.name;
-                plan.refuse(format!("{own} overlaps {theirs} of team {other}, and no name may belong to two teams"));
+                plan.refuse(format!("{own} overlaps {theirs} of team {other}, and a name cannot belong to two teams"));
             }
         }
     }
@@ -217,7 +217,7 @@ pub async fn remove_team(name: &str, session: &Session) -> Result<Plan, Report> 
     let view = session.view_for_plan(KINDS).await?;
     let team = find_team(&view, name)?;
     let mut plan = Plan::new(format!("Remove the team {name}"), "remove it", name);
-    plan.step(PlanAction::Destroy, name, format!("the team, with its patterns {}", team.patterns.join(" ")));
+    plan.step(PlanAction::Destroy, name, format!("the team and its patterns {}", team.patterns.join(" ")));
     let Access { secrets, services } = Access::of_team(&view, name);
     for (noun, names) in [("secret", secrets), ("service", services)] {
         if !names.is_empty() {
@@ -227,7 +227,7 @@ pub async fn remove_team(name: &str, session: &Session) -> Result<Plan, Report> 
     let members = access::members(&view, team);
     if !members.is_empty() {
         plan.refuse(format!(
-            "team {name} still has members: {}; remove them, or give them another team",
+            "team {name} still has members: {}; remove them, or move them to another team",
             members.join(", ")
         ));
     }
@@ -237,6 +237,6 @@ pub async fn remove_team(name: &str, session: &Session) -> Result<Plan, Report> 
 fn find_team<'a>(view: &'a ClusterView, name: &str) -> Result<&'a v1::Team, Report> {
     let found = access::teams(view).iter().find(|team| team.name == name);
     found.ok_or_else(|| {
-        Report::new(Exit::NotFound, format!("team {name} not found")).hint("`wardroom team ls` lists them")
+        Report::new(Exit::NotFound, format!("team {name} not found")).hint("`wardroom team ls` lists all teams")
     })
 }

@@ -20,7 +20,7 @@ use crate::session::Session;
 /// Adds a runner, and prints its token, which is stored nowhere.
 pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &mut Session) -> Result<(), Report> {
     if add.secrets.is_empty() && add.team.is_none() {
-        return Err(Report::usage("a runner needs the names of its secrets")
+        return Err(Report::usage("a runner requires a list of the secrets it may read")
             .hint("add --secret NAME, --secret 'prod.*' or --team TEAM"));
     }
     let secrets = runner_patterns(add);
@@ -68,7 +68,11 @@ pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &
     session.output.flush()?;
     if let Some(identity) = &identity {
         let claims: Vec<String> = identity.claims.iter().map(|(name, pattern)| format!("{name}={pattern}")).collect();
-        session.output.info(&format!("A job needs all of these claims of {}: {}", identity.issuer, claims.join(", ")));
+        session.output.info(&format!(
+            "A job must present all of these claims from {}: {}",
+            identity.issuer,
+            claims.join(", ")
+        ));
         if identity.takes_tag_for_branch() {
             session.output.warn(
                 "ref also matches a tag with that name; use --claim ref_path=refs/heads/NAME and \
@@ -76,14 +80,14 @@ pub(super) async fn add_runner(add: &OperatorAdd, occasion: Occasion, session: &
             );
         }
         session.output.info(
-            "This token is no secret, because jobs also have to prove their identity. Set it as the variable \
-             WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
+            "This token is not secret, because jobs must also prove their identity. Set it as the variable \
+             WARDROOM_TOKEN in your CI system. Jobs can then run: wardroom run --secret NAME -- CMD",
         );
         return Ok(());
     }
     session.output.info(&format!(
-        "This token is shown only once. Whoever has it gets the secrets of runner {}. Store it as a secret variable \
-         WARDROOM_TOKEN of the CI system, whose jobs then use: wardroom run --secret NAME -- CMD",
+        "This token is shown only once. Anyone who has it can read the secrets of runner {}. Store it as the secret \
+         variable WARDROOM_TOKEN in your CI system. Jobs can then run: wardroom run --secret NAME -- CMD",
         add.name
     ));
     Ok(())
@@ -98,21 +102,21 @@ pub fn runner_patterns(add: &OperatorAdd) -> Vec<String> {
 fn identity(add: &OperatorAdd) -> Result<Option<v1::JobIdentity>, Report> {
     let Some(issuer) = &add.issuer else { return Ok(None) };
     if !job_identity::is_issuer(issuer) {
-        return Err(Report::usage(format!("{} is not the address of a CI system", sanitize(issuer)))
-            .hint("write --issuer https://HOST; for GitHub https://token.actions.githubusercontent.com"));
+        return Err(Report::usage(format!("{} is not a valid issuer URL", sanitize(issuer)))
+            .hint("use --issuer https://HOST; for GitHub, use https://token.actions.githubusercontent.com"));
     }
     let mut claims = BTreeMap::new();
     for text in &add.claims {
         let pair = text.split_once('=').filter(|(name, pattern)| !name.is_empty() && !pattern.is_empty());
         let (name, pattern) = pair.ok_or_else(|| {
-            Report::usage(format!("{} is not a claim", sanitize(text))).hint("write --claim NAME=PATTERN")
+            Report::usage(format!("{} is not a valid claim", sanitize(text))).hint("use --claim NAME=PATTERN")
         })?;
         if claims.insert(name.to_owned(), pattern.to_owned()).is_some() {
             return Err(Report::usage(format!(
-                "the claim {} is named twice, but has only one pattern",
+                "the claim {} is specified twice, but a claim can have only one pattern",
                 sanitize(name)
             ))
-            .hint("write one pattern with both conditions, or add a runner for each"));
+            .hint("combine both conditions in one pattern, or add a separate runner for each"));
         }
     }
     Ok(Some(v1::JobIdentity { issuer: issuer.clone(), audience: add.audience.clone(), claims }))
@@ -132,6 +136,6 @@ mod tests {
             identity(&OperatorAdd { issuer, claims, ..OperatorAdd::default() })
         };
         assert_eq!(with(["sub=repo:org/app:*", "ref=main"]).unwrap().unwrap().claims.len(), 2);
-        assert!(with(["sub=repo:org/app:*", "sub=*:main"]).unwrap_err().message.contains("sub is named twice"));
+        assert!(with(["sub=repo:org/app:*", "sub=*:main"]).unwrap_err().message.contains("sub is specified twice"));
     }
 }

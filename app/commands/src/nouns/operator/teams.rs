@@ -23,14 +23,14 @@ pub enum Team {
     Create {
         /// Name of the team
         name: String,
-        /// Names that it owns, such as 'shop_*', or paths such as 'vault:kv/shop/*'
+        /// Names that the team owns, such as 'shop_*', or source paths such as 'vault:kv/shop/*'
         #[arg(value_name = "PATTERN", required = true)]
         patterns: Vec<String>,
     },
     Ls,
     Update(TeamUpdate),
     Rm {
-        /// Names of teams
+        /// Team names
         #[arg(value_name = "TEAM", required = true)]
         names: Vec<String>,
     },
@@ -38,10 +38,10 @@ pub enum Team {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("team", "create", "Create a team from the patterns of its names").key("9 +").changing(),
+    command("team", "create", "Create a team that owns names matching patterns").key("9 +").changing(),
     command("team", "ls", "List teams with their patterns, members and nodes").key(":teams").alias("list"),
     command("team", "update", "Add or remove patterns of a team").key(":teams e").changing(),
-    command("team", "rm", "Remove teams without members").key(":teams x").alias("remove").changing().destroying(),
+    command("team", "rm", "Remove teams that have no members").key(":teams x").alias("remove").changing().destroying(),
 ];
 
 pub async fn dispatch(command: &Team, session: &mut Session) -> Result<(), Report> {
@@ -82,7 +82,7 @@ pub async fn create(name: &str, patterns: &[String], session: &mut Session) -> R
 pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Report> {
     let TeamUpdate { name, add, remove } = update;
     if add.is_empty() && remove.is_empty() {
-        return Err(Report::usage("nothing to change").hint("give --add PATTERN or --rm PATTERN"));
+        return Err(Report::usage("nothing to change").hint("specify --add PATTERN or --rm PATTERN"));
     }
     session.view_with(FEATURE, &[Kind::Cluster]).await?;
     let request = v1::UpdateTeamRequest { name: name.clone(), add: add.clone(), remove: remove.clone() };
@@ -90,7 +90,7 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
         return Ok(());
     }
     let index = session.call(request).await?.index;
-    session.output.done(format!("changed team {name}"));
+    session.output.done(format!("updated team {name}"));
     print_result(name, index, session).await?;
     if remove.is_empty() {
         return Ok(());
@@ -116,7 +116,9 @@ async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(
     shared.sort();
     shared.dedup();
     if !shared.is_empty() {
-        session.output.note(&format!("through its services, its members can also read {}", copies::list(&shared)));
+        session
+            .output
+            .note(&format!("through the team's services, its members can also read {}", copies::list(&shared)));
     }
     Ok(())
 }

@@ -21,10 +21,10 @@ pub struct OperatorUpdate {
     /// Set the role of a Unix user
     #[arg(long, value_parser = choice(OPERATOR_ROLES))]
     pub role: Option<v1::OperatorRole>,
-    /// Limit the operator to what this team owns
+    /// Limit the operator to this team's secrets and services
     #[arg(long, value_name = "TEAM", conflicts_with = "no_team")]
     pub team: Option<String>,
-    /// Let the operator reach what every team owns
+    /// Remove the operator from the team, which gives access to what every team owns
     #[arg(long)]
     pub no_team: bool,
 }
@@ -33,7 +33,7 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     check_not_empty([&update.team])?;
     let team = update.team.clone().or_else(|| update.no_team.then(String::new));
     if team.is_none() && update.role.is_none() {
-        return Err(Report::usage("nothing to change").hint("give --team, --no-team or --role"));
+        return Err(Report::usage("nothing to change").hint("specify --team, --no-team or --role"));
     }
     session.view_with("teams and Unix users", &[Kind::Cluster]).await?;
     let reference = &update.reference;
@@ -52,7 +52,7 @@ pub async fn update(update: &OperatorUpdate, session: &mut Session) -> Result<()
     if !operator.team.is_empty() || operator.role() == v1::OperatorRole::Viewer {
         let _ = exposure::mention(&[&operator.name], session).await;
     } else if operator.role() == v1::OperatorRole::Operator {
-        session.output.note(&format!("no team limits {}, who can now read every value", operator.name));
+        session.output.note(&format!("{} is no longer limited to a team and can now read every value", operator.name));
     }
     Ok(())
 }
@@ -65,7 +65,7 @@ pub async fn remove(references: &[String], session: &mut Session) -> Result<(), 
         let name = session.look_up::<v1::Operator>(reference).await.map(|operator| operator.name);
         let message = v1::RemoveOperatorRequest { reference: reference.to_owned() };
         session.call_about(message, Kind::Operator, reference).await?;
-        session.output.done(format!("{reference} is removed"));
+        session.output.done(format!("removed {reference}"));
         // The removal is done, also if an admin has removed itself and may read nothing more.
         let _ = exposure::mention(&[&name.unwrap_or_default()], session).await;
         Ok(Some(reference.to_owned()))

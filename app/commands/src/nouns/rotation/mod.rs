@@ -32,7 +32,7 @@ pub enum Rotation {
         /// Return without waiting for the previous version to be restored
         #[arg(short, long)]
         detach: bool,
-        /// Secret, or id of the rotation
+        /// Secret name or rotation id
         #[arg(value_name = "SECRET|ID")]
         reference: String,
     },
@@ -65,7 +65,7 @@ pub struct RotationLs {
     /// Show only unfinished rotations
     #[arg(short, long)]
     pub running: bool,
-    /// Secret whose rotations are listed (default: all)
+    /// List only the rotations of this secret (default: all)
     pub secret: Option<String>,
 }
 
@@ -176,19 +176,21 @@ fn plan(rotation: &v1::Rotation, action: RotationAction) -> Plan {
     };
     let mut plan = Plan::new(format!("{title} the rotation of {name} to v{to}"), verb, name);
     if !rotations::is_running(rotation) {
-        plan.refuse(format!("the rotation of {name} is over: {}", rotation.phase().word()));
+        plan.refuse(format!("the rotation of {name} has already finished: {}", rotation.phase().word()));
         return plan;
     }
     if rotation.phase() == v1::RotationPhase::RollingBack {
-        plan.refuse(format!("the rotation of {name} is being rolled back already"));
+        plan.refuse(format!("the rotation of {name} is already being rolled back"));
     }
     for service in &rotation.services {
         let all = count(service.tasks, "task");
         let done = service.proven;
         let (effect, detail) = match action {
-            RotationAction::Cancel => (PlanAction::Swap, format!("{done} of {all} return to v{from}")),
-            RotationAction::Pause => (PlanAction::Keep, format!("{done} of {all} have v{to}, the others wait")),
-            _ => (PlanAction::Swap, format!("{} of {all} still get v{to}", service.tasks.saturating_sub(done))),
+            RotationAction::Cancel => (PlanAction::Swap, format!("{done} of {all} will return to v{from}")),
+            RotationAction::Pause => (PlanAction::Keep, format!("{done} of {all} have v{to}; the others will wait")),
+            _ => {
+                (PlanAction::Swap, format!("{} of {all} will still receive v{to}", service.tasks.saturating_sub(done)))
+            }
         };
         plan.step(effect, &service.service_name, detail);
     }

@@ -33,15 +33,15 @@ pub struct SecretCreate {
     /// Expand the value as a template for each task: golang
     #[arg(long, value_name = "DRIVER")]
     pub template_driver: Option<String>,
-    /// Warn about or rotate a version that is older, e.g. 90d
+    /// Warn or rotate when the current version reaches this age, e.g. 90d
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub max_age: Option<Duration>,
-    /// Set when the value ends (default: as its certificate says)
+    /// Set when the value expires (default: a certificate's own expiry date)
     #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
     pub expires: Option<End>,
     #[command(flatten)]
     pub next: RotationSchedule,
-    /// Revoke replaced values at their provider with this hook
+    /// Run this hook to revoke replaced values at their provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub retire_hook: Option<String>,
 }
@@ -50,16 +50,16 @@ pub struct SecretCreate {
 /// external source whenever its value changes.
 #[derive(Clone, Debug, Default, Args)]
 pub struct RotationSchedule {
-    /// Take the value from a source and follow its changes
+    /// Read the value from a source and keep it in sync
     #[arg(long, value_name = "SOURCE:PATH[#FIELD]", conflicts_with_all = ["rotate_generate", "rotate_hook"])]
     pub from: Option<String>,
     /// Set how often the source is checked (default 5m)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive, requires = "from")]
     pub check_every: Option<Duration>,
-    /// Generate the next value with N characters at --max-age
+    /// At --max-age, rotate to a random value of N characters; this changes only the stored value
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=511_999))]
     pub rotate_generate: Option<u32>,
-    /// Generate the next value with this hook at --max-age
+    /// At --max-age, run this hook to get the next value
     #[arg(long, value_name = "NAME", conflicts_with = "rotate_generate")]
     pub rotate_hook: Option<String>,
 }
@@ -112,7 +112,7 @@ async fn creation_plan(
         None => "v1".to_owned(),
     };
     plan.step(PlanAction::Create, name, format!("{value}, encrypted on every manager's disk"));
-    plan.step(PlanAction::Keep, "services", "cannot read it until it is granted");
+    plan.step(PlanAction::Keep, "services", "cannot read the secret until it is granted to them");
     if session.target.is_swarm() && (request.schedule.is_some() || request.max_age_ms > 0) {
         plan.refuse(wardroom_api::not_on_docker_swarm("schedules"));
     }
@@ -123,7 +123,10 @@ async fn creation_plan(
 /// Refuses the plan of a new secret or config whose name is taken, and fails if the managers would refuse the name.
 pub async fn check_new_name(name: &str, plan: &mut Plan, session: &Session) -> Result<(), Report> {
     if session.find::<v1::Secret>(name).await.is_ok_and(|found| found.name.eq_ignore_ascii_case(name)) {
-        plan.refuse(format!("the name {} is taken: rotate that one, or choose another name", plan.name));
+        plan.refuse(format!(
+            "the name {} is already in use: rotate it to change its value, or choose another name",
+            plan.name
+        ));
         return Ok(());
     }
     session.check_new_secrets([name]).await

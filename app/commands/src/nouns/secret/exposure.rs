@@ -23,7 +23,7 @@ use crate::time;
 
 #[derive(Debug, Args)]
 pub struct SecretExposure {
-    /// Secret, or one version of it as NAME@N (default: the current one)
+    /// Secret name, or NAME@N for one version (default: the current version)
     #[arg(value_name = "NAME[@N]")]
     pub name: String,
     /// Write the report as Markdown to this new file (- for stdout)
@@ -56,7 +56,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
         Some(path) if path.as_os_str() == "-" => session.output.text(&markdown()),
         Some(path) => {
             write_new(path, &markdown())?;
-            session.output.line_or_json(&format!("the report is in {}", path.display()), &document(&exposure))
+            session.output.line_or_json(&format!("saved the report to {}", path.display()), &document(&exposure))
         }
         None if session.output.is_json() => session.output.json(&document(&exposure)),
         None => print(&exposure, &session.output),
@@ -66,9 +66,9 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
 fn write_new(path: &Path, text: &str) -> Result<(), Report> {
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => Report::new(Exit::Conflict, format!("{} exists already", path.display()))
-            .hint("a report never replaces a file; choose another name"),
-        _ => Report::failure(format!("cannot write {}: {error}", path.display())).hint("check the folder"),
+        io::ErrorKind::AlreadyExists => Report::new(Exit::Conflict, format!("{} already exists", path.display()))
+            .hint("a report never overwrites a file; choose another name"),
+        _ => Report::failure(format!("cannot write {}: {error}", path.display())).hint("check the directory"),
     })
 }
 
@@ -81,7 +81,11 @@ fn print(exposure: &Exposure, output: &Output) -> Result<(), Report> {
         output.text(&holders.render())?;
     }
     exposure.others.iter().try_for_each(|sentence| output.line(&sanitize(sentence)))?;
-    output.text(&format!("\nSteps that close the leak, {} of {}:\n", exposure.steps_done(), exposure.steps.len()))?;
+    output.text(&format!(
+        "\nSteps to contain the leak, {} of {} done:\n",
+        exposure.steps_done(),
+        exposure.steps.len()
+    ))?;
     let mut steps = Table::without_headings();
     for step in &exposure.steps {
         steps.row([if step.is_done { "done" } else { "open" }, &step.goal, &step.proof]);
@@ -162,7 +166,7 @@ pub(super) async fn warn_of_backups(secret_id: &str, version: u32, session: &mut
             all.iter().map(backup).collect()
         }
         Err(report) => {
-            session.output.warn(&format!("cannot tell which backups contain the value: {}", report.message));
+            session.output.warn(&format!("cannot determine which backups contain the value: {}", report.message));
             Value::Null
         }
     }

@@ -102,7 +102,7 @@ fn swarm_rows(holding: &v1::Holding, copy: &v1::SwarmCopy) -> Vec<SwarmRow> {
     }
     let unreachable = copy.unreachable.iter();
     rows.extend(
-        unreachable.map(|host| row(&format!("(node {host})"), "unknown", "the node does not respond".to_owned())),
+        unreachable.map(|host| row(&format!("(node {host})"), "unknown", "the node is not responding".to_owned())),
     );
     rows
 }
@@ -137,7 +137,7 @@ fn receipt(holding: &v1::Holding) -> String {
         _ if holding.owed => "erasure not confirmed",
         _ if holding.never_confirmed => "none: no worker has this copy",
         Ok(v1::HoldingState::Present) if holding.proven => "digest matches",
-        Ok(v1::HoldingState::Present) if holding.told => "none: the container runs",
+        Ok(v1::HoldingState::Present) if holding.told => "none: the container is running",
         Ok(v1::HoldingState::Present) => "digest does not match",
         Ok(v1::HoldingState::Erased) => "erasure confirmed",
         Ok(v1::HoldingState::Pending) => "none yet",
@@ -308,7 +308,7 @@ mod tests {
         let proof = Proof::of_version(&view, "s1", 2);
         assert_eq!(proof.proven, ["web.1 on worker-1"]);
         assert_eq!(proof.waiting, ["web.2 on worker-2", "web.3 on worker-2"]);
-        assert_eq!(proof.proven_text(), "proven in 1 task on worker-1");
+        assert_eq!(proof.proven_text(), "verified in 1 task on worker-1");
         assert_eq!(proof.waiting_text(), "waiting for web.2 on worker-2, web.3 on worker-2");
         assert_eq!(Proof::of_version(&view, "other", 2).proven_text(), "no task uses it");
     }
@@ -321,6 +321,6 @@ mod tests {
         view.holdings.insert(holding.id(), holding);
         let proof = Proof::of_version(&view, "s1", 2);
         assert_eq!(proof.unreachable, ["web.1 on worker-1"]);
-        assert_eq!(proof.proven_text(), "no task has it yet");
+        assert_eq!(proof.proven_text(), "no task has received it yet");
     }
 }

@@ -67,16 +67,16 @@ pub const COMMANDS: &[Command] = &[
     command("secret", "update", "Update the labels and policy of a secret").key("4 e").changing(),
     command("secret", "rm", "Remove secrets that no service uses")
         .key("4 .").alias("remove").changing().asking().destroying(),
-    command("secret", "rotate", "Give a secret a new value").key("4 r").changing().asking(),
-    command("secret", "rollback", "Make a kept value of a secret current again").key("4 b").changing().asking(),
+    command("secret", "rotate", "Replace the value of a secret with a new version").key("4 r").changing().asking(),
+    command("secret", "rollback", "Roll a secret back to an earlier value").key("4 b").changing().asking(),
     command("secret", "revoke", "Revoke a secret and erase it from all workers")
         .key("4 x").changing().asking().destroying(),
     command("secret", "versions", "List the versions of a secret").key("4 enter"),
     command("secret", "holders", "List the tasks that hold a secret in memory").key("4 enter"),
     command("secret", "access", "List the people and runners who can read a secret").key("4 ."),
-    command("secret", "exposure", "Show who had a leaked value, and the steps that close the leak").key("4 ."),
+    command("secret", "exposure", "Show who had a leaked value and how to contain the leak").key("4 ."),
     command("secret", "prune", "Delete old versions that no task uses").key("4 .").changing().asking().destroying(),
-    command("secret", "write-off", "Stop reporting copies that nobody can erase")
+    command("secret", "write-off", "Stop reporting copies that cannot be erased")
         .key("4 .").changing().asking().destroying(),
 ];
 
@@ -124,8 +124,11 @@ async fn check_can_retire(has_hook: bool, session: &Session) -> Result<(), Repor
         return Err(Session::not_on_docker_swarm("hooks"));
     }
     if has_hook && session.cluster().await?.format < 7 {
-        return Err(Report::new(Exit::Conflict, "a retire hook can be set only once every manager runs this release")
-            .hint("`wardroom node ls` shows the release of each node"));
+        return Err(Report::new(
+            Exit::Conflict,
+            "a retire hook can be set only after every manager has been upgraded to this release",
+        )
+        .hint("`wardroom node ls` shows the release of each node"));
     }
     Ok(())
 }
@@ -261,11 +264,11 @@ pub async fn versions(reference: &str, session: &mut Session) -> Result<(), Repo
     }
     session.output.table(&table)?;
     for version in secret.versions.iter().filter(|version| version.same_as != 0) {
-        session.output.info(&format!("v{} has the value of v{}", version.number, version.same_as));
+        session.output.info(&format!("v{} has the same value as v{}", version.number, version.same_as));
     }
     if secret.keep_ms > 0 {
         let keep = duration::text(secret.keep_ms);
-        session.output.info(&format!("kept for: old versions are destroyed after {keep}"));
+        session.output.info(&format!("retention: old versions are destroyed after {keep}"));
     }
     if !secret.schedule_error.is_empty() {
         let ago = time::ago(secret.schedule_error_at_ms, now).to_lowercase();
@@ -308,15 +311,15 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     let mut nodes = session.view(&[Kind::Cluster, Kind::Node]).await?;
     nodes.secrets.insert(secret.id.clone(), secret.clone());
     for machine in Copies::of(&nodes, &secret.id, 0).machines {
-        session.output.warn(&format!("it may also be in {}", machine.place));
+        session.output.warn(&format!("the secret may also be in {}", machine.place));
     }
     let rows = holders::sorted(holdings, &nodes);
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));
     let stored: Vec<String> = stored.map(|version| format!("v{}", version.number)).collect();
     if !secret.driver.is_empty() {
-        session.output.note(&format!("the driver {} gives each task its value", sanitize(&secret.driver)));
+        session.output.note(&format!("the driver {} provides the value to each task", sanitize(&secret.driver)));
     } else if session.target.is_swarm() && !stored.is_empty() {
-        session.output.note(&format!("Docker's store on every manager has {}", stored.join(", ")));
+        session.output.note(&format!("Docker stores {} on every manager", stored.join(", ")));
     }
     if session.output.is_json() {
         return session.output.json(&holders::json(&secret, &rows, &nodes));

@@ -20,13 +20,13 @@ use crate::time;
 
 #[derive(Debug, Args)]
 pub struct SecretWriteOff {
-    /// Write off only the copies on the machine with this name
+    /// Write off only the copies on the machine with this hostname
     #[arg(long, value_name = "HOSTNAME")]
     pub node: Option<String>,
-    /// Record why in the audit chain
+    /// Explain why; recorded in the audit log
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
-    /// Name of a secret, also of a removed one; NAME@N for one version. Without it, every secret on that machine
+    /// Secret name, even of a removed secret, or NAME@N for one version (default: every secret on the --node machine)
     #[arg(required_unless_present = "node")]
     pub name: Option<String>,
 }
@@ -52,7 +52,7 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
         return Ok(());
     }
     let answer = session.call(request).await?;
-    session.output.done(format!("the copies {which} are written off"));
+    session.output.done(format!("wrote off the copies {which}"));
     // Otherwise the plan has shown them.
     if !session.needs_plan(Ask::Always)? {
         let checks = answer.plan.iter().flat_map(|plan| &plan.checks);
@@ -69,11 +69,14 @@ pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Res
 /// The error for copies that nobody will erase. `done` says what has succeeded, and `reference` names the value.
 pub fn lost(done: &str, reference: &str, places: &BTreeSet<String>) -> Report {
     let places = copies::list(&Vec::from_iter(places.clone()));
-    Report::failure(format!("{done}, but the value may still be where nobody has confirmed the erasure: {places}"))
-        .hint(format!(
-            "erase it there, or treat it as leaked; an admin then closes the record with `wardroom secret write-off \
-             {reference}`"
-        ))
+    Report::failure(format!(
+        "{done}, but the value may still exist in these places, where its erasure was never \
+         confirmed: {places}"
+    ))
+    .hint(format!(
+        "erase the value there, or treat it as leaked; an admin can then close the record with `wardroom secret \
+             write-off {reference}`"
+    ))
 }
 
 /// The error for versions that still have a value which should be gone.
@@ -113,7 +116,7 @@ impl OldValue {
             Ok(old) => old,
             Err(view) if view.index >= rotation.version_index => Self::of(&view, rotation),
             Err(view) => {
-                let mut old = Self { waits_for: vec!["the managers answer".to_owned()], ..Self::of(&view, rotation) };
+                let mut old = Self { waits_for: vec!["the managers respond".to_owned()], ..Self::of(&view, rotation) };
                 old.left.versions.insert(rotation.from);
                 old
             }
@@ -141,7 +144,7 @@ impl OldValue {
         } else if is_held_up {
             obstacles.iter().map(ToString::to_string).collect()
         } else if left.pending.is_empty() && has_retire_hook {
-            vec!["its retire hook has run, which waits until no program can still use it".to_owned()]
+            vec!["its retire hook has run, which happens only when no program can still use the value".to_owned()]
         } else if left.pending.is_empty() {
             vec!["nothing needs it".to_owned()]
         } else {
@@ -154,15 +157,19 @@ impl OldValue {
     pub fn check(&self, done: &str) -> Result<(), Report> {
         let Self { name, left, .. } = self;
         if self.is_current {
-            return Err(Report::failure(format!("{done}, but it has the old value, which is therefore not erased"))
-                .hint(format!("give it another value: wardroom secret rotate --erase-old {name}")));
+            return Err(Report::failure(format!(
+                "{done}, but this version has the same value as the old one, so that value was not erased"
+            ))
+            .hint(format!("rotate to a different value: wardroom secret rotate --erase-old {name}")));
         }
         let versions = left.version_names();
         let is = if left.versions.len() == 1 { "is" } else { "are" };
         let mut reports = Vec::new();
         if !self.waits_for.is_empty() {
-            let text =
-                format!("{done}, but {versions} {is} not erased: it stays until {}", self.waits_for.join(" and "));
+            let text = format!(
+                "{done}, but {versions} {is} not erased yet: the old value is kept until {}",
+                self.waits_for.join(" and ")
+            );
             let hint = format!("the erasure continues; follow it with `wardroom secret holders {name}`");
             reports.push(Report::new(Exit::Timeout, text).hint(hint));
         }
@@ -190,7 +197,9 @@ pub async fn check_earlier_values(secret_id: &str, done: &str, session: &Session
     if !left.pending.is_empty() {
         let places = copies::list(&Vec::from_iter(left.pending));
         let text = format!("{done}, and the erasure of an earlier value is not confirmed yet: {places}");
-        reports.push(Report::new(Exit::Timeout, text).hint(format!("follow it with `wardroom secret holders {name}`")));
+        reports.push(
+            Report::new(Exit::Timeout, text).hint(format!("follow the erasure with `wardroom secret holders {name}`")),
+        );
     }
     if let Some(oldest) = left.versions.first().filter(|_| !left.lost.is_empty()) {
         reports.push(lost(done, &format!("{name}@{oldest}"), &left.lost));
@@ -225,7 +234,7 @@ pub async fn warn_of_removed(mut removed: Vec<RemovedSecret>, session: &mut Sess
         let command =
             if has_holders { format!("wardroom secret holders {name}") } else { "wardroom status".to_owned() };
         session.output.warn(&format!(
-            "{name} is removed, but its erasure is not confirmed: {}; `{command}` shows what is left",
+            "{name} was removed, but its erasure is not confirmed: {}; `{command}` shows the remaining copies",
             copies::list(&left.all_places(&view))
         ));
     }

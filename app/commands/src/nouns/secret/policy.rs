@@ -32,13 +32,13 @@ pub struct SecretUpdate {
     /// Remove a label (repeatable)
     #[arg(long, value_name = "k")]
     pub label_rm: Vec<String>,
-    /// Warn about or rotate a version that is older, e.g. 90d; 0 for never
+    /// Warn or rotate when the current version reaches this age, e.g. 90d; 0 for never
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub max_age: Option<Duration>,
-    /// Set when the current value ends, e.g. 2027-03-01, 90d or never
+    /// Set when the current value expires, e.g. 2027-03-01, 90d or never
     #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
     pub expires: Option<End>,
-    /// Set the number of old versions to keep for a rollback
+    /// Set the number of old versions to keep for rollback
     #[arg(long, value_name = "N")]
     pub keep: Option<u32>,
     /// Destroy old versions after this time, e.g. 30d; 0 for never
@@ -49,13 +49,13 @@ pub struct SecretUpdate {
     /// Turn automatic rotation off
     #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "from"])]
     pub rotate_off: bool,
-    /// Revoke replaced values at their provider with this hook
+    /// Run this hook to revoke replaced values at their provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub retire_hook: Option<String>,
-    /// Remove the retire hook, and give up what it has not retired
+    /// Remove the retire hook; old values that it has not retired stay valid
     #[arg(long, conflicts_with = "retire_hook")]
     pub retire_off: bool,
-    /// Erase it on a worker that is disconnected for this long
+    /// Erase the secret from a worker that has been disconnected for this long
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub lease: Option<Duration>,
     /// Id, name or unique id prefix
@@ -65,13 +65,13 @@ pub struct SecretUpdate {
 
 #[derive(Debug, Args)]
 pub struct SecretPrune {
-    /// Keep the N newest of the old versions
+    /// Keep the N newest old versions
     #[arg(long, value_name = "N")]
     pub keep: Option<u32>,
-    /// Delete only versions that were replaced longer ago, e.g. 30d
+    /// Delete only versions that were replaced more than this long ago, e.g. 30d
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub older_than: Option<Duration>,
-    /// Ids or names of secrets (default: all)
+    /// Secret ids or names (default: all)
     #[arg(value_name = "SECRET")]
     pub references: Vec<String>,
 }
@@ -86,7 +86,7 @@ pub fn rotates(secret: &v1::Secret) -> String {
         Some(schedule::Source::Hook(name)) => format!("{age}, hook {name}{failed}"),
         Some(schedule::Source::Follow(follow)) => format!("from {}{failed}", follow.from),
         None if secret.max_age_ms == 0 => String::new(),
-        None => format!("{age}, by hand"),
+        None => format!("{age}, manual"),
     }
 }
 
@@ -126,7 +126,10 @@ pub async fn prune(prune: &SecretPrune, session: &mut Session) -> Result<(), Rep
         session.output.line(version)?;
     }
     if done.destroyed.is_empty() {
-        session.output.note("no version can be deleted: each is current, kept or still needed; --plan says why");
+        session.output.note(
+            "no version can be deleted: each one is current, kept for rollback or still in use; --plan \
+             shows the reasons",
+        );
     }
     Ok(())
 }
@@ -156,11 +159,11 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     ];
     for (setting, before, after) in spans {
         if let Some(after) = after {
-            plan.step(PlanAction::Swap, setting, format!("{}, instead of {}", span(after), span(before)));
+            plan.step(PlanAction::Swap, setting, format!("{} (was {})", span(after), span(before)));
         }
     }
     if let Some(keep) = request.keep_versions {
-        plan.step(PlanAction::Swap, "old versions", format!("{keep} kept, instead of {}", secret.keep_versions));
+        plan.step(PlanAction::Swap, "old versions", format!("{keep} kept (was {})", secret.keep_versions));
     }
     if request.keep_versions.is_some_and(|keep| keep < secret.keep_versions) || request.keep_ms > Some(0) {
         plan.warn("old versions beyond the new limit are destroyed");
@@ -190,7 +193,7 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
     for key in &request.label_rm {
         plan.step(PlanAction::Swap, format!("label {key}"), "is removed");
     }
-    plan.step(PlanAction::Keep, "the value", "stays as it is");
+    plan.step(PlanAction::Keep, "the value", "is unchanged");
     plan
 }
 
@@ -212,7 +215,7 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     if let Some(text) = given_up {
         session.output.warn(&text);
     }
-    session.output.done(format!("the settings of {} are saved", secret.name));
+    session.output.done(format!("updated the settings of {}", secret.name));
     note_past(update.expires, &session.output);
     for (what, span) in
         [("maximum age", update.max_age), ("old versions are kept for", update.keep_for), ("lease", update.lease)]
@@ -235,7 +238,7 @@ async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> 
     let places = holders::places(Copies::of(&view, secret_id, 0).awaited.into_iter().filter(is_down), &view);
     if !places.is_empty() {
         let places = copies::list(&places);
-        session.output.warn(&format!("the new lease does not reach {places} while its node is down"));
+        session.output.warn(&format!("the new lease does not apply to {places} until the node is back online"));
     }
     Ok(())
 }
@@ -252,7 +255,7 @@ mod tests {
         let mut secret = v1::Secret::default();
         assert_eq!(rotates(&secret), "");
         secret.max_age_ms = 90 * 86_400_000;
-        assert_eq!(rotates(&secret), "90d, by hand");
+        assert_eq!(rotates(&secret), "90d, manual");
         let made_by = RotationSchedule { rotate_hook: Some("vault".to_owned()), ..RotationSchedule::default() };
         secret.schedule = schedule(&made_by);
         secret.schedule_error = "hook vault: exit 1".into();

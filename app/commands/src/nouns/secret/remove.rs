@@ -30,14 +30,15 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         let before = services_without_rollback(&session.services().await?, &secret.id);
         let message = v1::RemoveSecretRequest { reference: reference.to_owned() };
         let answer = session.call_about(message, Kind::Secret, reference).await?;
-        session.output.done(format!("{} is removed", secret.name));
+        session.output.done(format!("removed {}", secret.name));
         if let Some(text) = never_retired(&secret, |_| true) {
             session.output.warn(&text);
         }
         if !before.is_empty() {
-            session
-                .output
-                .note(&format!("can no longer be rolled back, because the previous spec used {reference}: {before}"));
+            session.output.note(&format!(
+                "these services can no longer be rolled back, because their previous configuration used \
+                     {reference}: {before}"
+            ));
         }
         removed.push(RemovedSecret { secret, index: answer.index });
         Ok(Some(answer.id))
@@ -68,15 +69,18 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
         if let Some(user) = in_swarm.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
             let service = &user.service.name;
             let command = format!("wardroom secret write-off {}", secret.name);
-            plan.refuse(format!("service {service} of the Docker Swarm has {name}: run `{command}` first"));
+            plan.refuse(format!("service {service} on the Docker Swarm still uses {name}: run `{command}` first"));
         }
         if let Some(version) = unretired(secret).first() {
             let number = version.number;
             plan.refuse(format!("v{number} is not retired yet: wait for the retire hook, or remove the hook first"));
         }
     } else {
-        let advice =
-            if is_config(secret) { "remove it from them first" } else { "revoke it, or remove it from them first" };
+        let advice = if is_config(secret) {
+            "remove it from those services first"
+        } else {
+            "revoke it, or remove it from those services first"
+        };
         plan.refuse(format!("{name} is in use by {}: {advice}", users.join(", ")));
     }
     Ok(plan)
@@ -97,8 +101,8 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
         let origin = if is_generated(secret) { "; the value was generated, and may exist nowhere else" } else { "" };
         let containing = backups::containing(view, secret, &[secret.current], &[]);
         let backup = match containing.iter().rfind(|backup| !backup.is_removed) {
-            Some(backup) => format!("the backup of {} has it", time::day_and_minute(backup.at_ms)),
-            None => "no backup of it is on record".to_owned(),
+            Some(backup) => format!("the backup of {} contains it", time::day_and_minute(backup.at_ms)),
+            None => "no recorded backup contains it".to_owned(),
         };
         format!("a secret, {versions}{origin}; {backup}")
     };

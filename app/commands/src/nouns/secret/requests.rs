@@ -21,8 +21,8 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
     let labels = labels::parse(&create.labels)?;
     let schedule = schedule(&RotationSchedule { from: source_path(create), ..create.next.clone() });
     if schedule.is_some() && create.max_age.is_none() && create.next.from.is_none() {
-        return Err(Report::usage("--rotate-generate and --rotate-hook need a maximum age")
-            .hint("add for example --max-age 90d"));
+        return Err(Report::usage("--rotate-generate and --rotate-hook require a maximum age")
+            .hint("add one, for example --max-age 90d"));
     }
     Ok(v1::CreateSecretRequest {
         name: create.name.clone(),
@@ -60,9 +60,9 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
     let unchanged = v1::UpdateSecretRequest { reference: update.reference.clone(), ..Default::default() };
     if request == unchanged {
         return Err(Report::usage("nothing to change").hint(
-            "give --label-add, --label-rm, --max-age, --expires, --keep, --keep-for, --from, --rotate-generate, \
-             --rotate-hook, --rotate-off, --retire-hook, --retire-off or --lease; to set a new value, use \
-             `secret rotate`",
+            "specify --label-add, --label-rm, --max-age, --expires, --keep, --keep-for, --from, --rotate-generate, \
+             --rotate-hook, --rotate-off, --retire-hook, --retire-off or --lease; to set a new value, use `secret \
+             rotate`",
         ));
     }
     Ok(request)
@@ -105,8 +105,8 @@ pub fn rotate_request(arguments: &SecretRotate) -> v1::RotateSecretRequest {
 pub fn rollback_version(secret: &v1::Secret, named: Option<u32>) -> Result<u32, Report> {
     let previous = || wardroom_view::secrets::rollback_target(secret).map(|version| version.number);
     named.or_else(previous).ok_or_else(|| {
-        Report::new(Exit::Conflict, format!("{} has no earlier value that is still kept", secret.name))
-            .hint("rotate it with a file that has the value you want")
+        Report::new(Exit::Conflict, format!("{} has no earlier value to roll back to", secret.name))
+            .hint("rotate it with a file that contains the value you want")
     })
 }
 
@@ -128,7 +128,7 @@ pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
     };
     match number.parse() {
         Ok(number) if number > 0 && !name.is_empty() => Ok((name, number)),
-        _ => Err(Report::usage(format!("invalid version in '{reference}': expected a number from 1 after @"))
+        _ => Err(Report::usage(format!("invalid version in '{reference}': expected a number of 1 or more after @"))
             .hint(format!("`wardroom secret versions {name}` lists the versions"))),
     }
 }

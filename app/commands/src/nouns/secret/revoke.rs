@@ -29,7 +29,7 @@ use crate::time;
 
 #[derive(Debug, Args)]
 pub struct SecretRevoke {
-    /// Secret, or one version of it as NAME@N
+    /// Secret name, or NAME@N for one version
     #[arg(value_name = "NAME[@N]")]
     pub name: String,
     /// Also make old copies on the managers' disks unreadable
@@ -54,9 +54,9 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     let verb = if arguments.shred { "revoke and shred it" } else { "revoke it" };
     let what = if version == 0 { secret.name.clone() } else { format!("{} v{version}", secret.name) };
     let caution = if session.target.is_swarm() {
-        "services lose it; Docker stores the value until the secret is removed"
+        "services lose access to the secret; Docker stores the value until the secret is removed"
     } else {
-        "this cannot be undone: the encrypted value is destroyed at once"
+        "this cannot be undone: the encrypted value is destroyed immediately"
     };
     let plan = Plan::new(format!("Revoke {what}"), verb, &shown).about(Kind::Secret).caution(caution);
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
@@ -215,13 +215,13 @@ impl Outcome {
             let command = if typed.contains('@') { "wardroom secret prune" } else { "wardroom secret rm" };
             let but = if self.written_off == 0 { "" } else { ", except those that were written off" };
             return format!(
-                "{typed}: revoked, no container has it{but}; Docker stores the value until `{command} {}`",
+                "{typed}: revoked, no container has it{but}; Docker stores the value until you run `{command} {}`",
                 self.secret
             );
         }
         let left = match self.written_off {
-            0 if self.was_in_swarm => "and Docker reports it gone from its store and its containers; the Swarm's \
-                                       managers may keep it in their Raft log, which cannot be checked"
+            0 if self.was_in_swarm => "and Docker reports that it was removed from its store and containers; the \
+                 Swarm's managers may still have it in their Raft log, which cannot be checked"
                 .to_owned(),
             0 => "no file contains it".to_owned(),
             files => format!("but no erasure was confirmed for {}", enum_names::count(files, "written-off file")),
@@ -257,7 +257,11 @@ impl Outcome {
             reports.push(open_copies::lost(&revoked, typed, lost));
         }
         if !stored.is_empty() {
-            reports.push(open_copies::stored(&format!("{revoked}, but the same value stays in"), &self.secret, stored));
+            reports.push(open_copies::stored(
+                &format!("{revoked}, but the same value is still stored in"),
+                &self.secret,
+                stored,
+            ));
         }
         Report::joined(reports)
     }
@@ -267,8 +271,8 @@ impl Outcome {
             session.output.line_or_json(&self.text(typed), &self.document)?;
             if !self.readers.is_empty() {
                 session.output.info(
-                    "restart a service with `wardroom service update --force SERVICE`, and a program of `run` where it \
-                     was started",
+                    "restart a service with `wardroom service update --force SERVICE`; restart a `run` program on the \
+                     machine where it was started",
                 );
             }
             return Ok(());
@@ -369,12 +373,12 @@ mod tests {
 
         erasure.left = Erasure { versions: [3].into(), stored: [3].into(), ..Erasure::default() };
         let same = erasure.incomplete_error("db@2");
-        assert!(same.message.ends_with("but the same value stays in v3"));
+        assert!(same.message.ends_with("but the same value is still stored in v3"));
         assert_eq!(same.exit, Exit::Failure);
 
         erasure.left = Erasure { versions: [0].into(), lost: ["web.1 on n7".to_owned()].into(), ..Erasure::default() };
         let lost = erasure.incomplete_error("db");
-        assert!(lost.message.ends_with("nobody has confirmed the erasure: web.1 on n7"));
+        assert!(lost.message.ends_with("its erasure was never confirmed: web.1 on n7"));
         assert_eq!(lost.exit, Exit::Failure);
     }
 }

@@ -33,10 +33,10 @@ pub struct SecretRotate {
     pub name: String,
     #[command(flatten)]
     pub source: Source,
-    /// Destroy the old version once all tasks have the new one
+    /// Destroy the old version after all tasks have received the new one
     #[arg(long)]
     pub erase_old: bool,
-    /// Set when the value ends (default: as its certificate says)
+    /// Set when the value expires (default: a certificate's own expiry date)
     #[arg(long, value_name = "DATE|DURATION", value_parser = End::parse)]
     pub expires: Option<End>,
     /// Return without waiting for the tasks to confirm
@@ -48,7 +48,7 @@ pub struct SecretRotate {
 pub struct SecretRollback {
     /// Id, name or unique id prefix
     pub name: String,
-    /// Return to this version (default: the one before the current)
+    /// Return to this version (default: the previous version)
     #[arg(long, value_name = "N", value_parser = version_number)]
     pub to: Option<u32>,
     /// Return without waiting for the tasks to confirm
@@ -123,13 +123,13 @@ pub async fn roll_back(reference: &str, arguments: &SecretRollback, session: &mu
     plan.rotated = Some(Rotated { secrets: vec![secret.id.clone()], erases_old: false, value_of: Some(earlier) });
     let previous = secret.versions.iter().rev().find(|version| version.number < secret.current);
     if previous.is_some_and(|previous| previous.number > earlier && !previous.has_value()) {
-        plan = plan.caution("the value before the current one is destroyed; this is an older one");
+        plan = plan.caution("the previous value was destroyed, so this rolls back to an older value");
     }
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }
     let answer = session.call_about(request, Kind::Secret, reference).await?;
-    session.output.info(&format!("v{} gets the value of v{earlier}", answer.version));
+    session.output.info(&format!("v{} has the same value as v{earlier}", answer.version));
     report(&secret, name, &answer, arguments.detach, session).await
 }
 
@@ -177,8 +177,8 @@ async fn await_rotation(name: &str, response: &v1::RotateSecretResponse, session
         document["backups"] = super::exposure::warn_of_backups(&rotation.secret_id, rotation.from, session).await;
         if !old.kept.is_empty() {
             session.output.note(&format!(
-                "other earlier values stay for a rollback, as {}; `wardroom secret prune --keep 0 {name}` \
-                 destroys them",
+                "other earlier values are kept for rollback ({}); to destroy them, run `wardroom secret prune --keep 0 \
+                 {name}`",
                 secrets::version_names(old.kept)
             ));
         }

@@ -24,10 +24,10 @@ pub struct ImageOptions {
     /// Set the image
     #[arg(long, value_name = "IMAGE")]
     pub image: Option<String>,
-    /// Send your registry login to the workers
+    /// Send your registry credentials to the workers
     #[arg(long)]
     pub with_registry_auth: bool,
-    /// Keep the image's tag; each worker looks it up
+    /// Do not resolve the image's tag to a digest; each worker resolves it
     #[arg(long)]
     pub no_resolve_image: bool,
 }
@@ -177,7 +177,7 @@ fn stored_login(auths: &Map<String, Value>, server: &str) -> Option<Value> {
 fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
     let program = format!("docker-credential-{helper}");
     let failed = |reason: String| {
-        Report::failure(format!("{program} returned no login for {server}: {reason}"))
+        Report::failure(format!("{program} returned no credentials for {server}: {reason}"))
             .hint("try `docker login`, or remove --with-registry-auth if the image is public")
     };
     let mut child = Command::new(&program)
@@ -200,7 +200,7 @@ fn run_helper(helper: &str, server: &str) -> Result<Option<Value>, Report> {
         return Err(failed(text.trim().to_owned()));
     }
     let HelperLogin { username, secret } =
-        serde_json::from_slice(&output.stdout).map_err(|_| failed("its answer is not valid JSON".to_owned()))?;
+        serde_json::from_slice(&output.stdout).map_err(|_| failed("its response is not valid JSON".to_owned()))?;
     let login = if username.as_deref() == Some("<token>") {
         json!({ "identitytoken": secret, "serveraddress": server })
     } else {

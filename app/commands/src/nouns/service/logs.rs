@@ -27,7 +27,7 @@ pub struct ServiceLogs {
     /// Show only the last N lines of each task
     #[arg(short = 'n', long, value_name = "N", default_value = "all", value_parser = tail)]
     pub tail: Tail,
-    /// Show logs since a time (2026-01-02T03:04:05Z) or for a duration (42m)
+    /// Show logs since a timestamp (2026-01-02T03:04:05Z) or a relative time (42m)
     #[arg(long, value_name = "T")]
     pub since: Option<String>,
     /// Show timestamps
@@ -45,7 +45,7 @@ pub struct ServiceLogs {
     /// Print only the lines, without a prefix
     #[arg(long)]
     pub raw: bool,
-    /// Also show the ids of the node and the task
+    /// Also show node and task ids
     #[arg(long)]
     pub details: bool,
     /// Service or task
@@ -154,12 +154,12 @@ impl<'a> Prefix<'a> {
     }
 }
 
-/// `web.1 on worker-1 ended: exit code 3`
+/// `web.1 on worker-1 exited: exit code 3`
 fn ending(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
     let at = if prefix.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
     let node = prefix.nodes.hostname(&line.node_id);
     let how = String::from_utf8_lossy(&line.text);
-    format!("{at}{} on {node} ended: {how}", line.task_name)
+    format!("{at}{} on {node} exited: {how}", line.task_name)
 }
 
 fn print(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Result<(), Report> {
@@ -227,7 +227,7 @@ pub fn since(text: &str, now_ms: i64) -> Result<i64, Report> {
             Ok(now_ms.saturating_sub(span))
         }
         Err(_) => Err(Report::usage(format!("invalid value for \"since\": {text:?} is neither a time nor a duration"))
-            .hint("write 2026-01-02T03:04:05Z, or 42m for the last 42 minutes")),
+            .hint("use a timestamp such as 2026-01-02T03:04:05Z, or 42m for the last 42 minutes")),
     }
 }
 
@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn the_end_of_a_task_differs_from_its_output() {
         let line = v1::LogLine { text: b"exit code 3".to_vec(), ended: true, ..line() };
-        assert_eq!(ending(&line, &prefix(&ServiceLogs::default(), 30)), "web.1 on worker-1 ended: exit code 3");
+        assert_eq!(ending(&line, &prefix(&ServiceLogs::default(), 30)), "web.1 on worker-1 exited: exit code 3");
     }
 
     #[test]

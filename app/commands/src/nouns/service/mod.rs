@@ -97,8 +97,8 @@ pub async fn dispatch(command: &Service, session: &mut Session) -> Result<(), Re
 const EXECUTORS: &[Choice<Executor>] = &[
     Choice { word: "container", help: "Run a container", value: Executor::Container },
     Choice { word: "process", help: "Run a program on the worker", value: Executor::Process },
-    Choice { word: "files", help: "Provide only files, and run nothing", value: Executor::Files },
-    Choice { word: "swarm", help: "Sync the secrets and configs into a Docker Swarm", value: Executor::Swarm },
+    Choice { word: "files", help: "Only deliver the files, without running anything", value: Executor::Files },
+    Choice { word: "swarm", help: "Sync the secrets and configs to a Docker Swarm", value: Executor::Swarm },
 ];
 
 #[derive(Debug, Default, Args)]
@@ -107,13 +107,13 @@ pub struct ServiceCreate {
     /// Set the name (default: a random name)
     #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     pub name: Option<String>,
-    /// Set what runs the tasks (default: container, or process after --)
+    /// Set how tasks are run (default: container, or process if a command follows --)
     #[arg(long, value_parser = choice(EXECUTORS))]
     pub executor: Option<Executor>,
-    /// Swarm executor: also replace the values of secrets that exist in the Docker Swarm
+    /// Swarm executor: also replace the values of secrets that already exist in the Docker Swarm
     #[arg(long)]
     pub take_over: bool,
-    /// Read variables from a file, one a line (repeatable)
+    /// Read environment variables from a file, one per line (repeatable)
     #[arg(long = "env-file", value_name = "FILE")]
     pub env_files: Vec<PathBuf>,
     #[command(flatten)]
@@ -127,7 +127,7 @@ pub struct ServiceCreate {
     /// Image and its arguments, as in Docker
     #[arg(value_name = "IMAGE [COMMAND] [ARG...]", allow_hyphen_values = true)]
     pub words: Vec<String>,
-    /// Program and arguments of a process, after --
+    /// Program to run as a process, and its arguments, after --
     #[arg(last = true, value_name = "CMD")]
     pub command: Vec<String>,
 }
@@ -135,19 +135,19 @@ pub struct ServiceCreate {
 /// How programs of the host learn that their files have changed. Only one way can be set.
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub struct ReloadHook {
-    /// Files executor: signal the process whose id is in this file
+    /// Files executor: after a change, signal the process whose PID is in this file
     #[arg(long, value_name = "FILE")]
     pub reload_pidfile: Option<String>,
     /// Set the signal for --reload-pidfile (default SIGHUP)
     #[arg(long, value_name = "SIGNAL", requires = "reload_pidfile")]
     pub reload_signal: Option<String>,
-    /// Files executor: reload this systemd unit
+    /// Files executor: after a change, reload this systemd unit
     #[arg(long, value_name = "UNIT", conflicts_with = "reload_pidfile")]
     pub reload_unit: Option<String>,
     /// Files executor: stop this systemd unit before the files change, and start it afterwards
     #[arg(long, value_name = "UNIT", conflicts_with_all = ["reload_pidfile", "reload_unit", "reload_cmd"])]
     pub restart_unit: Option<String>,
-    /// Files executor: run this command
+    /// Files executor: after a change, run this command
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["reload_pidfile", "reload_unit"])]
     pub reload_cmd: Option<String>,
 }
@@ -189,13 +189,13 @@ async fn creation_plan(spec: &v1::ServiceSpec, session: &Session) -> Result<Plan
     // The name may be a random one, which differs in the next run.
     plan.step(PlanAction::Create, "service", format!("{name}, with {tasks}"));
     for grant in &spec.grants {
-        plan.step(PlanAction::Create, &grant.secret_name, format!("in each task as {}", grant.target));
+        plan.step(PlanAction::Create, &grant.secret_name, format!("delivered to each task as {}", grant.target));
     }
     if !session.nodes().await?.iter().any(|node| node.runs_tasks && node.state() == v1::NodeState::Ready) {
-        plan.warn("no node that runs tasks is ready");
+        plan.warn("no node is ready to run tasks");
     }
     if session.find::<v1::Service>(name).await.is_ok_and(|found| service_name(&found).eq_ignore_ascii_case(name)) {
-        plan.refuse(format!("the name {name} is taken"));
+        plan.refuse(format!("the name {name} is already in use"));
         return Ok(plan);
     }
     let objects = v1::CheckDeploymentRequest { secrets: Vec::new(), services: vec![spec.clone()] };

@@ -14,7 +14,7 @@ use crate::batch;
 use crate::output::{Ask, Plan};
 use crate::session::Session;
 
-const SWARM_KEEPS: &str = "keeps the secrets, but gets no new versions and no revokes";
+const SWARM_KEEPS: &str = "keeps the secrets, but no longer receives new versions or revocations";
 
 pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
@@ -27,7 +27,7 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         if has_synced {
             session.output.note(&format!("the Docker Swarm {SWARM_KEEPS}"));
         }
-        session.output.done(format!("service {reference} is removed"));
+        session.output.done(format!("removed service {reference}"));
         Ok(Some(answer.id))
     })
     .await

@@ -59,7 +59,7 @@ pub async fn update_with_retry(
         }
     }
     Err(Report::new(Exit::Conflict, "update out of sequence: another program keeps changing this service")
-        .hint("find it with `wardroom audit ls`, then run the command again"))
+        .hint("identify the program with `wardroom audit ls`, then run the command again"))
 }
 
 /// Fails if another client has changed a part that `wanted` changes, too.

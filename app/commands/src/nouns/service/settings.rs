@@ -39,20 +39,24 @@ const IGNORED: &[IgnoredOption] = &[
     IgnoredOption {
         name: "endpoint-mode",
         value_name: "MODE",
-        reason: "names always resolve to the tasks, as with dnsrr",
+        reason: "service names always resolve to task addresses, as with dnsrr",
     },
     IgnoredOption {
         name: "generic-resource",
         value_name: "RESOURCE",
-        reason: "nodes are chosen by their number of tasks",
+        reason: "tasks are placed on the nodes with the fewest tasks",
     },
     IgnoredOption { name: "isolation", value_name: "MODE", reason: "it applies only to Windows" },
     IgnoredOption {
         name: "placement-pref",
         value_name: "PREFERENCE",
-        reason: "nodes are chosen by their number of tasks",
+        reason: "tasks are placed on the nodes with the fewest tasks",
     },
-    IgnoredOption { name: "reserve-cpu", value_name: "N", reason: "nodes are chosen by their number of tasks" },
+    IgnoredOption {
+        name: "reserve-cpu",
+        value_name: "N",
+        reason: "tasks are placed on the nodes with the fewest tasks",
+    },
 ];
 const LISTS_WITHOUT_EFFECT: [&str; 2] = ["generic-resource", "placement-pref"];
 /// The help of an `-rm` option that names an element by only a part of it.
@@ -115,7 +119,7 @@ fn argument(setting: &'static Setting, edit: Edit) -> Arg {
     let value = removal.map_or(setting.value, |removal| removal.value_name);
     let help = match removal {
         Some(removal) => removal.help.to_owned(),
-        None if edit == Edit::Remove => format!("Remove a value of --{}", Edit::Add.name(setting.option)),
+        None if edit == Edit::Remove => format!("Remove a value added with --{}", Edit::Add.name(setting.option)),
         None => setting.help.to_owned(),
     };
     let short = short_name(&name);
@@ -163,7 +167,7 @@ impl<const UPDATE: bool> Args for GivenSettings<UPDATE> {
             }
         }
         for (name, option) in ignored_options(UPDATE) {
-            let help = format!("No effect here: {}", option.reason);
+            let help = format!("Ignored by wardroom: {}", option.reason);
             let argument = Arg::new(name.clone()).long(name).value_name(option.value_name).help(help);
             command = command.arg(argument.action(ArgAction::Append).hide(true));
         }
@@ -194,7 +198,7 @@ impl<const UPDATE: bool> FromArgMatches for GivenSettings<UPDATE> {
         self.given.sort_by_key(|given| given.edit != Edit::Remove);
         let ignored = ignored_options(UPDATE)
             .filter(|(name, _)| values(name).is_some_and(|values: Vec<String>| !values.is_empty()));
-        self.notes = ignored.map(|(name, option)| format!("--{name} has no effect here: {}", option.reason)).collect();
+        self.notes = ignored.map(|(name, option)| format!("--{name} is ignored: {}", option.reason)).collect();
         Ok(())
     }
 }

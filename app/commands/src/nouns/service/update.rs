@@ -50,7 +50,7 @@ pub struct SpecChanges {
     /// Set the command of a process, or the arguments of a container
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     pub args: Option<String>,
-    /// Swarm executor: also replace the values of secrets that exist in the Docker Swarm
+    /// Swarm executor: also replace the values of secrets that already exist in the Docker Swarm
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub take_over: Option<bool>,
     #[command(flatten)]
@@ -72,7 +72,7 @@ pub struct ServiceRollback {
 
 #[derive(Debug, Args)]
 pub struct ServiceScale {
-    /// Return without waiting for the tasks to run
+    /// Return without waiting for the tasks to start
     #[arg(short, long)]
     pub detach: bool,
     /// Services, each with its number of replicas
@@ -121,7 +121,7 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
 fn update_plan(update: &ServiceUpdate, name: &str) -> Plan {
     let grants = update.changes.settings.given.iter().any(|given| given.key == "secrets");
     let title = match (grants, update.changes.secret_rm.first()) {
-        (true, None) => format!("Give {name} a secret"),
+        (true, None) => format!("Grant a secret to {name}"),
         (false, Some(removed)) => format!("Take {removed} from {name}"),
         _ if update.force => format!("Replace every task of {name}"),
         _ => format!("Change {name}"),

@@ -21,10 +21,10 @@ use crate::session::Session;
 
 #[derive(Debug, Args)]
 pub struct SourceImport {
-    /// Source, and the path whose values are imported
+    /// Source and path to import the values from
     #[arg(value_name = "SOURCE:PREFIX")]
     pub from: String,
-    /// Put this text before the names of the secrets
+    /// Add this prefix to the secret names
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub prefix: String,
     /// Set how often the source is checked
@@ -37,7 +37,7 @@ const VALUES_MAX: usize = 1_000;
 
 pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Report> {
     let Some((_, prefix)) = import.from.split_once(':') else {
-        return Err(Report::usage(format!("{} has no path", sanitize(&import.from))).hint("write SOURCE:PREFIX"));
+        return Err(Report::usage(format!("{} has no path", sanitize(&import.from))).hint("use SOURCE:PREFIX"));
     };
     session.check_confirmable()?;
     let list = v1::TestSourceRequest { list: true, ..test_request(&import.from) };
@@ -47,10 +47,10 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
     }
     if places.len() > VALUES_MAX {
         return Err(Report::failure(format!(
-            "there are more than {VALUES_MAX} values below {}",
+            "there are more than {VALUES_MAX} values under {}",
             sanitize(&import.from)
         ))
-        .hint("use a longer prefix, and import the parts one after another"));
+        .hint("use a longer prefix, and import the values in several parts"));
     }
     let secrets = session.secrets().await?;
     let followed = secrets.iter().filter_map(crate::nouns::secret::requests::followed);
@@ -114,7 +114,7 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
         let (action, state) =
             if is_there(name) { (PlanAction::Keep, "exists already") } else { (PlanAction::Create, "new") };
         table.row([name.as_str(), from, state]);
-        plan.step(action, name, if is_there(name) { state.to_owned() } else { format!("follows {from}") });
+        plan.step(action, name, if is_there(name) { state.to_owned() } else { format!("synced from {from}") });
     }
     for (place, reason) in &unread {
         table.row(["-", place, reason]);

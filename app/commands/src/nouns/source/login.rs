@@ -27,8 +27,8 @@ pub fn definition(add: &SourceAdd, input: &Input) -> Result<Definition, Report> 
 fn check_address(address: &str) -> Result<(), Report> {
     if wardroom_sources::has_login(address) {
         // Without the address, which has the password.
-        return Err(Report::usage("the address of the source contains a login, which every viewer could read")
-            .hint("remove everything up to the @; `wardroom source add --help` tells where the login comes from"));
+        return Err(Report::usage("the source's address contains credentials, which every viewer could read")
+            .hint("remove everything up to the @; `wardroom source add --help` explains how to provide credentials"));
     }
     Ok(())
 }
@@ -40,12 +40,10 @@ fn described(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> Result<
         check_address(endpoint)?;
         let is_address = endpoint.starts_with("https://") || endpoint.starts_with("http://");
         if kind.makes() && endpoint.contains('/') {
-            return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("write --endpoint HOST:PORT"));
+            return Err(Report::usage(format!("{endpoint} is not a valid host")).hint("use --endpoint HOST:PORT"));
         }
         if !kind.makes() && !is_address {
-            return Err(
-                Report::usage(format!("{endpoint} is not a valid address")).hint("write --endpoint https://HOST")
-            );
+            return Err(Report::usage(format!("{endpoint} is not a valid address")).hint("use --endpoint https://HOST"));
         }
         definition.set(Key::Endpoint, Zeroizing::new(endpoint.clone()));
     }
@@ -60,7 +58,8 @@ fn described(add: &SourceAdd, variable: Variables<'_>, input: &Input) -> Result<
         Kind::AzureKv => azure(variable, &mut definition)?,
         Kind::Exec => {
             let missing = || {
-                Report::usage("--program is required").hint("add --program NAME, a file in the managers' hooks folder")
+                Report::usage("--program is required")
+                    .hint("add --program NAME, a file in the managers' hooks directory")
             };
             let program = add.program.clone().ok_or_else(missing)?;
             definition.set(Key::Program, Zeroizing::new(program));
@@ -187,7 +186,7 @@ fn vault(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Defin
         text_file::read(&Path::new(home.as_str()).join(".vault-token"), input).ok()
     };
     let missing = || {
-        Report::usage("no login to the store was found").hint(
+        Report::usage("no Vault credentials were found").hint(
             "log in with `vault login` first, or use --token-file, --role-id with --secret-id-file, or --cert-file \
              with --key-file",
         )
@@ -235,8 +234,10 @@ fn aws(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definit
     let unsupported =
         |keys: &[&str]| {
             let key = keys.iter().find(|key| kept(key).is_some())?;
-            Some(Report::usage(format!("profile {profile} gets its login through {key}, which is not supported")).hint(
-                "name a profile with permanent keys (--profile), or use the managers' own role with --role instance",
+            Some(Report::usage(format!("profile {profile} gets its credentials through {key}, which is not \
+             supported")).hint(
+                "specify a profile with long-term access keys (--profile), or use the managers' own role with --role \
+                 instance",
             ))
         };
     let access_key = of_login(&["AWS_ACCESS_KEY_ID"], "aws_access_key_id");
@@ -249,9 +250,8 @@ fn aws(add: &SourceAdd, variable: Variables<'_>, input: &Input, to: &mut Definit
         (access_key, of_login(&["AWS_SECRET_ACCESS_KEY"], "aws_secret_access_key"))
     else {
         let missing = || {
-            Report::usage(format!("no login to AWS was found in the environment or in profile {profile}")).hint(
-                "create a permanent login with `aws configure`, or use that of the managers' machines with --role \
-                 instance",
+            Report::usage(format!("no AWS credentials were found in the environment or in profile {profile}")).hint(
+                "set up long-term credentials with `aws configure`, or use the managers' own role with --role instance",
             )
         };
         return Err(unsupported(&["credential_process", "login_session"]).unwrap_or_else(missing));
@@ -274,7 +274,7 @@ fn azure(variable: Variables<'_>, to: &mut Definition) -> Result<(), Report> {
     {
         let missing = || {
             Report::usage(format!("{name} is not set")).hint(
-                "set the login of an application (AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_CLIENT_SECRET), or use \
+                "set an application's credentials (AZURE_TENANT_ID, AZURE_CLIENT_ID, AZURE_CLIENT_SECRET), or use \
                  --role instance",
             )
         };

@@ -36,10 +36,10 @@ fn vault_logins_come_from_its_variables_and_files() {
     let found = of("v vault --endpoint https://w --kv 1", &[home, ("BAO_TOKEN", "t")]).unwrap();
     assert_eq!((found.get(Key::KvVersion), found.get(Key::Token)), (Some("1"), Some("t")));
     assert_eq!(of("v vault", &[home]).err().unwrap(), "--endpoint is required");
-    assert_eq!(of("v vault --endpoint https://w", &[]).err().unwrap(), "no login to the store was found");
+    assert_eq!(of("v vault --endpoint https://w", &[]).err().unwrap(), "no Vault credentials were found");
     for (line, address) in [("v vault --endpoint http://u:PW@w", "x"), ("v vault", "https://u:PW@w")] {
         let refused = of(line, &[("VAULT_ADDR", address), ("VAULT_TOKEN", "t")]).err().unwrap();
-        assert!(refused.contains("contains a login") && !refused.contains("PW"), "{refused}");
+        assert!(refused.contains("contains credentials") && !refused.contains("PW"), "{refused}");
     }
     assert!(of("v vault --endpoint w:8200", &[]).err().unwrap().contains("not a valid address"));
 }
@@ -76,10 +76,10 @@ fn aws_profiles_without_permanent_keys_are_named_as_not_supported() {
     let set = [("HOME", home.path().to_str().unwrap()), ("AWS_REGION", "r")];
     for (profile, key) in [("role", "role_arn"), ("sso", "sso_session"), ("tool", "credential_process")] {
         let why = of(&format!("a aws-sm --profile {profile}"), &set).err().unwrap();
-        assert_eq!(why, format!("profile {profile} gets its login through {key}, which is not supported"));
+        assert_eq!(why, format!("profile {profile} gets its credentials through {key}, which is not supported"));
     }
     let why = of("a aws-sm --profile none", &set).err().unwrap();
-    assert_eq!(why, "no login to AWS was found in the environment or in profile none");
+    assert_eq!(why, "no AWS credentials were found in the environment or in profile none");
     let environment =
         [set[0], set[1], ("AWS_PROFILE", "role"), ("AWS_ACCESS_KEY_ID", "X"), ("AWS_SECRET_ACCESS_KEY", "Y")];
     assert_eq!(of("a aws-sm", &environment).unwrap().get(Key::AccessKey), Some("X"));

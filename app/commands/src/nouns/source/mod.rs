@@ -39,7 +39,7 @@ pub enum Sources {
     Test(References),
     Import(SourceImport),
     Ca {
-        /// Name of a source of the kind certificate
+        /// Name of a certificate source
         name: String,
     },
     Rm(References),
@@ -47,13 +47,13 @@ pub enum Sources {
 
 #[rustfmt::skip] // a table reads by its rows
 pub const COMMANDS: &[Command] = &[
-    command("source", "add", "Add a source, with the login found on this machine").key(":sources n").changing(),
-    command("source", "ls", "List sources and the secrets that follow them").key(":sources").alias("list"),
-    command("source", "test", "Test the login to a source, or read a value and show its size").key(":sources t"),
-    command("source", "import", "Create a secret for each value below a path in a source")
+    command("source", "add", "Add a source, using credentials from this machine").key(":sources n").changing(),
+    command("source", "ls", "List sources and the secrets synced from them").key(":sources").alias("list"),
+    command("source", "test", "Test a source's credentials, or read a value and show its size").key(":sources t"),
+    command("source", "import", "Create a secret for each value under a source path")
         .key(":sources i").changing().asking(),
     command("source", "ca", "Print the CA certificate of a source"),
-    command("source", "rm", "Remove sources that no secret follows")
+    command("source", "rm", "Remove sources that no secret uses")
         .key(":sources x").alias("remove").changing().destroying(),
 ];
 
@@ -70,33 +70,45 @@ pub async fn dispatch(command: &Sources, session: &mut Session) -> Result<(), Re
 }
 
 const KINDS: &[Choice<Kind>] = &[
-    Choice { word: "vault", help: "Vault or OpenBao, with the login of their own command line", value: Kind::Vault },
+    Choice {
+        word: "vault",
+        help: "Vault or OpenBao, using the credentials of the vault or bao CLI",
+        value: Kind::Vault,
+    },
     Choice {
         word: "aws-sm",
-        help: "AWS Secrets Manager, with the login of the environment or a profile",
+        help: "AWS Secrets Manager, using credentials from the environment or a profile",
         value: Kind::AwsSm,
     },
-    Choice { word: "aws-ssm", help: "AWS Systems Manager Parameter Store, with the same login", value: Kind::AwsSsm },
+    Choice {
+        word: "aws-ssm",
+        help: "AWS Systems Manager Parameter Store, using credentials from the environment or a profile",
+        value: Kind::AwsSsm,
+    },
     Choice {
         word: "azure-kv",
-        help: "Azure Key Vault, with the application login in the variables AZURE_...",
+        help: "Azure Key Vault, using application credentials from the AZURE_... variables",
         value: Kind::AzureKv,
     },
-    Choice { word: "exec", help: "Program in the managers' hooks folder", value: Kind::Exec },
+    Choice { word: "exec", help: "Program in the managers' hooks directory", value: Kind::Exec },
     Choice {
         word: "postgres",
-        help: "PostgreSQL; creates logins for a role, with two alternating accounts",
+        help: "PostgreSQL; creates credentials for a role, alternating between two accounts",
         value: Kind::Postgres,
     },
-    Choice { word: "mariadb", help: "MariaDB; creates logins in the same way", value: Kind::Mariadb },
+    Choice {
+        word: "mariadb",
+        help: "MariaDB; creates credentials for a role, alternating between two accounts",
+        value: Kind::Mariadb,
+    },
     Choice { word: "certificate", help: "CA that issues certificates for services", value: Kind::Certificate },
 ];
 
 #[derive(Debug, Args)]
 pub struct SourceAdd {
-    /// Name of the source, for --from NAME:PATH
+    /// Name of the source, as used in --from NAME:PATH
     pub name: String,
-    /// What the source is
+    /// Kind of source
     #[arg(value_name = "KIND", value_parser = choice(KINDS))]
     pub kind: Kind,
     #[arg(
@@ -111,7 +123,7 @@ pub struct SourceAdd {
     /// Vault: set the namespace
     #[arg(long, value_name = "NAME")]
     pub namespace: Option<String>,
-    /// Vault: set the version of the KV store, if the login cannot read it
+    /// Vault: set the KV engine version, if the credentials do not allow detecting it
     #[arg(long, value_name = "VERSION", value_parser = ["1", "2"])]
     pub kv: Option<String>,
     /// Vault: read the token from a file (- for stdin)
@@ -120,13 +132,13 @@ pub struct SourceAdd {
     /// Vault: log in with AppRole, as this role
     #[arg(long, value_name = "ID", requires = "secret_id_file")]
     pub role_id: Option<String>,
-    /// Vault: read the secret id of the role from a file (- for stdin)
+    /// Vault: read the AppRole secret id from a file (- for stdin)
     #[arg(long, value_name = "FILE|-", requires = "role_id")]
     pub secret_id_file: Option<PathBuf>,
     /// Vault: log in with the certificate in this file
     #[arg(long, value_name = "FILE", requires = "key_file")]
     pub cert_file: Option<PathBuf>,
-    /// Vault: read the key of the certificate from this file
+    /// Vault: read the certificate's private key from this file
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     pub key_file: Option<PathBuf>,
     /// AWS: set the region
@@ -143,10 +155,10 @@ pub struct SourceAdd {
         conflicts_with = "profile"
     )]
     pub role: Option<String>,
-    /// Set the address that provides the logins of --role
+    /// Set the endpoint that provides the credentials for --role
     #[arg(long, value_name = "URL", requires = "role")]
     pub role_endpoint: Option<String>,
-    /// Databases: log in as this user, who may create other users
+    /// Databases: log in as this user, who must be allowed to create other users
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
     /// Databases: read the password from a file (- for stdin)
@@ -161,7 +173,7 @@ pub struct SourceAdd {
     /// Exec: run this program
     #[arg(long, value_name = "NAME")]
     pub program: Option<String>,
-    /// Replace the login of an existing source
+    /// Replace the credentials of an existing source
     #[arg(long)]
     pub replace: bool,
 }
@@ -202,17 +214,17 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
     let mut plan = Plan::new(format!("Remove the source {name}"), "remove it", name);
     match source.labels.get(ADDRESS_LABEL) {
         Some(address) => {
-            plan.step(PlanAction::Destroy, name, "the credentials that the managers store");
-            plan.step(PlanAction::Keep, address, "the values there stay as they are");
+            plan.step(PlanAction::Destroy, name, "the credentials stored on the managers");
+            plan.step(PlanAction::Keep, address, "the values in the source are not changed");
         }
-        None => plan.step(PlanAction::Destroy, name, "the private key or credentials that the managers store"),
+        None => plan.step(PlanAction::Destroy, name, "the private key or credentials stored on the managers"),
     }
     let secrets = session.secrets().await?.into_iter();
     let followers: Vec<String> =
         secrets.filter(|secret| sources::source_of(secret) == Some(name)).map(|secret| secret.name).collect();
     if !followers.is_empty() {
         plan.refuse(format!(
-            "it is followed by {}: remove those secrets, or turn their rotation off",
+            "these secrets are synced from the source: {}; remove them, or turn their rotation off",
             copies::list(&followers)
         ));
     }
@@ -224,17 +236,17 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     let present = present.into_iter().find(|source| sources::name(source) == add.name);
     if present.is_some() && !add.replace {
         return Err(Report::failure(format!("source {} already exists", add.name))
-            .hint("add --replace to change its login; its secrets are kept"));
+            .hint("add --replace to change its credentials; its secrets are kept"));
     }
     let name = &add.name;
     let plan = if present.is_some() {
-        Plan::new(format!("New credentials for source {name}"), "test them, and store them", name).with_step(
+        Plan::new(format!("New credentials for source {name}"), "test and save them", name).with_step(
             PlanAction::Swap,
             name,
-            "gets the new credentials only if they work; its secrets are kept",
+            "the new credentials are saved only if they work; its secrets are kept",
         )
     } else {
-        Plan::new(format!("New source {name}"), "test it, and store it", name).with_step(
+        Plan::new(format!("New source {name}"), "test and save it", name).with_step(
             PlanAction::Create,
             name,
             "a manager tests the credentials, and stores them only if they work",
@@ -247,13 +259,13 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     let endpoint = definition.get(Key::Endpoint).or(definition.get(Key::Program));
     let endpoint = endpoint.unwrap_or_default().to_owned();
     if definition.is_unencrypted() {
-        session.output.note("the login and all values are sent without encryption; use https:// if possible");
+        session.output.note("the credentials and all values are sent unencrypted; use https:// if possible");
     }
     let bytes = || v1::Value::from_bytes(definition.to_bytes().expose().to_vec());
     let message = v1::TestSourceRequest { definition: Some(bytes()), ..test_request(&add.name) };
     call_test(message, session)
         .await
-        .map_err(|report| report.hint("the source was not added; correct that, and add it again"))?;
+        .map_err(|report| report.hint("the source was not added; fix the problem, then add the source again"))?;
     let kind = serde_json::to_value(definition.kind).unwrap_or_default();
     let labels = [
         (KIND_LABEL, kind.as_str().unwrap_or_default().to_owned()),
@@ -280,7 +292,7 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
         };
         session.call(message).await?;
         let changed = session.call(change).await?;
-        session.output.done(format!("source {name} works with the change"));
+        session.output.done(format!("updated source {name}; a manager has tested it"));
         return session.output.line_or_json(&add.name, &json!({ "name": add.name, "index": changed.index }));
     }
     let message = v1::CreateSecretRequest {
@@ -350,8 +362,8 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let waiting: Vec<&str> = sources.iter().filter(|source| waits(source)).map(sources::name).collect();
     if !waiting.is_empty() && !list.quiet && !session.output.is_json() {
         session.output.note(&format!(
-            "{} changes no logins yet, because the old managers of this cluster may still run and use them; once \
-             they are gone, run `wardroom swarm update --old-cluster-gone`",
+            "{} will not change any credentials yet, because this cluster's old managers may still be running and \
+             using them; after the old managers have stopped, run `wardroom swarm update --old-cluster-gone`",
             waiting.join(", ")
         ));
     }
@@ -362,7 +374,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
 async fn tested(from: &str, session: &Session) -> Result<(String, u32), Report> {
     let answer = call_test(test_request(from), session).await?;
     let text = match (from.contains(':'), answer.size) {
-        (false, _) => "the login works".to_owned(),
+        (false, _) => "the credentials work".to_owned(),
         (true, 0) => "a value can be created".to_owned(),
         (true, size) => format!("{size} bytes"),
     };

@@ -76,7 +76,7 @@ async fn check_with_managers(
         match session.call(message).await {
             Ok(_) => {}
             Err(CallError::UnknownCall(_)) => {
-                let text = "this manager is too old to check a deployment first, so a step may still be refused";
+                let text = "this manager is too old to check a deployment in advance, so a step may still be refused";
                 session.output.note(text);
                 break;
             }

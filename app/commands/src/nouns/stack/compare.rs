@@ -51,18 +51,23 @@ pub async fn compare(
     let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), shown(&secret.name));
     let text = match replaced(secret, plan) {
         Some(Replaced::Since(version)) => {
-            format!("the file still has the value of version {version}, which was replaced since")
+            format!("the file still has the value of version {version}, which has since been replaced")
         }
         Some(Replaced::Unknown(version)) => format!(
-            "the secret was rotated, and version {version}, which had the file's value, was deleted, so it is unknown \
+            "the secret was rotated and version {version}, which had the file's value, was deleted, so it is unknown \
              whether the file has changed"
         ),
         None => {
             check_runnable(plan).map_err(|report| report.after(&subject))?;
             if let Some(version) = restored(secret, plan) {
                 let is_gone = secret.version(version).is_some_and(|it| !it.has_value());
-                let gone = if is_gone { "; it was revoked or destroyed, so rotate it if it has leaked" } else { "" };
-                let text = format!("the file has the value of version {version} again, which becomes current{gone}");
+                let gone = if is_gone {
+                    "; that version was revoked or destroyed, so rotate the secret if the value has leaked"
+                } else {
+                    ""
+                };
+                let text =
+                    format!("the file has the value of version {version} again, and that value becomes current{gone}");
                 session.output.note(&format!("{subject}: {text}"));
             }
             return Ok(Comparison::Changed(Box::new(answer)));
@@ -70,12 +75,12 @@ pub async fn compare(
     };
     if secret.current == 0 && is_used {
         let hint =
-            format!("nothing was changed; put a new value into the file, run {rotate} with it, then deploy again");
+            format!("nothing was changed; put a new value in the file, run {rotate} with that file, then deploy again");
         return Err(Report::new(Exit::Conflict, format!("{subject} is revoked: {text}")).hint(hint));
     }
     let text = match secret.current {
         0 => format!("{text}; the secret is revoked"),
-        current => format!("{text}; version {current} stays"),
+        current => format!("{text}; version {current} remains current"),
     };
     session.output.note(&format!("{subject}: {text}; to use the file's value, run {rotate}"));
     Ok(Comparison::Replaced(text))
@@ -101,8 +106,8 @@ pub async fn note_removed(new_names: &[&str], session: &mut Session) -> Result<(
         let Some(record) = last.filter(|record| record.action != "secret.create") else { continue };
         let verb = if record.action == "secret.revoke" { "revoked" } else { "rotated" };
         session.output.note(&format!(
-            "secret {name} was {verb} at {} and then removed; it is created again from the file, and it is \
-             unknown whether that still has the old value",
+            "secret {name} was {verb} at {} and then removed; it is re-created from the file, which may still contain \
+             the old value",
             time::rfc3339(record.at_ms)
         ));
     }

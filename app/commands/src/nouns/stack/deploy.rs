@@ -26,7 +26,7 @@ use crate::output::Plan;
 use crate::session::Session;
 use crate::{batch, follow};
 
-const STILL_IN_USE: &str = "a service has it until its update is over; the next deployment with --prune removes it";
+const STILL_IN_USE: &str = "a service uses it until its update finishes; the next deployment with --prune removes it";
 
 pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
@@ -62,8 +62,9 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
     problems.check()?;
     for name in unknown_networks(&stack, &services, &session.cluster().await?) {
         session.output.note(&format!(
-            "the cluster has no network {name}, so its tasks start only on machines whose engine has one; \
-             `docker network create --driver overlay {name}` at the cluster's docker.sock creates it for all"
+            "the cluster has no network {name}, so its tasks start only on machines whose engine has a network of that \
+             name; to create it for all machines, run `docker network create --driver overlay {name}` against the \
+             cluster's docker.sock"
         ));
     }
     // The logins are read here, too, so that one that cannot be read stops the deployment before its first step.
@@ -186,7 +187,7 @@ impl Deployment<'_> {
             .collect();
         let done = if done.is_empty() { "nothing".to_owned() } else { done.join(", ") };
         let message = format!("{}\ndone: {done}\nnot done: {}", report.message, left.join(", "));
-        Report { message, ..report }.hint("resolve the cause and deploy again; completed steps are not repeated")
+        Report { message, ..report }.hint("fix the cause and deploy again; completed steps are not repeated")
     }
 
     fn login(&self, spec: &v1::ServiceSpec) -> Result<Option<v1::Confidential>, Report> {
@@ -290,7 +291,7 @@ impl Deployment<'_> {
                 session.output.line_before_end(&format!("Service {name} is up to date"))
             }
             Step::KeepSecret(name) => {
-                session.output.note(&format!("secret {name} stays: {STILL_IN_USE}"));
+                session.output.note(&format!("secret {name} is kept: {STILL_IN_USE}"));
                 Ok(())
             }
             Step::RemoveService(name) => {

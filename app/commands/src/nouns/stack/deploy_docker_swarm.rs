@@ -76,7 +76,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     let ended = run_client(docker.arg(&deploy.name), &session.output)?;
     if !ended.success() {
         return Err(Report::failure(format!("`docker stack deploy` failed: {ended}"))
-            .hint("see its output above; completed steps remain, and another deployment continues from there"));
+            .hint("see the output above; completed steps are kept, and the next deployment continues from there"));
     }
     wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
     super::report_deployed(&deploy.name, &session.output);
@@ -98,7 +98,8 @@ async fn check_networks(stack: &Stack, engine: &Engine) -> Result<(), Report> {
     for name in external_networks(stack) {
         if engine.get(&format!("/networks/{}", escaped(name))).await.is_err_and(|error| error.is_not_found()) {
             return Err(Report::usage(format!("network not found: {name}")).hint(format!(
-                "nothing was changed; it is external, so create it with `docker network create --driver overlay {name}`"
+                "nothing was changed; the network is external, so create it with `docker network create --driver \
+                 overlay {name}`"
             )));
         }
     }
@@ -115,7 +116,7 @@ fn check_files(deploy: &StackDeploy, output: &Output) -> Result<(), Report> {
     if run_client(&mut docker, output)?.success() {
         return Ok(());
     }
-    Err(Report::failure("Docker's client refuses the compose file").hint("correct what it names above"))
+    Err(Report::failure("the Docker CLI rejected the compose file").hint("fix the errors shown above"))
 }
 
 /// Runs Docker's client. The console gets what it has printed afterwards.
@@ -175,7 +176,7 @@ fn version() -> Result<u32, Report> {
 fn no_client(error: &io::Error) -> Report {
     Report::new(
         Exit::Failure,
-        format!("Docker's client is needed to deploy a stack on a Docker Swarm, but cannot be started: {error}"),
+        format!("deploying a stack on a Docker Swarm requires the Docker CLI, which cannot be started: {error}"),
     )
     .hint("install the package docker-ce-cli, or docker-cli from your distribution")
 }
@@ -195,7 +196,7 @@ fn stdin_kept(deploy: &StackDeploy, input: &Input) -> Result<Option<File>, Repor
         return Ok(None);
     }
     if !matches!(input, Input::Standard) {
-        return Err(Report::usage("Docker's client reads the stack file itself").hint("name a file after -c"));
+        return Err(Report::usage("the Docker CLI reads the stack file itself").hint("specify a file with -c"));
     }
     let mut text = String::new();
     let failed = |error: io::Error| Report::failure(format!("cannot read standard input: {error}"));

@@ -46,7 +46,8 @@ pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Resul
     let mut problems = Problems::default();
     let mut trees = Vec::new();
     if paths.iter().filter(|path| is_stdin(path)).count() > 1 {
-        return Err(Report::usage("standard input can be read only once").hint("use -c - once, and files for the rest"));
+        return Err(Report::usage("standard input can be read only once")
+            .hint("use -c - only once, and specify the other compose files by name"));
     }
     for path in paths {
         let (name, bytes) = bytes(path, input)?;
@@ -145,7 +146,7 @@ fn value(
     match read {
         Ok((value, additions)) => {
             for addition in additions {
-                problems.warn(place, format!("secret {}: {addition}, which is kept", wanted.name));
+                problems.warn(place, format!("secret {}: {addition}, which was kept", wanted.name));
             }
             Some(value)
         }
@@ -169,9 +170,9 @@ mod tests {
         std::fs::write(&file, "services: {a: {image: x}}\nsecrets: {p: {file: p.txt}}\n").unwrap();
         for (saved, expected) in [
             (&b"\xff\xfep\0w\0"[..], "secret s_p: the value is encoded as UTF-16"),
-            (b"\xef\xbb\xbfpw", "secret s_p: the value begins with a byte order mark"),
+            (b"\xef\xbb\xbfpw", "secret s_p: the value starts with a byte order mark"),
             (b"pw\n", "secret s_p: the value ends with a newline"),
-            (b"\n", "contains only white space"),
+            (b"\n", "contains only whitespace"),
         ] {
             std::fs::write(dir.path().join("p.txt"), saved).unwrap();
             let (loaded, mut problems) = load(std::slice::from_ref(&file), false, &Input::Standard).unwrap();

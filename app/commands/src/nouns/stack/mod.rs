@@ -58,7 +58,7 @@ pub enum Stack {
         listing: TaskListing,
     },
     Rm {
-        /// Names of stacks
+        /// Stack names
         #[arg(value_name = "STACK", required = true)]
         names: Vec<String>,
     },
@@ -98,20 +98,20 @@ pub struct Files {
 pub struct StackDeploy {
     #[command(flatten)]
     pub files: Files,
-    /// Remove services and unused secrets that the files no longer name
+    /// Remove services and unused secrets that are no longer in the files
     #[arg(long)]
     pub prune: bool,
-    /// Return without waiting for the tasks to run; --detach=false waits
+    /// Return without waiting for the tasks to start; use --detach=false to wait
     #[arg(short, long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set,
         num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub detach: bool,
-    /// Send your registry logins to the workers
+    /// Send your registry credentials to the workers
     #[arg(long)]
     pub with_registry_auth: bool,
-    /// Accept Docker's option; workers look up a tag if the image is missing
+    /// Accepted for Docker compatibility; workers resolve a tag if the image is missing
     #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"], hide = true)]
     pub resolve_image: Option<String>,
-    /// Name of the stack, which begins the names of its services and secrets
+    /// Name of the stack, used as a prefix for its service and secret names
     #[arg(value_name = "STACK")]
     pub name: String,
 }
@@ -120,7 +120,7 @@ pub struct StackDeploy {
 pub struct StackConfig {
     #[command(flatten)]
     pub files: Files,
-    /// Leave variables unexpanded
+    /// Do not expand variables
     #[arg(long)]
     pub skip_interpolation: bool,
 }
@@ -211,7 +211,11 @@ fn deployment_plan(stack: &str, steps: &[StepRow]) -> Plan {
 }
 
 fn report_deployed(stack: &str, output: &Output) {
-    output.created(CreatedKind::Stack, stack, format!("deployed stack {stack}; its state shows when every task runs"));
+    output.created(
+        CreatedKind::Stack,
+        stack,
+        format!("deployed stack {stack}; its state shows when all tasks are running"),
+    );
 }
 
 fn is_of(labels: &BTreeMap<String, String>, stack: &str) -> bool {
@@ -228,7 +232,7 @@ fn check_name(stack: &str) -> Result<(), Report> {
         return Ok(());
     }
     Err(Report::usage(format!("invalid stack name: {stack:?}"))
-        .hint("use letters, digits, - and _, with a letter or digit at both ends"))
+        .hint("use letters, digits, - and _, and start and end with a letter or digit"))
 }
 
 async fn members(stack: &str, session: &Session) -> Result<(Vec<v1::Service>, Vec<v1::Secret>), Report> {

@@ -64,8 +64,7 @@ async fn one(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Re
     let exit = failed.first().map_or(Exit::Failure, |report| report.exit);
     let messages: Vec<&str> = failed.iter().map(|report| report.message.as_str()).collect();
     let text = format!("failed to remove some resources from stack: {stack}\n{}", messages.join("\n"));
-    Err(Report::new(exit, text)
-        .hint("everything else was removed; resolve the errors above, then remove the stack again"))
+    Err(Report::new(exit, text).hint("everything else was removed; fix the errors above, then remove the stack again"))
 }
 
 async fn plan(
@@ -85,7 +84,9 @@ async fn plan(
             // This is no refusal: like Docker, the command removes all that it can.
             let name = shown(&member.name);
             plan.step(PlanAction::Keep, name, format!("also used by {users}"));
-            plan.warn(format!("{name} is in use by {users}: the rest is removed, and then the command fails"));
+            plan.warn(format!(
+                "{name} is in use by {users}: everything else will be removed, and then the command will fail"
+            ));
         }
     }
     for name in view.cluster.iter().flat_map(|cluster| network_names(cluster, stack)) {

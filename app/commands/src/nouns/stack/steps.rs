@@ -87,20 +87,21 @@ fn secret(
     match (found, &wanted.origin) {
         (Some(_), Origin::External) => {}
         (None, Origin::External) => {
-            let text = format!("secret not found: {shown}; it is external, so create it before the stack");
+            let text = format!("secret not found: {shown}; it is external, so create it before you deploy the stack");
             problems.refuse(&wanted.place, text);
         }
         (None, _) => steps.push(Step::CreateSecret(index)),
         (Some(secret), _) if !is_of(&secret.labels, stack) => {
             let text = format!(
-                "secret {shown} exists and does not belong to this stack; write `external: true` to use it, or set \
-                 another `name:`"
+                "secret {shown} exists and does not belong to this stack; set `external: true` to use it, or set a \
+                 different `name:`"
             );
             problems.refuse(&wanted.place, text);
         }
         (Some(secret), _) if secret.template_driver != wanted.template_driver => {
             let text = format!(
-                "secret {shown} exists with another template_driver, which cannot be changed; set another `name:`"
+                "secret {shown} exists with a different template_driver, which cannot be changed; set a different \
+                 `name:`"
             );
             problems.refuse(&wanted.place, text);
         }

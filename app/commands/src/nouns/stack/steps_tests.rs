@@ -55,7 +55,10 @@ fn the_first_deployment_creates_everything() {
     assert_eq!(problems, Vec::<String>::new());
     assert_eq!(steps, [Step::CreateSecret(1), Step::CreateService(0)]);
     let (_, problems) = to_do(TEXT, &[], &[], false);
-    assert_eq!(problems, ["c.yml:2:27: secret not found: out; it is external, so create it before the stack"]);
+    assert_eq!(
+        problems,
+        ["c.yml:2:27: secret not found: out; it is external, so create it before you deploy the stack"]
+    );
 }
 
 #[test]

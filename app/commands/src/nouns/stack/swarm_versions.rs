@@ -69,13 +69,13 @@ fn external(
         || same_kind().find_map(|secret| Some((secret, Some(secret.versions.iter().find(|it| it.name == name)?))));
     let Some((secret, version)) = by_secret.or_else(by_version) else {
         return Err(Report::usage(format!("{}: {} not found: {name}", wanted.place, noun(&wanted.name)))
-            .hint("nothing was changed; it is external, so create it before the stack"));
+            .hint("nothing was changed; it is external, so create it before you deploy the stack"));
     };
     let whole = shown(&secret.name);
     let Some(mut version) = version.filter(|version| version.state() != VersionState::Revoked) else {
         let hint = match secret.current {
             0 => format!("give it a new value with `wardroom {} rotate {whole} FILE`", noun(&secret.name)),
-            _ => format!("write `name: {whole}` for the current version"),
+            _ => format!("set `name: {whole}` to use the current version"),
         };
         return Err(Report::new(Exit::Conflict, format!("{subject} is revoked"))
             .hint(format!("nothing was changed; {hint}, then deploy again")));
@@ -90,7 +90,7 @@ fn external(
         let names_current = |other: &StackSecret| other.name == secret.name || shown(&other.name) == current.name;
         if !stack.secrets.iter().any(|other| names_current(other) && is_used(stack, &other.name)) {
             note(&format!(
-                "{subject} was replaced, so the stack gets {}; write `name: {whole}` for the current version",
+                "{subject} was replaced, so the stack uses {}; set `name: {whole}` to use the current version",
                 current.name
             ));
             version = current;

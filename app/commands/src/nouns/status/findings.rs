@@ -89,7 +89,7 @@ pub fn check(view: &ClusterView, findings: &[Attention], least: Severity) -> Res
     if names.is_empty() {
         return Ok(());
     }
-    let or_mute = if view.monitoring.is_some() { ", or mute it with `wardroom alert mute`" } else { "" };
+    let or_mute = if view.monitoring.is_some() { ", or mute the finding with `wardroom alert mute`" } else { "" };
     Err(Report::failure(format!("the cluster needs attention: {}", wardroom_view::copies::list(&names)))
-        .hint(format!("follow the command beside each finding{or_mute}")))
+        .hint(format!("run the command shown next to each finding{or_mute}")))
 }

@@ -114,7 +114,7 @@ impl Listener {
 async fn answer(path: &str, session: &mut Session) -> Response<Full<Bytes>> {
     let read = tokio::time::timeout(READ_TIMEOUT, status::read(session)).await;
     let timed_out =
-        || Report::failure(format!("the cluster has not answered within {} seconds", READ_TIMEOUT.as_secs()));
+        || Report::failure(format!("the cluster did not respond within {} seconds", READ_TIMEOUT.as_secs()));
     let (status, text) = match (path, read.unwrap_or_else(|_elapsed| Err(timed_out()))) {
         ("/metrics", Ok(read)) => (StatusCode::OK, page(&read)),
         // A cluster that does not answer is a metric, too.

@@ -18,7 +18,7 @@ use crate::time;
 
 pub fn up(is_up: bool) -> String {
     let mut page = String::new();
-    gauge(&mut page, "up", "Whether the cluster answers.", &[("", usize::from(is_up))]);
+    gauge(&mut page, "up", "Whether the cluster is responding.", &[("", usize::from(is_up))]);
     page
 }
 
@@ -34,7 +34,7 @@ pub fn page(read: &ClusterStatus) -> String {
     ];
     gauge(&mut page, "attention", "Entries that need attention in `wardroom status`.", &attention);
     let managers = [("{state=\"answers\"}", status.managers.len()), ("{state=\"lost\"}", status.lost.len())];
-    gauge(&mut page, "managers", "Managers of the cluster.", &managers);
+    gauge(&mut page, "managers", "Managers in the cluster.", &managers);
     let has_leader = usize::from(!status.leader.is_empty());
     gauge(&mut page, "has_leader", "Whether the cluster has a leader.", &[("", has_leader)]);
     let figure = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
@@ -45,7 +45,7 @@ pub fn page(read: &ClusterStatus) -> String {
 
     let (ready, other): (Vec<_>, Vec<_>) = members::workers(view).partition(|node| node.state() == NodeState::Ready);
     let workers = [("{state=\"ready\"}", ready.len()), ("{state=\"down\"}", other.len())];
-    gauge(&mut page, "workers", "Workers of the cluster.", &workers);
+    gauge(&mut page, "workers", "Workers in the cluster.", &workers);
     gauge(&mut page, "secrets", "Secrets and configs.", &[("", view.secret_count())]);
     gauge(&mut page, "services", "Services.", &[("", view.services.len())]);
     let running = view.tasks.values().filter(|task| members::is_running(view, task)).count();
@@ -59,7 +59,7 @@ pub fn page(read: &ClusterStatus) -> String {
         + copies::suspect_machines(view).filter(|machine| copies::is_removed(view, machine)).count();
     let files =
         [("{state=\"present\"}", present.count()), ("{state=\"erasure_unproved\"}", owed), ("{state=\"lost\"}", lost)];
-    gauge(&mut page, "files", "Secret files in the memory of workers.", &files);
+    gauge(&mut page, "files", "Secret files in workers' memory.", &files);
     let rotations = view.rotations.values().filter(|rotation| rotations::is_running(rotation)).count();
     gauge(&mut page, "rotations_running", "Unfinished rotations.", &[("", rotations)]);
     add_findings(&mut page, read);
@@ -74,7 +74,7 @@ fn add_findings(page: &mut String, read: &ClusterStatus) {
         let labels = format!("{{name=\"{}\",severity=\"{}\"}}", entry.check.name(), entry.severity.word());
         *counts.entry(labels).or_default() += 1;
     }
-    family(page, "findings", "gauge", "Findings that are not muted, by the name of their check.", counts);
+    family(page, "findings", "gauge", "Findings that are not muted, by check.", counts);
     let refusals = read.view.cluster.iter().filter(|_| read.view.monitoring.is_some()).map(|it| ("", it.refusals));
     family(page, "refusals_total", "counter", "Calls that the managers have refused.", refusals);
 }
@@ -89,10 +89,16 @@ fn add_dates(page: &mut String, view: &ClusterView, now_ms: i64) {
     let values = view.secrets.values().filter(|secret| !due::is_replaced_in_time(secret)).filter_map(ends_at_ms);
     let ends = calendar.items.iter().filter(is_end).map(|due| due.at_ms).chain(values);
     let next = ends.min().map(|at_ms| ("", at_ms / 1000));
-    family(page, "next_end_timestamp_seconds", "gauge", "When the next thing ends that a person must renew.", next);
+    family(
+        page,
+        "next_end_timestamp_seconds",
+        "gauge",
+        "Time of the next expiry that requires a manual renewal.",
+        next,
+    );
     let last = view.monitoring.as_ref().and_then(|monitoring| monitoring.backups.last());
     let age = last.map(|backup| ("", now_ms.saturating_sub(backup.at_ms).max(0) / 1000));
-    family(page, "backup_age_seconds", "gauge", "Age of the newest backup on record.", age);
+    family(page, "backup_age_seconds", "gauge", "Age of the newest recorded backup.", age);
 }
 
 fn add_managers(page: &mut String, view: &ClusterView) {
@@ -113,9 +119,11 @@ fn add_managers(page: &mut String, view: &ClusterView) {
     add("disk_used_bytes", "Size of a manager's log and snapshot.", &|_, _, log| {
         (log.bytes + log.snapshot_bytes).to_string()
     });
-    add("sync_median_seconds", "Median time of a sync of a manager's log.", &|_, _, log| seconds(log.fsync_p50_us));
-    add("sync_slowest_seconds", "Time that 99 of 100 syncs stay below.", &|_, _, log| seconds(log.fsync_p99_us));
-    add("lag_entries", "Log entries by which a manager is behind.", &|manager, _, _| manager.lag.to_string());
+    add("sync_median_seconds", "Median fsync time of a manager's log.", &|_, _, log| seconds(log.fsync_p50_us));
+    add("sync_slowest_seconds", "99th percentile fsync time of a manager's log.", &|_, _, log| {
+        seconds(log.fsync_p99_us)
+    });
+    add("lag_entries", "Number of log entries that a manager is behind.", &|manager, _, _| manager.lag.to_string());
 }
 
 fn gauge(page: &mut String, name: &str, help: &str, samples: &[(&str, usize)]) {

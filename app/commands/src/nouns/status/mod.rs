@@ -40,16 +40,16 @@ pub const RAFT_COMMANDS: &[Command] = &[
 ];
 
 const SEVERITIES: &[Choice<Severity>] = &[
-    Choice { word: "warning", help: "Something will fail or is unsafe, or worse", value: Severity::Warning },
-    Choice { word: "failure", help: "Something does not work now", value: Severity::Failure },
+    Choice { word: "warning", help: "Something will fail or is unsafe; includes failures", value: Severity::Warning },
+    Choice { word: "failure", help: "Something is not working now", value: Severity::Failure },
 ];
 
 #[derive(Debug, Args)]
 pub struct Status {
-    /// Show the whole checklist, also what is met or muted
+    /// Show all checks, including those that passed or are muted
     #[arg(short, long)]
     pub all: bool,
-    /// Exit with 1 if a finding that is not muted has this severity
+    /// Exit with status 1 if an unmuted finding has at least this severity
     #[arg(long, value_name = "SEVERITY", value_parser = choice(SEVERITIES))]
     pub fail_on: Option<Severity>,
 }
@@ -145,7 +145,7 @@ fn page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, Stri
     line("Host:", at);
     let term = if term == 0 { String::new() } else { format!(", term {term}") };
     line("Leader:", &format!("{leader}{term}"));
-    line("Managers:", &format!("{} of {} answer", status.managers.len(), status.managers.len() + status.lost.len()));
+    line("Managers:", &format!("{} of {} reachable", status.managers.len(), status.managers.len() + status.lost.len()));
     if let Some(cluster) = &view.cluster {
         line("Autolock:", &swarm::autolock(cluster));
     }
@@ -160,7 +160,7 @@ fn page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, Stri
     let is_silent = |file: &&v1::Holding| view.nodes.get(&file.node_id).is_none_or(|it| it.state() != NodeState::Ready);
     let silent = match present_files(view).filter(is_silent).count() {
         0 => String::new(),
-        silent => format!(", {silent} of them on nodes that do not answer"),
+        silent => format!(", {silent} of them on unreachable nodes"),
     };
     line("Files:", &format!("{} in workers' memory{silent}", enum_names::count(files, "file")));
     let running = view.rotations.values().filter(|rotation| rotations::is_running(rotation));
@@ -170,7 +170,7 @@ fn page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, Stri
     }
     let quorum = Quorum::of(view);
     if quorum.members > 0 && !quorum.holds() {
-        line("As of:", &format!("index {}; without a quorum, newer facts are not known", status.index));
+        line("As of:", &format!("index {}; without a quorum, newer changes are unknown", status.index));
     }
     for (label, text) in findings {
         line(label, text);
@@ -224,10 +224,10 @@ pub fn check_leader(status: &v1::StatusResponse) -> Result<(), Report> {
     let answering = status.managers.len();
     let lost = status.lost.len();
     let hint = if answering > lost {
-        "enough managers answer, so they elect a leader soon; repeat the command"
+        "enough managers are reachable, so a leader should be elected soon; try again"
     } else {
-        "start managers until more than half of them answer; if they are lost for good, \
-         `wardroom swarm init --force-new-cluster` continues with one manager"
+        "start managers until more than half of them are reachable; if they are permanently lost, `wardroom swarm init \
+         --force-new-cluster` recovers the cluster with one manager"
     };
     Err(Report::new(Exit::NoQuorum, NO_LEADER).hint(hint))
 }
@@ -390,6 +390,6 @@ mod raft_tests {
         };
         assert!(hint(1, 2).contains("--force-new-cluster"));
         assert!(hint(1, 1).contains("--force-new-cluster"));
-        assert!(hint(2, 1).contains("they elect a leader soon"));
+        assert!(hint(2, 1).contains("a leader should be elected soon"));
     }
 }

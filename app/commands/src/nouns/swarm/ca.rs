@@ -23,7 +23,7 @@ pub struct SwarmCa {
     /// Replace the root certificate without disconnecting nodes
     #[arg(long)]
     pub rotate: bool,
-    /// With --rotate: set the validity of node certificates, at least 1h
+    /// With --rotate: set how long node certificates are valid, at least 1h
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub cert_expiry: Option<Duration>,
     /// Return without waiting for the nodes to get new certificates
@@ -43,18 +43,17 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
     }
     let mut request =
         v1::RotateRootRequest { certificate_life_ms: ca.cert_expiry.map(duration::millis), ..Default::default() };
-    let plan = Plan::for_cluster("New root certificate", "rotate its root")
-        .caution("a node that is down gets its certificate when it returns");
+    let plan = Plan::for_cluster("New root certificate", "rotate its root certificate")
+        .caution("an offline node gets its new certificate when it reconnects");
     if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
     let mut answer = session.call(request).await?;
     session.output.accepted(answer.index, Change::Root);
     if !session.waits(ca.detach) {
-        session.output.note(
-            "nodes get new certificates one after another; `wardroom swarm ca --format json` shows how \
-                   many are left",
-        );
+        session
+            .output
+            .note("nodes get new certificates one at a time; `wardroom swarm ca --format json` shows how many remain");
         return finish(ca, &answer, None, session);
     }
     let progress = follow(ca, &answer, session).await?;
@@ -168,7 +167,7 @@ async fn follow(ca: &SwarmCa, response: &v1::RotateRootResponse, session: &mut S
         session.output.info(&format!("desired root digest: sha256:{}", response.fingerprint));
     }
     if !ca.quiet {
-        session.output.note("the rotation continues without this command; Ctrl-C ends only the command");
+        session.output.note("the rotation continues in the background; Ctrl-C stops only this command");
     }
     let mut feed = WatchFeed::new(session.client.clone(), WATCHED, false);
     let mut view = ClusterView::default();
@@ -204,15 +203,15 @@ fn finish(
     if let Some(progress) = progress {
         if !progress.down.is_empty() {
             session.output.note(&format!(
-                "{} down, and will get new certificates on return: {}",
+                "{} down and will get new certificates after reconnecting: {}",
                 if progress.down.len() == 1 { "one node is" } else { "some nodes are" },
                 progress.down.join(", ")
             ));
         }
         if progress.operators > 0 {
             session.output.note(&format!(
-                "operators with a certificate of the old root: {}; the old root stays trusted until they expire \
-                 or are removed",
+                "operators with a certificate from the old root: {}; the old root stays trusted until these \
+                 certificates expire or the operators are removed",
                 progress.operators
             ));
         }

@@ -22,7 +22,7 @@ use crate::{object, time};
 
 #[derive(Debug, Args)]
 pub struct SwarmDek {
-    /// Replace the key of every manager and destroy the old one
+    /// Replace every manager's disk encryption key (DEK) and destroy the old one
     #[arg(long)]
     pub rotate: bool,
     /// Return without waiting for the managers
@@ -55,7 +55,7 @@ async fn show(session: &mut Session) -> Result<(), Report> {
 async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateDekRequest::default();
     let plan = Plan::for_cluster("New disk keys on every manager", "rotate its disk keys")
-        .caution("older copies of the disks stay readable with the old keys");
+        .caution("existing copies of the disks can still be read with the old keys");
     if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
@@ -63,8 +63,7 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
     let mut document = json!({ "order": response.order, "index": response.index });
     session.output.accepted(response.index, Change::DiskKeys { order: response.order });
     if !session.waits(dek.detach) {
-        let given =
-            format!("DEK rotation {} has started; the managers complete it without this command.", response.order);
+        let given = format!("DEK rotation {} has started and continues in the background.", response.order);
         return session.output.line_or_json(&given, &document);
     }
     let target = KeyTarget { index: response.index, order: response.order, ..KeyTarget::default() };
@@ -272,7 +271,7 @@ impl Deks<'_> {
 
     fn lost(&self, node: &v1::Node) -> String {
         let lost = self.status.lost.iter().find(|lost| lost.node_id == node.id);
-        lost.map_or("does not answer".to_owned(), |lost| format!("does not answer: {}", lost.reason))
+        lost.map_or("unreachable".to_owned(), |lost| format!("unreachable: {}", lost.reason))
     }
 }
 

@@ -108,11 +108,11 @@ fn every_dek_that_still_encrypts_data_has_a_line() {
             "host-m2|3|0a0b0c0d|3 minutes|12|2 segments, 2.0 KiB|1, 512 bytes|2 of 3|none|rotating: snapshot",
             "4|0|0 segments, 0 bytes|-|new",
             "2|7|1 segment, 1.0 KiB|-|old",
-            "host-m3|3|01020304|3 minutes|2 of 3|epoch 1 (old)|does not answer: connection refused",
+            "host-m3|3|01020304|3 minutes|2 of 3|epoch 1 (old)|unreachable: connection refused",
         ]
     );
     let column = |text: &str| table.lines().find_map(|line| line.find(text));
-    for (heading, cell) in [("LOG", "0 segments"), ("ORDER", "2 of 3"), ("STATE", "new"), ("STATE", "does not")] {
+    for (heading, cell) in [("LOG", "0 segments"), ("ORDER", "2 of 3"), ("STATE", "new"), ("STATE", "unreachable")] {
         assert_eq!(column(cell), column(heading), "{cell}");
     }
     assert_eq!(deks.owed(), ["DEK rotation 3 (db v1 shredded) is not finished on host-m2, host-m3"]);

@@ -89,11 +89,11 @@ fn page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
         ("Role", role),
         ("Cluster ID", &info.cluster_id),
         ("Address", &info.address),
-        ("Listens at", &info.listen),
+        ("Listens on", &info.listen),
         ("Managers", &info.managers.join(", ")),
         ("Certificate", &time::validity(info.certificate_not_after_ms, now_ms)),
         ("Version", &info.version),
-        ("State in", &info.state_dir),
+        ("State dir", &info.state_dir),
         ("Process", &info.pid.to_string()),
     ];
     let mut page = String::new();

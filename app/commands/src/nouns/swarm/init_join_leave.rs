@@ -25,13 +25,13 @@ use crate::session::Session;
 pub struct SwarmInit {
     #[command(flatten)]
     pub addresses: Addresses,
-    /// Require an unlock key after each restart of a manager, and print it
+    /// Require an unlock key whenever a manager restarts, and print the key
     #[arg(long, conflicts_with = "force_new_cluster")]
     pub autolock: bool,
     /// Set the node's availability: active, pause or drain
     #[arg(long, value_parser = choice(AVAILABILITIES), default_value = "active")]
     pub availability: v1::Availability,
-    /// Set the validity of node certificates, at least 1h (default 2160h)
+    /// Set how long node certificates are valid, at least 1h (default 2160h)
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub cert_expiry: Option<Duration>,
     /// Set the heartbeat interval of workers (default 5s)
@@ -43,7 +43,7 @@ pub struct SwarmInit {
     /// Set the number of log entries between snapshots (default 10000)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_interval: Option<u64>,
-    /// Recover a cluster that lost its quorum, from this manager's state
+    /// Recover a cluster that has lost its quorum, using this manager's state
     #[arg(long)]
     pub force_new_cluster: bool,
     /// Set the name of the cluster (default: default)
@@ -53,7 +53,7 @@ pub struct SwarmInit {
 
 #[derive(Debug, Args)]
 pub struct SwarmJoin {
-    /// Join with this token; other users can see it, so prefer --token-file
+    /// Join with this token; other users can see arguments, so prefer --token-file
     #[arg(long, value_name = "TOKEN", conflicts_with = "token_file")]
     pub token: Option<String>,
     /// Read the join token from a file (- for stdin)
@@ -64,7 +64,7 @@ pub struct SwarmJoin {
     /// Set the node's availability: active, pause or drain
     #[arg(long, value_parser = choice(AVAILABILITIES), default_value = "active")]
     pub availability: v1::Availability,
-    /// Addresses of managers, tried in turn (default port 2377)
+    /// Manager addresses, tried in order (default port 2377)
     #[arg(value_name = "HOST:PORT", required = true)]
     pub remotes: Vec<String>,
 }
@@ -165,8 +165,8 @@ pub async fn join(join: &SwarmJoin, session: &mut Session) -> Result<(), Report>
 fn remotes(texts: &[String]) -> Result<Vec<String>, Report> {
     let read = |text: &String| {
         manager_address(text).ok_or_else(|| {
-            Report::usage(format!("`{}` is not the address of a manager", sanitize(text)))
-                .hint("write HOST:PORT, as `wardroom swarm join-token` shows it")
+            Report::usage(format!("`{}` is not a valid manager address", sanitize(text)))
+                .hint("use HOST:PORT, as shown by `wardroom swarm join-token`")
         })
     };
     texts.iter().map(read).collect()

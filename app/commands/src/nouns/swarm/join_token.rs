@@ -17,10 +17,10 @@ use crate::time;
 
 #[derive(Debug, Args)]
 pub struct SwarmJoinToken {
-    /// Create a new token and reject the old one
+    /// Create a new token and invalidate the old one
     #[arg(long)]
     pub rotate: bool,
-    /// Expire the new token after this time
+    /// Set how long the new token is valid
     #[arg(long, value_name = "DURATION", requires = "rotate", value_parser = duration::parse_positive)]
     pub ttl: Option<Duration>,
     /// Limit how many nodes can join with the new token
@@ -111,7 +111,7 @@ fn limits(facts: &v1::JoinTokenFacts, now_ms: i64) -> Option<String> {
     let uses = (facts.max_uses != 0).then(|| {
         let left = facts.max_uses.saturating_sub(facts.uses);
         match left {
-            0 => "is used up".to_owned(),
+            0 => "has no uses left".to_owned(),
             left => format!("is valid for {}", enum_names::count(left as usize, "more node")),
         }
     });
@@ -135,7 +135,7 @@ mod tests {
         };
         assert_eq!(limits(&facts(0, 0, 9), 5), None);
         assert_eq!(limits(&facts(3_600_005, 0, 0), 5).unwrap(), "expires in about an hour");
-        assert_eq!(limits(&facts(4, 1, 1), 5).unwrap(), "has expired and is used up");
+        assert_eq!(limits(&facts(4, 1, 1), 5).unwrap(), "has expired and has no uses left");
         assert_eq!(limits(&facts(0, 3, 1), 5).unwrap(), "is valid for 2 more nodes");
     }
 }

@@ -63,7 +63,7 @@ pub const COMMANDS: &[Command] = &[
     command("swarm", "init", "Create a cluster with this machine as its first manager").changing().review(Review::None),
     command("swarm", "join", "Join this machine to a cluster").changing().review(Review::None),
     command("swarm", "join-token", "Show or rotate a join token").key("6 n enter").changing_with("rotate"),
-    command("swarm", "leave", "Leave the cluster and erase the state and secrets of this machine").changing(),
+    command("swarm", "leave", "Leave the cluster and erase this machine's state and secrets").changing(),
     command("swarm", "update", "Update the settings of the cluster").key("3 .").changing().asking(),
     command("swarm", "unlock", "Unlock the managers on this machine").changing().review(Review::None),
     command("swarm", "unlock-key", "Show or rotate the unlock key").key("3 r").changing_with("rotate").asking(),
@@ -71,8 +71,8 @@ pub const COMMANDS: &[Command] = &[
     command("swarm", "dek", "Show or rotate the keys that encrypt the managers' disks")
         .key("3 .").changing_with("rotate").asking(),
     command("swarm", "ca", "Show or rotate the root certificate").key("3 .").changing_with("rotate").asking(),
-    command("swarm", "step-down", "Hand leadership over to another manager").key("2 .").changing(),
-    command("swarm", "info", "Show the role and state of this machine in its cluster"),
+    command("swarm", "step-down", "Transfer leadership to another manager").key("2 .").changing(),
+    command("swarm", "info", "Show this machine's role and state in its cluster"),
 ];
 
 pub async fn dispatch(command: &Swarm, session: &mut Session) -> Result<(), Report> {

@@ -24,9 +24,9 @@ pub async fn managers_view(kinds: &[Kind], session: &Session) -> Result<(Cluster
 
 pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Report> {
     let (view, _) = managers_view(&[Kind::Node], session).await?;
-    let mut plan = Plan::new("Let another manager lead", "hand over", "");
+    let mut plan = Plan::new("Transfer leadership to another manager", "transfer leadership", "");
     let Some(leader) = view.leader() else {
-        plan.refuse("no manager leads now");
+        plan.refuse("the cluster has no leader");
         return Ok(plan);
     };
     let name = view.hostname(&leader.node_id);
@@ -37,20 +37,20 @@ pub async fn step_down(to: Option<&str>, session: &Session) -> Result<Plan, Repo
     let mut candidates = managers(&view);
     candidates.retain(|manager| manager.answers() && !manager.learns && !manager.leads());
     match &next {
-        _ if candidates.is_empty() => plan.refuse("no other manager responds"),
-        Some(next) if next.id == leader.node_id => plan.refuse(format!("{name} leads already")),
+        _ if candidates.is_empty() => plan.refuse("no other manager is responding"),
+        Some(next) if next.id == leader.node_id => plan.refuse(format!("{name} is already the leader")),
         Some(next) if candidates.iter().all(|manager| manager.node.id != next.id) => {
-            plan.refuse(format!("{} does not respond: choose another", next.hostname));
+            plan.refuse(format!("{} is not responding: choose another manager", next.hostname));
         }
         _ => {}
     }
     let took = match leader.elections.last() {
-        Some(last) if last.gap_ms > 0 => format!("; the last change took {}", time::precise(last.gap_ms)),
+        Some(last) if last.gap_ms > 0 => format!("; the last leader change took {}", time::precise(last.gap_ms)),
         _ => String::new(),
     };
     let who = next.map_or_else(|| "another manager".to_owned(), |next| next.hostname);
-    plan.step(PlanAction::Move, who, format!("leads instead of {name}"));
-    plan.step(PlanAction::Keep, "changes", format!("wait until it does{took}"));
+    plan.step(PlanAction::Move, who, format!("replaces {name} as the leader"));
+    plan.step(PlanAction::Keep, "changes", format!("wait until the new leader is elected{took}"));
     Ok(plan)
 }
 
@@ -59,11 +59,11 @@ pub async fn join_token(request: &v1::RotateJoinTokenRequest, session: &Session)
     let word = role.word();
     let uses = members::join_token(&session.view(&[Kind::Cluster]).await?, role).map_or(0, |facts| facts.uses);
     let mut plan = Plan::new(format!("New join token for {word}s"), "create it", word);
-    plan.step(PlanAction::Cut, "old token", format!("used {}; refused at once", count(uses, "time")));
-    plan.step(PlanAction::Create, format!("new {word} token"), "admits machines from now on");
+    plan.step(PlanAction::Cut, "old token", format!("used {}; becomes invalid immediately", count(uses, "time")));
+    plan.step(PlanAction::Create, format!("new {word} token"), "lets machines join from now on");
     // Docker's tokens cannot expire.
     if role == Role::Manager && request.ttl_ms == 0 && !session.target.is_swarm() {
-        plan.warn("managers get every key: let their token expire");
+        plan.warn("a manager receives every key, so set an expiry time for this token");
     }
     Ok(plan)
 }
@@ -80,25 +80,25 @@ fn lock_plan(view: &ClusterView, connected: &str, is_embedded: bool) -> Plan {
     let what = if is_embedded { format!("the whole cluster {cluster}") } else { view.hostname(connected).to_owned() };
     let epoch = keys::unlock_epoch(view);
     let mut plan = Plan::new(format!("Lock {what}"), "lock it", &cluster)
-        .caution(format!("have the unlock key of epoch {epoch} at hand: without it {what} stays locked"));
+        .caution(format!("make sure that you have the unlock key of epoch {epoch}: without it, {what} stays locked"));
     let mut locked = managers(view);
     locked.retain(|manager| is_embedded || manager.node.id == connected);
     for manager in &locked {
-        plan.step(PlanAction::Cut, &manager.node.hostname, "wipes its keys from memory and stops serving");
+        plan.step(PlanAction::Cut, &manager.node.hostname, "erases its keys from memory and stops serving requests");
     }
     let tasks =
         view.tasks.values().filter(|task| is_active(task) && (is_embedded || task.node_id == connected)).count();
     if tasks > 0 {
-        plan.step(PlanAction::Cut, "tasks", format!("{tasks} end, because they belong to the same process"));
+        plan.step(PlanAction::Cut, "tasks", format!("{tasks} will stop, because they belong to the same process"));
     }
-    plan.step(PlanAction::Keep, "disks", "unchanged; the unlock key opens them");
+    plan.step(PlanAction::Keep, "disks", "unchanged; the unlock key decrypts them");
     if !keys::autolock(view) {
-        plan.refuse("autolock is off, so the keys on its disk are not protected; turn it on first");
+        plan.refuse("autolock is off, so the keys on disk are not protected; turn autolock on first");
     }
     let quorum = Quorum::of(view);
     let left = quorum.answering.saturating_sub(locked.len());
     if left * 2 <= quorum.members {
-        plan.warn(format!("{left} of {} managers are left: the cluster loses its quorum", quorum.members));
+        plan.warn(format!("only {left} of {} managers will remain: the cluster will lose its quorum", quorum.members));
     }
     plan
 }
@@ -111,7 +111,7 @@ pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
         plan.refuse("this node is not part of a swarm");
         return Ok(plan);
     }
-    plan.step(PlanAction::Cut, "tasks", "all on this machine end");
+    plan.step(PlanAction::Cut, "tasks", "all tasks on this machine stop");
     plan.step(PlanAction::Erase, "secret files", "all on this machine");
     plan.step(PlanAction::Destroy, "identity", "the key and certificate of this node");
     if info.role() == Role::Manager {

@@ -24,7 +24,7 @@ pub fn update_request(update: &SwarmUpdate) -> Result<v1::UpdateClusterRequest, 
     };
     if request == v1::UpdateClusterRequest::default() {
         return Err(Report::usage("nothing to change").hint(
-            "give --autolock, --cert-expiry, --dispatcher-heartbeat, --task-history-limit, --snapshot-interval, \
+            "specify --autolock, --cert-expiry, --dispatcher-heartbeat, --task-history-limit, --snapshot-interval, \
              --refuse-env, --operators-on-managers, --runners, --no-runners or --old-cluster-gone",
         ));
     }
@@ -43,7 +43,7 @@ pub fn role(text: &str) -> Result<v1::Role, Report> {
     match text {
         "worker" => Ok(v1::Role::Worker),
         "manager" => Ok(v1::Role::Manager),
-        other => Err(Report::usage(format!("unknown role {}", sanitize(other))).hint("write worker or manager")),
+        other => Err(Report::usage(format!("unknown role {}", sanitize(other))).hint("use worker or manager")),
     }
 }
 

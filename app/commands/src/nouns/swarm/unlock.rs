@@ -20,7 +20,7 @@ use crate::{object, time};
 
 #[derive(Debug, Default, Args)]
 pub struct SwarmUnlock {
-    /// Read the unlock key, or one share a line, from a file (- for stdin)
+    /// Read the unlock key, or one share per line, from a file (- for stdin)
     #[arg(long, value_name = "FILE|-", conflicts_with = "key_fd")]
     pub key_file: Option<PathBuf>,
     /// Read the unlock key from this open file descriptor
@@ -129,7 +129,7 @@ fn progress_note(before: &v1::LockFacts, now: &v1::LockFacts) -> Option<String> 
     if now.shares_have > before.shares_have {
         return Some(accepted(now));
     }
-    Some("this share was accepted before".to_owned())
+    Some("this share was already accepted".to_owned())
 }
 
 /// The error if the input ended before all managers were unlocked.
@@ -138,8 +138,8 @@ fn ended(facts: &v1::LockFacts, is_begun: bool, is_interactive: bool) -> Report 
         return Report::new(Exit::Locked, "cancelled, the swarm is still locked").hint(waits(facts));
     }
     if !is_begun {
-        return Report::usage("no unlock key was given")
-            .hint("write the key (SWMKEY-1-...) or each share (SWMSHARE-1-...) on its own line");
+        return Report::usage("no unlock key was entered")
+            .hint("put the key (SWMKEY-1-...) or each share (SWMSHARE-1-...) on its own line");
     }
     if facts.shares_have > 0 {
         let text =
@@ -151,21 +151,23 @@ fn ended(facts: &v1::LockFacts, is_begun: bool, is_interactive: bool) -> Report 
 }
 
 const EARLIER_KEY: &str =
-    "`wardroom swarm unlock-key --epoch N` shows the key of an earlier epoch, on an unlocked manager";
+    "to show the key of an earlier epoch, run `wardroom swarm unlock-key --epoch N` on an unlocked manager";
 
 /// Explains why a key was refused. `facts` is the state after the refusal.
 fn refusal(error: CallError, facts: &v1::LockFacts) -> Report {
     let text = clean_lines(&error.to_string());
     match error {
-        CallError::Invalid(_) => Report::usage(text).hint("a key begins with SWMKEY-1-, a share with SWMSHARE-1-"),
+        CallError::Invalid(_) => {
+            Report::usage(text).hint("a key starts with SWMKEY-1-, and a share starts with SWMSHARE-1-")
+        }
         _ if error.cause() == Some(Cause::WrongUnlockKey) => {
             let waiting = if facts.managers.is_empty() { String::new() } else { waits(facts) + "; " };
             Report::new(Exit::Permission, text).hint(waiting + EARLIER_KEY)
         }
         CallError::Unavailable(_) if facts.wait_ms > 0 => Report::new(Exit::Conflict, too_many(facts))
-            .hint("wait, then enter the correct key; until then, every key is refused"),
+            .hint("wait, then enter the correct key; every key is refused during the waiting period"),
         CallError::Precondition(_) => {
-            Report::new(Exit::Conflict, NOT_LOCKED).hint("another operator has unlocked it in the meantime")
+            Report::new(Exit::Conflict, NOT_LOCKED).hint("another operator has unlocked the swarm in the meantime")
         }
         other => other.into(),
     }

@@ -22,16 +22,16 @@ pub struct SwarmUnlockKey {
     /// Create a new unlock key for all managers
     #[arg(long, conflicts_with = "epoch")]
     pub rotate: bool,
-    /// Print only the key, or one share a line
+    /// Print only the key, or one share per line
     #[arg(short, long)]
     pub quiet: bool,
     /// Split the key into N shares
     #[arg(long, value_name = "N", requires = "threshold", value_parser = clap::value_parser!(u32).range(2..=255))]
     pub shares: Option<u32>,
-    /// Set the number of shares that unlock a manager
+    /// Set the number of shares required to unlock a manager
     #[arg(long, value_name = "K", requires = "shares", value_parser = clap::value_parser!(u32).range(2..=255))]
     pub threshold: Option<u32>,
-    /// Show the unlock key with this number
+    /// Show the unlock key of this epoch (key number)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub epoch: Option<u32>,
     /// Return without waiting for all managers to use the new key
@@ -69,7 +69,7 @@ async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mu
         return Ok(());
     }
     if !arguments.quiet {
-        session.output.note("this key is new; the managers need it from now on");
+        session.output.note("this is a new key; the managers require it from now on");
     }
     activate_and_wait(epoch, arguments.detach, arguments.quiet, session).await
 }
@@ -96,7 +96,7 @@ async fn read(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::GetUn
 async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(), Report> {
     let mut request = v1::RotateUnlockKeyRequest::default();
     let plan = Plan::for_cluster("New unlock key", "rotate its unlock key")
-        .caution("the new key is shown next; the old key only opens the disks of managers that are down");
+        .caution("the new key is shown next; the old key will unlock only managers that are currently down");
     if !session.approve_request(Ask::OnTerminal, &mut request, plan).await? {
         return Ok(());
     }
@@ -131,9 +131,9 @@ fn print(
     }
     session.output.text(&with_unlock_command(shown.page(), &session.target))?;
     if let Some(threshold) = shown.threshold {
-        session
-            .output
-            .info(&format!("WARNING: give each share to another person; any {threshold} of them together are the key"));
+        session.output.info(&format!(
+            "WARNING: give each share to a different person; any {threshold} shares together are equivalent to the key"
+        ));
     }
     Ok(())
 }
@@ -224,7 +224,7 @@ pub fn unseen(mut report: Report) -> Report {
 
 /// The error if autolock is off, with Docker's message.
 pub fn none_is_set() -> Report {
-    Report::new(Exit::Conflict, "no unlock key is set").hint("`wardroom swarm update --autolock=true` sets one")
+    Report::new(Exit::Conflict, "no unlock key is set").hint("set one with `wardroom swarm update --autolock=true`")
 }
 
 /// Docker's text for a new unlock key, for example after `swarm init --autolock`.
@@ -273,10 +273,9 @@ impl<'a> PrintedKey<'a> {
         };
         let numbered = self.lines.iter().zip(1..).map(|(share, number)| format!("{number:>5}  {share}\n"));
         Zeroizing::new(format!(
-            "To unlock a swarm manager after it restarts, any {threshold} of {} people run the `wardroom swarm \
-             unlock`\n\
-             command, one after another, and provide their share:\n\n{}\n\
-             These shares cannot be combined with shares from another call.\n",
+            "To unlock a swarm manager after it restarts, any {threshold} of {} people must run the \
+             `wardroom swarm unlock`\ncommand, one after another, and provide their share:\n\n{}\nThese shares cannot \
+             be combined with shares from another run of this command.\n",
             self.lines.len(),
             numbered.collect::<String>()
         ))

@@ -34,8 +34,9 @@ impl KeySource {
     /// The source that the options name. Without options, a prompt on the terminal, or standard input.
     pub fn open(unlock: &SwarmUnlock) -> Result<Self, Report> {
         if !unlock.misplaced.is_empty() {
-            return Err(Report::usage("unlock keys cannot be given on the command line").hint(format!(
-                "if this was a key, rotate it, because other users and the shell's history may have it; {INSTEAD}"
+            return Err(Report::usage("an unlock key cannot be passed as an argument").hint(format!(
+                "if the argument was a key, rotate it, because other users may have seen it and it may be in your \
+                 shell history; {INSTEAD}"
             )));
         }
         match (&unlock.key_file, unlock.key_fd) {
@@ -79,7 +80,7 @@ impl KeySource {
     fn stdin_unless_seen() -> Result<Self, Report> {
         if io::stdin().is_terminal() {
             return Err(Report::usage("standard input is a terminal, which would show the typed text")
-                .hint("omit the option to get a prompt"));
+                .hint("omit the option to be prompted"));
         }
         Ok(Self::stdin())
     }
@@ -145,7 +146,7 @@ fn next_line(reader: &mut dyn Read) -> io::Result<Option<SecretBytes>> {
         let length = bytes.read_until(b'\n', &mut line)?;
         let line = SecretBytes::new(line);
         if length > LINE_BYTES_MAX && !line.expose().ends_with(b"\n") {
-            return Err(io::Error::other("a line is longer than any key"));
+            return Err(io::Error::other("a line is too long to be a key"));
         }
         let line = trimmed(&line);
         if length == 0 || !line.is_empty() {
@@ -195,7 +196,7 @@ mod tests {
     fn an_overlong_line_is_refused() {
         assert_eq!(lines(&"k".repeat(LINE_BYTES_MAX)).len(), 1);
         let error = next_line(&mut io::repeat(b'k')).err().unwrap();
-        assert_eq!(error.to_string(), "a line is longer than any key");
+        assert_eq!(error.to_string(), "a line is too long to be a key");
     }
 
     #[test]

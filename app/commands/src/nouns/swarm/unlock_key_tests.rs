@@ -101,10 +101,10 @@ fn shares_are_numbered_except_in_output_for_programs() {
     assert_eq!(*shown.bare(), "SWMSHARE-1-a\nSWMSHARE-1-b\n");
     assert_eq!(
         *shown.page(),
-        "To unlock a swarm manager after it restarts, any 2 of 2 people run the `wardroom swarm unlock`\n\
+        "To unlock a swarm manager after it restarts, any 2 of 2 people must run the `wardroom swarm unlock`\n\
          command, one after another, and provide their share:\n\
          \n    1  SWMSHARE-1-a\n    2  SWMSHARE-1-b\n\
-         \nThese shares cannot be combined with shares from another call.\n"
+         \nThese shares cannot be combined with shares from another run of this command.\n"
     );
 }
 

@@ -49,7 +49,7 @@ fn the_prompt_counts_accepted_shares() {
     let shared = v1::LockFacts { shares_have: 2, shares_need: 3, ..locked() };
     assert_eq!(prompt(&shared), "share 2 of 3 accepted; Enter unlock key or share: ");
     assert_eq!(progress_note(&locked(), &shared).unwrap(), "share 2 of 3 accepted");
-    assert_eq!(progress_note(&shared, &shared).unwrap(), "this share was accepted before");
+    assert_eq!(progress_note(&shared, &shared).unwrap(), "this share was already accepted");
     let left = v1::LockFacts { managers: vec![manager("m1", 2, "")], ..locked() };
     assert_eq!(progress_note(&locked(), &left).unwrap(), "unlocked: m10, m2; m1 waits for the unlock key of epoch 2");
     let open = v1::LockFacts { locked: false, ..locked() };
@@ -59,7 +59,7 @@ fn the_prompt_counts_accepted_shares() {
 #[test]
 fn the_error_for_incomplete_input_says_what_is_missing() {
     let report = ended(&locked(), false, false);
-    assert_eq!((report.message.as_str(), report.exit), ("no unlock key was given", Exit::Usage));
+    assert_eq!((report.message.as_str(), report.exit), ("no unlock key was entered", Exit::Usage));
     assert_eq!(ended(&locked(), false, true).exit, Exit::Locked);
     let shared = v1::LockFacts { shares_have: 1, shares_need: 3, ..locked() };
     let report = ended(&shared, true, true);

@@ -23,10 +23,10 @@ use crate::session::Session;
 #[derive(Debug, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub struct SwarmUpdate {
-    /// Turn autolock on or off; when turned on, the unlock key is printed
+    /// Turn autolock on or off; turning it on prints the unlock key
     #[arg(long, value_name = "true|false")]
     pub autolock: Option<bool>,
-    /// Set the validity of node certificates, at least 1h
+    /// Set how long node certificates are valid, at least 1h
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_positive)]
     pub cert_expiry: Option<Duration>,
     /// Set the heartbeat interval of workers
@@ -38,22 +38,22 @@ pub struct SwarmUpdate {
     /// Set the number of log entries between snapshots
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub snapshot_interval: Option<u64>,
-    /// Refuse or allow `wardroom run --env`, because environments leak
+    /// Refuse or allow `wardroom run --env`; environment variables leak easily
     #[arg(long, value_name = "true|false")]
     pub refuse_env: Option<bool>,
-    /// Allow or refuse processes of operators on managers, where they can control the cluster
+    /// Allow or refuse operators' processes on managers, where they could take control of the cluster
     #[arg(long, value_name = "true|false")]
     pub operators_on_managers: Option<bool>,
-    /// Make users of the socket's group admins unless an operator names them
+    /// Treat members of the socket's group as admins unless they have been given a role
     #[arg(long, value_name = "true|false")]
     pub group_admins: Option<bool>,
     /// Allow runners, which get secrets with a token
     #[arg(long, conflicts_with = "no_runners")]
     pub runners: bool,
-    /// Refuse runners, and end those that are running
+    /// Refuse runners, and stop the ones that are running
     #[arg(long)]
     pub no_runners: bool,
-    /// Confirm that the cluster from before a restore does not run any more
+    /// After a restore, confirm that the original cluster is no longer running
     #[arg(long)]
     pub old_cluster_gone: bool,
     /// Return without waiting for all managers to apply the change
@@ -77,7 +77,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     match autolock_change {
         Some(AutolockChange::On) => session.output.accepted(answer.index, Change::UnlockKey),
         Some(AutolockChange::Off) => session.output.done("autolock is off"),
-        None => session.output.done("the settings are changed"),
+        None => session.output.done("updated the settings"),
     }
     session.output.line_or_json("Swarm updated.", &json!({ "index": answer.index }))?;
     // The console shows a new key on a page of its own, and activates it there.

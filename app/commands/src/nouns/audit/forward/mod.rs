@@ -27,7 +27,7 @@ use crate::session::Session;
 pub struct AuditForward {
     #[arg(
         value_name = "FILE|syslog|URL",
-        help = "File, syslog://HOST:PORT, URL of a webhook, or syslog for the local one"
+        help = "File, syslog://HOST:PORT, webhook URL, or syslog for the local syslog"
     )]
     pub to: String,
     /// Store the position of the last sent record in this file
@@ -59,7 +59,7 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
         (None, Sink::File(path, _)) => PathBuf::from(format!("{}.position", path.display())),
         (None, _) => {
             return Err(Report::usage("--position is required")
-                .hint("add --position FILE; a new file means that all records are sent again"));
+                .hint("add --position FILE; if the file does not exist yet, all records are sent"));
         }
     };
     let unsent = UnsentRecords::after(read_position(&position)?);
@@ -89,7 +89,7 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
                     feed = match catch_up(&mut forwarder.unsent, session).await {
                         Ok(feed) => feed,
                         Err(report) => {
-                            session.output.note(&format!("{}; trying again", report.message));
+                            session.output.note(&format!("{}; retrying", report.message));
                             tokio::time::sleep(FIRST_PAUSE).await;
                             // The new feed begins with a snapshot, which leads to another attempt.
                             WatchFeed::new(session.client.clone(), &[Kind::Audit], false)
@@ -144,13 +144,13 @@ impl Forwarder<'_> {
                     let position = self.position.display();
                     match self.refused.send(record).await {
                         Ok(()) => {
-                            let kept = format!("which is kept in {position}.refused: {error}");
-                            notify(&format!("{to} refuses record {number}, {kept}"), session);
+                            let kept = format!("which was saved in {position}.refused: {error}");
+                            notify(&format!("{to} refused record {number}, {kept}"), session);
                             None
                         }
                         Err(unwritten) => Some(format!(
-                            "cannot write {position}.refused, so no more records are sent: {unwritten}; \
-                             {to} refuses record {number}: {error}"
+                            "cannot write {position}.refused, so forwarding has stopped: {unwritten}; {to} refused \
+                             record {number}: {error}"
                         )),
                     }
                 }
@@ -175,7 +175,7 @@ impl Forwarder<'_> {
             && let Err(error) = write_position(&self.position, sent)
         {
             let position = self.position.display();
-            notify(&format!("cannot write {position}, so no more records are sent: {error}"), session);
+            notify(&format!("cannot write {position}, so forwarding has stopped: {error}"), session);
             self.wait();
             return Ok(());
         }
@@ -183,7 +183,7 @@ impl Forwarder<'_> {
             self.progress.note(sent.sequence);
         }
         if self.backoff != BACKOFF {
-            notify(&format!("records are sent to {to} again"), session);
+            notify(&format!("resumed sending records to {to}"), session);
         }
         self.backoff.reset();
         Ok(())
@@ -255,8 +255,8 @@ impl UnsentRecords {
         let mut warning = is_other.then(|| {
             let last = std::mem::take(&mut self.last).sequence;
             format!(
-                "record {last} of the cluster is missing or has changed: the cluster was restored or created again. \
-                 All its records are sent"
+                "audit record {last} is missing or has changed, so the cluster was restored or re-created; sending all \
+                 of its records"
             )
         });
         let last = self.last.sequence;

@@ -44,8 +44,11 @@ async fn report(client: Client, name: String, mut sent: watch::Receiver<u64>) {
             && !std::mem::replace(&mut was_refused, true)
         {
             let error = error.to_string();
-            let _ =
-                writeln!(std::io::stderr(), "warning: nobody is told if this forwarder stops: {}", sanitize(&error));
+            let _ = writeln!(
+                std::io::stderr(),
+                "warning: no alert will be sent if this forwarder stops: {}",
+                sanitize(&error)
+            );
         }
         tokio::time::sleep(PAUSE).await;
         if reported.is_ok() && sent.changed().await.is_err() {

@@ -86,11 +86,11 @@ async fn a_refused_record_is_reported_as_kept_only_once_it_is() {
     std::fs::create_dir(&refused).unwrap();
     forwarder.send_next(&mut session).await.unwrap();
     let warning = warnings();
-    assert!(warning.contains("refuses record 1") && !warning.contains("is kept"), "{warning}");
+    assert!(warning.contains("refused record 1") && !warning.contains("was saved"), "{warning}");
     std::fs::remove_dir(&refused).unwrap();
     forwarder.send_next(&mut session).await.unwrap();
     let warning = warnings();
-    assert!(warning.contains("is kept in") && refused.is_file() && !forwarder.has_work(), "{warning}");
+    assert!(warning.contains("was saved in") && refused.is_file() && !forwarder.has_work(), "{warning}");
     assert!(!forwarder.may_be_restarting(), "the receiver has accepted nothing");
     answers.join().unwrap();
 }

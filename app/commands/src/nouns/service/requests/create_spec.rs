@@ -41,12 +41,11 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
     };
     let command: Vec<String> = words.into_iter().chain(create.command.iter().cloned()).collect();
     match executor {
-        Executor::Process if command.is_empty() => {
-            Err(Report::usage("a command is required")
-                .hint("name an image, or a command after two dashes: -- sleep 1000"))
-        }
+        Executor::Process if command.is_empty() => Err(Report::usage("a command is required")
+            .hint("specify an image, or a command after two dashes: -- sleep 1000")),
         Executor::Files | Executor::Swarm if !command.is_empty() => {
-            Err(Report::usage(format!("the {} executor runs no command", executor.word())).hint("remove the command"))
+            Err(Report::usage(format!("the {} executor does not run a command", executor.word()))
+                .hint("remove the command"))
         }
         _ => Ok(v1::RunSpec {
             executor: executor.into(),
@@ -69,7 +68,7 @@ fn check_options(create: &ServiceCreate) -> Result<(), Report> {
     Err(match did_you_mean::suggest(given, known.iter().map(String::as_str)) {
         Some(near) => report.hint(format!("a similar argument exists: --{near}")),
         None => report
-            .hint("`wardroom service create --help` lists the options; write options of the command after the image"),
+            .hint("`wardroom service create --help` lists the options; put the command's own options after the image"),
     })
 }
 

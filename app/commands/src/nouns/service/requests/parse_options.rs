@@ -30,8 +30,9 @@ const MOUNT_WITHOUT_EFFECT: [&str; 2] = ["consistency", "bind-nonrecursive"];
 /// Splits a text into words as a shell does.
 pub fn words(option: &str, text: &str) -> Result<Vec<String>, Report> {
     shlex::split(text).ok_or_else(|| {
-        Report::usage(format!("invalid {option}: a quotation mark is not closed in {text:?}"))
-            .hint("quote the words as in a shell, and the whole text for this shell: --args 'sh -c \"sleep 5\"'")
+        Report::usage(format!("invalid {option}: unclosed quotation mark in {text:?}")).hint(
+            "quote the arguments as in a shell, then quote the whole string for your shell: --args 'sh -c \"sleep 5\"'",
+        )
     })
 }
 
@@ -72,7 +73,7 @@ pub fn mount(text: &str) -> Result<v1::Mount, Report> {
         (_, _, false) if mount.target.is_empty() => Err(refuse("target is required".to_owned())),
         (_, _, false) => Err(refuse(format!("invalid mount target '{}': it must be an absolute path", mount.target))),
         (MountKind::Bind, true, _) => Err(refuse("source is required for a bind mount".to_owned())),
-        (MountKind::Tmpfs, false, _) => Err(refuse("a tmpfs has no source".to_owned())),
+        (MountKind::Tmpfs, false, _) => Err(refuse("a tmpfs mount cannot have a source".to_owned())),
         (MountKind::Bind, false, _) if !mount.source.starts_with('/') => {
             Err(refuse(format!("invalid mount source '{}': it must be an absolute path", mount.source)))
         }
@@ -108,7 +109,7 @@ pub fn ports(text: &str) -> Result<Vec<v1::Port>, Report> {
             _ => return Err(unknown("port", &key, &PORT_KEYS, ports::EXAMPLE)),
         }
     }
-    let target = target.ok_or_else(|| refuse("a port needs a target".to_owned()))?;
+    let target = target.ok_or_else(|| refuse("a target port is required".to_owned()))?;
     expand_ports(published, target, kind, "").map_err(|error| refuse(format!("invalid port '{text}': {error}")))
 }
 
@@ -129,7 +130,7 @@ pub fn network(text: &str) -> Result<v1::NetworkUse, Report> {
         text.clone_into(&mut network.name);
     }
     if network.name.is_empty() {
-        return Err(Report::usage("a network needs a name").hint(NETWORK_EXAMPLE));
+        return Err(Report::usage("a network name is required").hint(NETWORK_EXAMPLE));
     }
     Ok(network)
 }
@@ -142,7 +143,7 @@ pub fn variable(text: &str, here: &dyn Fn(&str) -> Option<String>) -> Result<Opt
     };
     if name.is_empty() || name.contains(char::is_whitespace) {
         return Err(Report::usage("invalid environment variable: the name before = is missing")
-            .hint("write -e NAME=value; store secret values in a secret"));
+            .hint("use -e NAME=value; store secret values in a secret"));
     }
     Ok(value.map(|value| format!("{name}={value}")))
 }
@@ -162,10 +163,10 @@ pub fn env_files(
         let name = path.display().to_string();
         let bytes = input.read(path, bytes_left).map_err(|error| {
             Report::failure(format!("cannot read {name}: {error}"))
-                .hint("--env-file expects a file with lines NAME=value")
+                .hint("--env-file expects a file with NAME=value lines")
         })?;
         bytes_left = bytes_left.checked_sub(bytes.len()).ok_or_else(|| {
-            Report::usage(format!("with {name}, the files of --env-file are larger than 1 MiB"))
+            Report::usage(format!("with {name}, the --env-file files exceed 1 MiB in total"))
                 .hint("check that it is the right file; store long values in secrets or configs")
         })?;
         for (name, at) in dotenv::parse_env_file(&name.into(), &bytes, problems) {
@@ -175,7 +176,7 @@ pub fn env_files(
             }
         }
     }
-    problems.check_as("cannot use the variables of --env-file")?;
+    problems.check_as("cannot use the variables from --env-file")?;
     Ok(variables)
 }
 
@@ -239,7 +240,7 @@ pub fn apply(given: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec<S
         // A setting of a disabled health check enables it again.
         health.test.retain(|word| word != "NONE");
         if health.test.is_empty() && !is_container {
-            return Err(Report::usage("a health check needs a command").hint("add --health-cmd"));
+            return Err(Report::usage("a health check requires a command").hint("add --health-cmd"));
         }
     }
     normalize(spec);
@@ -321,8 +322,8 @@ fn absent<'a>(what: &str, name: &str, names: impl Iterator<Item = &'a str>) -> S
 }
 
 pub fn container_only(option: &str) -> Report {
-    Report::usage(format!("{option} applies only to containers, and this service has none"))
-        .hint("name an image to run its tasks as containers")
+    Report::usage(format!("{option} applies only to containers, and this service does not run containers"))
+        .hint("specify an image to run the tasks as containers")
 }
 
 pub fn reload(given: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
@@ -333,12 +334,14 @@ pub fn reload(given: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
         reload::How::Unit(unit.clone())
     } else if let Some(unit) = &given.restart_unit {
         reload::How::restart_unit(unit).ok_or_else(|| {
-            Report::usage("invalid --restart-unit: it is not the name of a unit").hint("write one like app.service")
+            Report::usage("invalid --restart-unit: not a valid unit name").hint("use a name such as app.service")
         })?
     } else if let Some(text) = &given.reload_cmd {
         let words = words("--reload-cmd", text)?;
         if words.is_empty() {
-            return Err(Report::usage("invalid --reload-cmd: it is empty").hint("write the program and its arguments"));
+            return Err(
+                Report::usage("invalid --reload-cmd: it is empty").hint("specify the program and its arguments")
+            );
         }
         reload::How::Command(v1::ReloadCommand { words })
     } else {
@@ -346,7 +349,7 @@ pub fn reload(given: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), Report> {
     };
     if run.executor() != Executor::Files {
         return Err(Report::usage("reload hooks apply only to the files executor")
-            .hint("to notify a running task, use on-change= of the grant: --secret source=NAME,on-change=signal:HUP"));
+            .hint("to notify a running task, set on-change= in the grant: --secret source=NAME,on-change=signal:HUP"));
     }
     run.reload = Some(v1::Reload { how: Some(how) });
     Ok(())

@@ -22,7 +22,7 @@ fn mounts_are_parsed_as_in_docker() {
         ("type=bind,source=/a", "target is required"),
         ("type=bind,target=/a", "source is required for a bind mount"),
         ("type=bind,source=a,target=/a", "invalid mount source 'a': it must be an absolute path"),
-        ("type=tmpfs,source=a,target=/a", "a tmpfs has no source"),
+        ("type=tmpfs,source=a,target=/a", "a tmpfs mount cannot have a source"),
         ("type=disk,target=/a", "invalid mount type: expected bind or volume or tmpfs"),
         ("target=a", "invalid mount target 'a': it must be an absolute path"),
         ("tagret=/a", "invalid field in mount: tagret"),
@@ -50,7 +50,7 @@ fn ports_are_parsed_as_in_docker() {
         ("80/http", "invalid port '80/http': expected for example 8080:80, 8080-8081:80-81 or 53:53/udp"),
         ("1-9:1-8", "invalid port '1-9:1-8': both ranges must have the same length"),
         ("target=80,mode=mesh", "invalid publish mode 'mesh': expected host or ingress"),
-        ("published=80", "a port needs a target"),
+        ("published=80", "a target port is required"),
     ] {
         assert_eq!(port(text).unwrap_err().message, message);
     }

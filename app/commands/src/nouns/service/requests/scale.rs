@@ -6,7 +6,7 @@ use wardroom_report::Report;
 /// `web=5`
 pub fn size(text: &str) -> Result<(&str, u32), Report> {
     let invalid = |reason: &str| {
-        Report::usage(format!("invalid scale specifier '{text}': {reason}")).hint("write SERVICE=REPLICAS, e.g. web=5")
+        Report::usage(format!("invalid scale specifier '{text}': {reason}")).hint("use SERVICE=REPLICAS, e.g. web=5")
     };
     let (reference, number) = text.rsplit_once('=').ok_or_else(|| invalid("the number after = is missing"))?;
     if reference.is_empty() {

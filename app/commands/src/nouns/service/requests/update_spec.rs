@@ -62,10 +62,10 @@ fn take_grant(spec: &mut v1::ServiceSpec, reference: &str, secret: &v1::Secret) 
 fn check_command(run: &v1::RunSpec) -> Result<(), Report> {
     match run.executor() {
         executor @ (Executor::Files | Executor::Swarm) => {
-            Err(Report::usage(format!("the {} executor runs no command", executor.word())).hint("remove --args"))
+            Err(Report::usage(format!("the {} executor does not run a command", executor.word())).hint("remove --args"))
         }
         Executor::Process | Executor::Unspecified if run.command.is_empty() => {
-            Err(Report::usage("a process needs a command").hint("use --args 'PROGRAM ARGUMENT...'"))
+            Err(Report::usage("a process requires a command").hint("use --args 'PROGRAM ARGUMENT...'"))
         }
         _ => Ok(()),
     }

@@ -136,10 +136,10 @@ fn removing_a_missing_element_gives_a_note_and_applies_the_rest() {
 #[test]
 fn a_process_cannot_have_ports_and_needs_a_command() {
     let report = changed(&update(options("--publish-add 80")), &web(Executor::Process), &[]).unwrap_err();
-    assert_eq!(report.message, "--publish-add applies only to containers, and this service has none");
+    assert_eq!(report.message, "--publish-add applies only to containers, and this service does not run containers");
     let changes = SpecChanges { args: Some(String::new()), ..SpecChanges::default() };
     let report = changed(&update(changes), &web(Executor::Process), &[]).unwrap_err();
-    assert_eq!(report.message, "a process needs a command");
+    assert_eq!(report.message, "a process requires a command");
 }
 
 #[test]
@@ -155,9 +155,9 @@ fn settings_of_another_executor_are_refused() {
         changed(&update(options(line)), &web(executor), &[]).map(|_| ()).map_err(|report| report.message).unwrap_err()
     };
     let hostname = message("--hostname a", Executor::Process);
-    assert_eq!(hostname, "--hostname applies only to containers, and this service has none");
+    assert_eq!(hostname, "--hostname applies only to containers, and this service does not run containers");
     assert!(message("--reload-unit nginx", Executor::Process).contains("files executor"));
-    assert_eq!(message("--health-interval 5s", Executor::Process), "a health check needs a command");
+    assert_eq!(message("--health-interval 5s", Executor::Process), "a health check requires a command");
 }
 
 #[test]
