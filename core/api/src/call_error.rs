@@ -32,7 +32,7 @@ pub enum CallError {
     AlreadyExists(String),
     Invalid(String),
     /// The manager does not offer the call, because its release is older or because it is not a daemon.
-    #[error("this manager does not know the call{}{}", if .0.is_empty() { "" } else { ": " }, .0)]
+    #[error("this manager does not support this call{}{}", if .0.is_empty() { "" } else { ": " }, .0)]
     UnknownCall(String),
     /// The state of the cluster does not allow it now.
     Precondition(String),
@@ -111,8 +111,8 @@ pub enum Cause {
 /// The text for a feature that a Docker Swarm lacks, with the way to get it.
 pub fn not_on_docker_swarm(feature: &str) -> String {
     format!(
-        "a Docker Swarm has no {feature}; a wardroom cluster beside it does, and can sync its secrets into the Swarm: \
-         see `wardroom help docker`"
+        "a Docker Swarm has no {feature}; a wardroom cluster does, and can sync its secrets into the Swarm: see \
+         `wardroom help docker`"
     )
 }
 
@@ -223,7 +223,7 @@ impl CallError {
             // The object or the permission is missing at the source, not in the cluster.
             Self::NotFound(text) if is_of_source(text) => Some("check the path, or create the value at the source"),
             Self::PermissionDenied(text) if is_of_source(text) => {
-                Some("give the source's login the permission, or add the source again with another login")
+                Some("grant the permission to the source's credentials, or add the source again with other credentials")
             }
             _ => self.kind().hint(),
         }
@@ -236,12 +236,12 @@ impl CallKind {
             Self::NotFound => Some("list the objects with `ls` to see their names"),
             Self::AlreadyExists => Some("choose another name, or change the existing object"),
             Self::Conflict => Some("check the object's current state, then repeat the command"),
-            Self::PermissionDenied => Some("ask an admin, or use an account that may do this"),
-            Self::NoQuorum => Some("see which managers answer with `wardroom node ls`, and start the others"),
-            Self::Timeout => Some("the change may still be made: check before you repeat the command"),
+            Self::PermissionDenied => Some("ask an admin, or use an account that has this permission"),
+            Self::NoQuorum => Some("check which managers are reachable with `wardroom node ls`, and start the others"),
+            Self::Timeout => Some("the change may still be applied: check before you repeat the command"),
             Self::Unavailable => Some("check that the manager is running, then repeat the command"),
-            Self::SourceUnavailable => Some("nothing was changed: try again once the source answers"),
-            Self::Internal => Some("this is a bug or damaged data: see the manager's log"),
+            Self::SourceUnavailable => Some("nothing was changed: try again when the source is reachable"),
+            Self::Internal => Some("this indicates a bug or damaged data: see the manager's log"),
             Self::Invalid | Self::Precondition | Self::Locked | Self::Socket => None,
         }
     }
@@ -257,7 +257,7 @@ impl From<Status> for CallError {
         let text = status.message().to_owned();
         match status.code() {
             Code::DeadlineExceeded => Self::Timeout(text),
-            Code::Cancelled if text == "Timeout expired" => Self::Timeout("the manager did not answer in time".into()),
+            Code::Cancelled if text == "Timeout expired" => Self::Timeout("the manager did not respond in time".into()),
             // The call was never sent.
             _ if causes(&status).any(<dyn Error>::is::<tonic::ConnectError>) => {
                 Self::Unavailable(format!("cannot connect to the manager: {}", innermost(&status)))
@@ -318,21 +318,21 @@ mod tests {
         check(Status::deadline_exceeded("late"), CallKind::Timeout);
         check(Status::internal("broken"), CallKind::Internal);
         check(Status::unimplemented("no such method"), CallKind::Invalid);
-        assert_eq!(CallError::from(Status::unimplemented("")).to_string(), "this manager does not know the call");
+        assert_eq!(CallError::from(Status::unimplemented("")).to_string(), "this manager does not support this call");
     }
 
     #[test]
     fn the_advice_for_a_source_does_not_concern_the_cluster() {
         let hint = |status| CallError::from(status).hint().unwrap_or_default().to_owned();
         assert!(hint(Status::not_found("source vault: no value at kv/db")).contains("at the source"));
-        assert!(hint(Status::permission_denied("source vault: 403")).contains("login"));
+        assert!(hint(Status::permission_denied("source vault: 403")).contains("credentials"));
         assert!(hint(Status::not_found("source vault not found")).contains("`ls`"));
     }
 
     #[test]
     fn a_read_that_times_out_can_have_no_effect() {
         let late = || CallError::from(Status::deadline_exceeded("late"));
-        assert!(late().hint().is_some_and(|hint| hint.contains("may still be made")));
+        assert!(late().hint().is_some_and(|hint| hint.contains("may still be applied")));
         assert_eq!(late().of_read().hint(), Some("nothing was changed: try again"));
         assert_eq!(late().of_read().kind(), CallKind::Timeout);
     }

@@ -107,7 +107,7 @@ pub async fn within<T>(
 ) -> Result<T, CallError> {
     match tokio::time::timeout(deadline, call).await {
         Ok(answer) => Ok(answer?.into_inner()),
-        Err(_elapsed) => Err(CallError::Timeout(format!("no answer within {} ms", deadline.as_millis()))),
+        Err(_elapsed) => Err(CallError::Timeout(format!("no response within {} ms", deadline.as_millis()))),
     }
 }
 

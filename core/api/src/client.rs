@@ -132,10 +132,10 @@ impl fmt::Debug for Client {
 
 fn socket_failure(path: &Path, error: &io::Error) -> ConnectFailure {
     let (cause, hint) = match error.kind() {
-        io::ErrorKind::NotFound => ("there is no such socket".to_owned(), start_hint()),
+        io::ErrorKind::NotFound => ("the socket does not exist".to_owned(), start_hint()),
         // The socket's program was killed. Its cluster still exists, so no new one is suggested.
         io::ErrorKind::ConnectionRefused => (
-            "the program that served this socket is down".to_owned(),
+            "the process that served this socket is no longer running".to_owned(),
             "start it again, with the same state directory".to_owned(),
         ),
         io::ErrorKind::PermissionDenied => (
@@ -178,7 +178,7 @@ mod tests {
         let path = folder.path().join("w.sock");
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
         let error = status(&Client::unix(path)).await;
-        assert!(error.to_string().ends_with("is down"), "{error}");
+        assert!(error.to_string().ends_with("is no longer running"), "{error}");
         assert!(error.hint().is_some_and(|hint| hint.starts_with("start it again") && !hint.contains("demo")));
     }
 

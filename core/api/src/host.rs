@@ -43,18 +43,18 @@ pub enum HostError {
     Empty,
     #[error("host `{0}` is a path: write unix://{0}")]
     BarePath(String),
-    #[error("host `{0}` does not name an absolute path: write unix:///path/to/wardroom.sock, with three slashes")]
+    #[error("host `{0}` is not an absolute path: write unix:///path/to/wardroom.sock, with three slashes")]
     NotAbsolute(String),
-    #[error("host `{0}` has an unknown form: write unix:///path/to/wardroom.sock or wardroom://HOST:PORT")]
+    #[error("host `{0}` has an unknown format: write unix:///path/to/wardroom.sock or wardroom://HOST:PORT")]
     Scheme(String),
     #[error(
-        "`{0}` does not name a Docker Engine: write docker:///var/run/docker.sock, docker://CONTEXT, \
-         ssh://USER@HOST or tcp://HOST:PORT"
+        "`{0}` is not a Docker Engine address: write docker:///var/run/docker.sock, docker://CONTEXT, ssh://USER@HOST \
+         or tcp://HOST:PORT"
     )]
     Engine(String),
-    #[error("`{0}` is not a manager's address: write wardroom://HOST:PORT, or wardroom://HOST:PORT,HOST:PORT")]
+    #[error("`{0}` is not a manager address: write wardroom://HOST:PORT, or wardroom://HOST:PORT,HOST:PORT")]
     Address(String),
-    #[error("host `{0}` names more than {MANAGERS_MAX} managers: name fewer, one that answers is enough")]
+    #[error("host `{0}` lists more than {MANAGERS_MAX} managers: list fewer, one reachable manager is enough")]
     TooMany(String),
 }
 

@@ -2,7 +2,7 @@
 
 use tonic::codegen::http::uri::Authority;
 
-pub const EMPTY_KEY: &str = "the key is empty; make one with `echo whsec_$(openssl rand -base64 32) > FILE`";
+pub const EMPTY_KEY: &str = "the key is empty; create one with `echo whsec_$(openssl rand -base64 32) > FILE`";
 
 /// Whether everybody could sign with this key of a webhook.
 pub fn is_empty_key(key: &[u8]) -> bool {
@@ -12,9 +12,9 @@ pub fn is_empty_key(key: &[u8]) -> bool {
 /// No text repeats a part of the address.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    #[error("it must begin with https:// or http://")]
+    #[error("it must start with https:// or http://")]
     NoScheme,
-    #[error("it must be one line without blanks")]
+    #[error("it must be a single line without spaces")]
     Blank,
     #[error("it has no valid host")]
     NoHost,

@@ -16,7 +16,7 @@ impl ManagerFailure {
         self.0.send_if_modified(|known| {
             let is_first = known.is_none();
             if is_first {
-                tracing::error!(%reason, "this manager cannot go on");
+                tracing::error!(%reason, "this manager cannot continue");
                 *known = Some(reason);
             }
             is_first

@@ -20,7 +20,7 @@ pub trait Hooks: Send + Sync {
 
     /// Runs the named hook with a value of a secret on its standard input, to revoke that value at its provider.
     fn retire<'a>(&'a self, _hook: &'a str, _value: OldValue<'a>) -> BoxFuture<'a, io::Result<()>> {
-        ready(Err(io::Error::other("this manager has no hooks folder"))).boxed()
+        ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
     }
 
     /// Whether the source generates a new value for each request, as a database does. Other sources store one value.
@@ -58,7 +58,7 @@ pub trait Hooks: Send + Sync {
 
     /// Runs the named hook with an alert as JSON on its standard input.
     fn tell<'a>(&'a self, _hook: &'a str, _body: &'a str) -> BoxFuture<'a, io::Result<()>> {
-        ready(Err(io::Error::other("this manager has no hooks folder"))).boxed()
+        ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
     }
 
     /// Writes a new file. It has its name only once it is whole on the disk. Blocks, as the next method does.
@@ -160,7 +160,7 @@ pub struct NoHooks;
 
 impl Hooks for NoHooks {
     fn run<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
-        ready(Err(io::Error::other("this manager has no hooks folder"))).boxed()
+        ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
     }
 
     fn makes(&self, _: &SecretBytes) -> bool {

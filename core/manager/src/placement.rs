@@ -262,7 +262,7 @@ impl<'a> Placement<'a> {
     /// the first reason against it.
     pub(crate) fn reason(&self, service: &Service) -> String {
         if waits_for_old_cluster(self.state, &service.spec) {
-            let advice = "confirm that the old one is gone with `wardroom swarm update --old-cluster-gone`";
+            let advice = "confirm that the old cluster is shut down with `wardroom swarm update --old-cluster-gone`";
             return format!("a restored cluster does not change a Docker Swarm; {advice}");
         }
         let managers = swarm_managers(self.state, &service.spec);
@@ -314,7 +314,7 @@ impl<'a> Placement<'a> {
         self.state.nodes().values().filter(is_of_others).for_each(|node| reserved.add([node.hostname.clone()]));
         reasons.extend((reserved.nodes > 0).then(|| reserved.describe("{nodes} of other teams")));
         if reasons.is_empty() {
-            reasons.push("no node runs tasks; `wardroom swarm join-token worker` shows how to add one".to_owned());
+            reasons.push("no node can run tasks; `wardroom swarm join-token worker` shows how to add one".to_owned());
         }
         format!("no suitable node ({})", reasons.join("; "))
     }

@@ -56,7 +56,8 @@ pub(crate) fn check_end(value: &SecretBytes, at_ms: i64) -> Result<(), Failure> 
     match ForeignCertificate::of(value.expose()).filter(|it| !it.is_bundle).map(|certificate| certificate.not_after_ms)
     {
         Some(end_ms) if at_ms == 0 || at_ms > end_ms => Err(Failure::invalid(format!(
-            "the value is a certificate that ends on {} UTC; give no later date, or mute its finding instead",
+            "the value is a certificate that expires on {} UTC; do not specify a later date, or mute its finding \
+             instead",
             wardroom_view::time::date(end_ms)
         ))),
         _ => Ok(()),
@@ -77,7 +78,9 @@ pub(crate) fn warnings(
         && !has_date
         && ForeignCertificate::of(value.expose()).is_none()
     {
-        texts.push(format!("{NEW_VALUE}has no expiry date, as v{current} had; set one with --expires to be warned"));
+        texts.push(format!(
+            "{NEW_VALUE}has no expiry date, but v{current} had one; to get an expiry warning, set a date with --expires"
+        ));
     }
     texts
 }
@@ -103,7 +106,7 @@ pub(crate) fn check_template(template: Template, value: &SecretBytes) -> Result<
 
 pub(super) fn check_is_text(template: Template, is_text: impl FnOnce() -> bool) -> Result<(), Failure> {
     if template == Template::Golang && !is_text() {
-        return Err(Failure::invalid("a secret with a template driver needs text in UTF-8 as its value"));
+        return Err(Failure::invalid("the value of a secret with a template driver must be UTF-8 text"));
     }
     Ok(())
 }

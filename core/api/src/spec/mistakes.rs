@@ -14,15 +14,15 @@ pub const VAR_RUN_SECRETS: &str = "/var/run/secrets";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mistake {
     #[error(
-        "the target {target} is inside the mount at {mount}, where it would replace a file of the node; choose a \
+        "the target {target} is inside the mount at {mount}, where it would replace a file on the node; choose a \
          target outside the mount, or mount only the other files"
     )]
     TargetInMount { target: String, mount: String },
-    #[error("the targets {target} and {other} are the same place in most images; choose another name for one")]
+    #[error("the targets {target} and {other} are the same path in most images; rename one of them")]
     SamePlace { target: String, other: String },
-    #[error("the {setting} {text:?} is not an IP address; write for example 10.9.0.1")]
+    #[error("the {setting} {text:?} is not an IP address; use a value such as 10.9.0.1")]
     NotAnAddress { setting: &'static str, text: String },
-    #[error("the {setting} {text:?} is not a range of addresses; write for example 10.9.0.0/24")]
+    #[error("the {setting} {text:?} is not an address range; use a value such as 10.9.0.0/24")]
     NotARange { setting: &'static str, text: String },
 }
 

@@ -55,11 +55,11 @@ fn recipient(text: &str) -> Result<x25519::Recipient, BackupError> {
     }
     let text = text.trim();
     let cause = if text.starts_with("ssh-") {
-        ", but an SSH key"
+        "; it is an SSH key"
     } else if text.contains([',', ' ', '\n']) {
-        ", but several words; repeat --recipient for each key"
+        "; it looks like several keys, so repeat --recipient for each key"
     } else if text.strip_prefix("age1").is_some_and(|rest| rest.contains('1')) {
-        " of the kind that backups take (X25519), but a post-quantum key or one for a plugin"
+        " of the supported type (X25519); it is a post-quantum key or a plugin key"
     } else {
         ""
     };

@@ -63,29 +63,36 @@ impl Opened {
 /// Why a backup cannot be made or read. The texts never contain a key or a passphrase.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error("give either recipients for the backup (`age1...`) or a passphrase")]
+    #[error("specify either recipients (`age1...`) or a passphrase for the backup")]
     NoKey,
-    #[error("'{text}' is not an age recipient{cause}; give the `age1...` that `age-keygen` shows without options")]
+    #[error(
+        "'{text}' is not an age recipient{cause}; use the `age1...` public key that `age-keygen` prints when run \
+         without options"
+    )]
     Recipient { text: String, cause: &'static str },
-    #[error("a recipient is a private key; give its public key, `age1...`, which `age-keygen -y FILE` prints")]
+    #[error("a recipient is a private key; specify its public key, `age1...`, which `age-keygen -y FILE` prints")]
     RecipientIsPrivate,
-    #[error("a backup's passphrase must have at least {} characters", wardroom_api::PASSPHRASE_MIN)]
+    #[error("the backup passphrase must have at least {} characters", wardroom_api::PASSPHRASE_MIN)]
     PassphraseShort,
-    #[error("a backup's passphrase must be text in UTF-8")]
+    #[error("the backup passphrase must be UTF-8 text")]
     PassphraseText,
-    #[error("this is not an age identity; give the file that `age-keygen` wrote, with its line AGE-SECRET-KEY-1...")]
+    #[error(
+        "this is not an age identity; specify the file that `age-keygen` wrote, which has a line AGE-SECRET-KEY-1..."
+    )]
     Identity,
     #[error("the backup could not be encrypted: {0}")]
     Encrypt(String),
     #[error("this is not a backup, because it is not an age file")]
     NotAge,
-    #[error("the backup is encrypted with a passphrase; give the passphrase")]
+    #[error("the backup is encrypted with a passphrase; provide the passphrase")]
     WantsPassphrase,
-    #[error("the backup is encrypted for a recipient; give its identity (AGE-SECRET-KEY-1...)")]
+    #[error("the backup is encrypted for a recipient; provide the matching identity (AGE-SECRET-KEY-1...)")]
     WantsIdentity,
-    #[error("this passphrase or identity does not open the backup; give the one that it was made for")]
+    #[error(
+        "this passphrase or identity does not decrypt the backup; provide the one that the backup was encrypted for"
+    )]
     WrongKey,
-    #[error("the backup was not made by wardroom, because decrypting it needs too much work")]
+    #[error("the backup was not created by wardroom: its decryption work factor is too high")]
     TooMuchWork,
     #[error("the backup is damaged or incomplete; use another copy of it")]
     Damaged,

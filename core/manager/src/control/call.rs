@@ -92,7 +92,9 @@ impl Call {
         if basis.is_empty() || basis == plan.0.basis {
             return Ok(plan);
         }
-        Err(Failure::conflict("the cluster has changed since this plan was made; plan again and confirm the new plan"))
+        Err(Failure::conflict(
+            "the cluster has changed since this plan was created; run the command again and confirm the new plan",
+        ))
     }
 
     /// Makes a planned change, unless only the plan was requested. Returns the index of the change, or of the plan.

@@ -182,7 +182,7 @@ where
         let mut request = caller.vouch(Request::new(message.clone()));
         encrypt_plaintext(context, request.get_mut());
         let opening = tokio::time::timeout_at(deadline, open(channel::control(connection), request)).await;
-        let late = || Failure::Unavailable("the leader did not answer in time; try again".into());
+        let late = || Failure::Unavailable("the leader did not respond in time; try again".into());
         let opened = opening.map_err(|_elapsed| late())?;
         attempt.answered();
         match opened {
@@ -251,11 +251,11 @@ pub(crate) async fn check_current(context: &Context) -> Result<(), Failure> {
     Err(match error {
         ProposeError::NotLeader { .. } => Failure::NoLeader,
         _ if context.consensus.log.is_full() || has_no_room() => Failure::precondition(format!(
-            "the disk of manager {hostname} is almost full, and it has applied no change since index {seen}; free \
-             space there, or ask another manager"
+            "the disk of manager {hostname} is almost full, and it has applied no change since index {seen}; free up \
+             space on that disk, or use another manager"
         )),
         _ => Failure::Unavailable(format!(
-            "manager {hostname} has applied only the changes up to index {seen} yet; try again, or ask another manager"
+            "manager {hostname} has applied changes only up to index {seen} so far; try again, or use another manager"
         )),
     })
 }

@@ -71,7 +71,7 @@ impl Issuer {
 
 pub(super) fn cluster(context: &Context) -> Result<Cluster, Failure> {
     let cluster = context.replica.read(|state| state.cluster().cloned());
-    cluster.ok_or_else(|| Failure::precondition("this cluster is not initialised yet; initialise it first"))
+    cluster.ok_or_else(|| Failure::precondition("this cluster is not initialized yet; initialize it first"))
 }
 
 /// An invalid request is the caller's error. All other errors are problems of this cluster.

@@ -27,7 +27,7 @@ pub(crate) fn list(
 ) -> Result<EncodedList, Failure> {
     let kind = request.kind();
     if kind == v1::Kind::Unspecified {
-        return Err(Failure::invalid("name the kind of objects to list"));
+        return Err(Failure::invalid("specify the kind of objects to list"));
     }
     let mut list = EncodedList::default();
     list.answer.index = state.index();
@@ -107,8 +107,7 @@ fn page(
             Box::new(later(state.rotations(), &RotationId::new(after)).map(|(_, found)| wire::rotation(state, found)))
         }
         v1::Kind::Holding => {
-            let after =
-                holding_key(after).ok_or_else(|| Failure::invalid("this is not the end of a page of holdings"))?;
+            let after = holding_key(after).ok_or_else(|| Failure::invalid("invalid page cursor for holdings"))?;
             Box::new(later(state.holdings(), &after).map(|(key, found)| wire::holding(state, key, found)))
         }
         v1::Kind::Cluster | v1::Kind::Monitoring | v1::Kind::Teams | v1::Kind::Audit | v1::Kind::Unspecified => {

@@ -22,13 +22,13 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Why a step has failed. The manager's status shows it until the step succeeds.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeyStepError {
-    #[error("cannot write the keyring: {0}; free space on this manager's disk")]
+    #[error("cannot write the keyring: {0}; free up space on this manager's disk")]
     WriteKeyring(#[source] io::Error),
-    #[error("cannot write the node's key: {0}; free space on this manager's disk")]
+    #[error("cannot write the node's key: {0}; free up space on this manager's disk")]
     WriteNodeKey(#[source] io::Error),
     #[error("cannot decrypt the unlock key of epoch {epoch}: {source}")]
     OpenUnlockKey { epoch: u32, source: UnsealError },
-    #[error("data was written with the old DEK meanwhile")]
+    #[error("data was written with the old DEK in the meantime")]
     OldDekInUse,
     #[error("a snapshot was not taken within {} s; check the free space on this manager's \
         disk", STEP_TIMEOUT.as_secs())]

@@ -78,7 +78,7 @@ impl DispatcherHandler {
             SessionError::TooOften => {
                 Failure::Unavailable(format!("node {node} exceeded rate limit count of registrations"))
             }
-            SessionError::Unknown => Failure::invalid("the session is not valid any more; open a new one"),
+            SessionError::Unknown => Failure::invalid("the session is no longer valid; open a new one"),
         }
     }
 
@@ -228,7 +228,7 @@ impl Dispatcher for DispatcherHandler {
         let first = tokio::time::timeout(FIRST_BATCH_TIMEOUT, batches.message()).await;
         let first = first
             .map_err(|_elapsed| Status::deadline_exceeded("no log lines arrived in time; open a new stream"))??;
-        let first = first.ok_or_else(|| Failure::invalid("the first batch is missing; it must name its request"))?;
+        let first = first.ok_or_else(|| Failure::invalid("the first batch is missing; it must specify its request"))?;
         let heard = self.context.tables.sessions.hear(&node, &first.session_id, Instant::now());
         let over = heard.map_err(|error| self.refuse(&node, error))?;
         self.context.tables.logs.publish(&node, first, batches, over).await?;

@@ -56,7 +56,7 @@ pub(crate) async fn run(context: Context, problem_sender: watch::Sender<Option<S
             continue;
         }
         if ahead_ms < 0 {
-            tracing::warn!(by_ms = -ahead_ms, "the managers' clocks were set ahead; the cluster follows them");
+            tracing::warn!(by_ms = -ahead_ms, "the managers' clocks were set forward; the cluster time follows them");
             context.time.set_ahead(clocks_ms);
         } else if context.replica.read(State::format) >= Command::SetTimeBack.format()
             && let Err(error) = context.proposer.local.set_time_back(clocks_ms).await
@@ -70,8 +70,8 @@ fn clock_problem(hostname: &str, ahead_ms: i64) -> Option<String> {
     let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
     (ahead_ms.abs() > TOLERANCE_MS).then(|| {
         format!(
-            "the clock of manager {hostname} is more than {} s {direction} the other managers' clocks; set it there, \
-             for instance with chrony",
+            "the clock of manager {hostname} is more than {} s {direction} the other managers' clocks; correct that \
+             clock, for example with chrony",
             TOLERANCE_MS / 1_000
         )
     })

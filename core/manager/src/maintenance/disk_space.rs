@@ -28,7 +28,7 @@ pub(crate) async fn run(context: Context) {
         context.consensus.log.room(0).await;
         let compacted = timeout(COMPACTION_TIMEOUT, context.consensus.compact()).await;
         match &compacted {
-            Ok(Ok(())) => tracing::info!("replaced the log by a snapshot, because the disk is almost full"),
+            Ok(Ok(())) => tracing::info!("replaced the log with a snapshot, because the disk is almost full"),
             Ok(Err(reason)) => tracing::warn!(%reason, "cannot free space on the almost full disk"),
             Err(_elapsed) => tracing::warn!("could not free space on the almost full disk in time"),
         }

@@ -33,7 +33,7 @@ impl BackgroundTasks {
         let task = tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |ended| {
             if ended.is_err() {
                 failure
-                    .report("one of its tasks has panicked; that is a bug, please report it with the log".to_owned());
+                    .report("a background task has panicked; this is a bug, please report it with the log".to_owned());
             }
         }));
         self.tasks.lock().push(task);

@@ -48,9 +48,9 @@ const FIRST_ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("the keyring is for node {found_node} of cluster {found_cluster}; give the data directory of this manager")]
+    #[error("the keyring is for node {found_node} of cluster {found_cluster}; use the data directory of this manager")]
     OtherKeyring { found_cluster: String, found_node: String },
-    #[error("cannot listen at {address}; choose another address, or stop the program that uses it")]
+    #[error("cannot listen on {address}; choose another address, or stop the program that uses it")]
     Bind { address: String, source: io::Error },
     #[error("cannot read the manager's directory; check its disk and its permissions")]
     Disk(#[source] io::Error),

@@ -277,8 +277,8 @@ impl Reporter {
             let node_id = NodeId::new(view.node_id_of(raft_id));
             let name = self.context.replica.read(|state| Some(state.nodes().get(&node_id)?.hostname.clone()))?;
             Some(format!(
-                "manager {name} has lost entries that it had confirmed, as after a restore of its disk; it must join \
-                 the managers again: run `wardroom node demote {name}`, and then `wardroom node promote {name}`"
+                "manager {name} has lost entries that it had confirmed, possibly because its disk was restored; it \
+                 must rejoin as a manager: run `wardroom node demote {name}`, and then `wardroom node promote {name}`"
             ))
         };
         self.context.consensus.acknowledgements.broken().into_iter().filter_map(describe).collect()
@@ -318,13 +318,14 @@ impl Reporter {
 fn disk_problems(hostname: &str, is_full: bool, log: &v1::LogStatus) -> Vec<String> {
     let mut found = Vec::new();
     if is_full {
-        found
-            .push(format!("the disk of manager {hostname} is almost full, so it accepts no changes; free space there"));
+        found.push(format!(
+            "the disk of manager {hostname} is almost full, so it accepts no changes; free up space on that disk"
+        ));
     }
     if log.unsaved_snapshot_bytes > 0 {
         found.push(format!(
-            "the disk of manager {hostname} has no room for a snapshot of {} MB, so removed data still takes space \
-             there; free as much on that disk",
+            "the disk of manager {hostname} has no room for a snapshot of {} MB, so removed data still uses space; \
+             free up at least that much space on the disk",
             log.unsaved_snapshot_bytes.div_ceil(1_000_000)
         ));
     }

@@ -41,7 +41,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Why a change was not made. The loop tries it again after a pause.
 #[derive(Debug, thiserror::Error)]
 enum ChangeError {
-    #[error("no answer from {address}")]
+    #[error("no response from {address}")]
     NoAnswer { address: String },
     #[error("{}", .0.message())]
     Call(#[from] Box<Status>),
@@ -172,7 +172,7 @@ async fn carry_out(context: &Context, change: &Change, seen: &MembershipView) ->
             let handed = step_down(context, None).await?;
             tracing::info!(
                 leader = %handed.leader.node_id,
-                "transferred the leadership, because this manager leaves or its disk is almost full"
+                "transferred leadership, because this manager is leaving or its disk is almost full"
             );
             Ok(())
         }

@@ -35,17 +35,17 @@ pub(crate) struct Handover {
 /// Why the leadership was not transferred. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StepDownError {
-    #[error("this manager does not lead")]
+    #[error("this manager is not the leader")]
     NotLeader { leader: Option<Peer> },
     #[error("this is the only manager; add another one first, with `wardroom node promote`")]
     OnlyManager,
-    #[error("node {0} is not a manager; promote it first, or name a manager")]
+    #[error("node {0} is not a manager; promote it first, or specify a manager")]
     NotAManager(String),
-    #[error("node {0} leads already")]
+    #[error("node {0} is already the leader")]
     LeadsAlready(String),
-    #[error("manager {0} does not answer; start it, or choose another one")]
+    #[error("manager {0} is unreachable; start it, or choose another manager")]
     NotReachable(String),
-    #[error("no other manager answers; start one first")]
+    #[error("no other manager is reachable; start one first")]
     NobodyReachable,
     #[error("manager {successor} did not start an election ({reason}); try again, or choose another one")]
     Declined { successor: String, reason: String },

@@ -102,7 +102,7 @@ pub(crate) async fn try_folder(context: &Context, folder: &str) -> io::Result<()
     let tried = spawn_blocking(move || {
         hooks.write_backup(&path, &vec![0; TEST_BYTES]).and_then(|()| hooks.remove_backup(&path))
     });
-    timeout(TEST_TIMEOUT, tried).await.map_err(|_elapsed| io::Error::other("the folder does not answer"))??
+    timeout(TEST_TIMEOUT, tried).await.map_err(|_elapsed| io::Error::other("the directory is not responding"))??
 }
 
 /// Takes this machine's scheduled backups off the list if their files are gone. The next backup may then be due.

@@ -61,8 +61,8 @@ fn check_of(message: &Message) -> &str {
     message.name.split('/').next().unwrap_or_default()
 }
 
-const HEARTBEAT: &str = "the cluster is alive, and its alerts arrive";
-const TEST: &str = "this is a test; alerts of the cluster arrive here";
+const HEARTBEAT: &str = "the cluster is running, and its alerts are being delivered";
+const TEST: &str = "this is a test; the cluster's alerts will be sent here";
 
 impl Sender<'_> {
     /// The same when the same messages are sent again.

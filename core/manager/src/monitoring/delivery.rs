@@ -223,7 +223,7 @@ pub(crate) async fn farewell(context: &Context, destination: &Destination, text:
 }
 
 async fn send_within(limit: Duration, context: &Context, to: &Destination, news: &Content<'_>) -> io::Result<()> {
-    let late = |_elapsed| io::Error::other(format!("it did not answer within {} seconds", limit.as_secs()));
+    let late = |_elapsed| io::Error::other(format!("it did not respond within {} seconds", limit.as_secs()));
     timeout(limit, send(context, to, news)).await.map_err(late)?.map_err(|error| error.cause)
 }
 

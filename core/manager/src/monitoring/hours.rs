@@ -8,9 +8,12 @@ const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HoursError {
-    #[error("write the hours as 'mon-fri 07:00-19:00 Europe/Berlin'; the days and the time zone may be left out")]
+    #[error("write the hours as 'mon-fri 07:00-19:00 Europe/Berlin'; the days and the time zone are optional")]
     Form,
-    #[error("this manager does not know the time zone {0}; name one such as Europe/Berlin, or install tzdata there")]
+    #[error(
+        "this manager does not know the time zone {0}; use a name such as Europe/Berlin, or install tzdata on the \
+         manager"
+    )]
     Zone(String),
 }
 

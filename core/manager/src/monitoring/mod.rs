@@ -64,5 +64,5 @@ fn concerns_monitoring(applied: &Applied) -> bool {
 /// Returns whether the change was confirmed.
 async fn propose(context: &Context, change: MonitoringChange) -> bool {
     let proposed = context.proposer.propose_as_system(Command::Monitoring(change)).await;
-    proposed.inspect_err(|error| tracing::debug!(%error, "a record of the monitoring was not confirmed")).is_ok()
+    proposed.inspect_err(|error| tracing::debug!(%error, "a monitoring record was not confirmed")).is_ok()
 }

@@ -47,7 +47,7 @@ impl AppendCalls {
             (messages, answers.into_inner())
         };
         let answer = answers.message().await?;
-        let answer = answer.ok_or_else(|| Status::unavailable("the manager has ended the call"))?;
+        let answer = answer.ok_or_else(|| Status::unavailable("the manager has closed the call"))?;
         let mut idle = self.0.lock();
         idle.are_kept = answer.takes_more;
         idle.calls.extend(messages.map(|messages| AppendCall { messages, answers }));

@@ -156,7 +156,7 @@ impl CallAttempt {
     ) -> Result<T, Status> {
         let answer = tokio::time::timeout(time_limit, calling).await;
         let answer =
-            answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("the manager did not answer in time")));
+            answer.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("the manager did not respond in time")));
         if !answer.as_ref().is_err_and(is_late) {
             self.answered();
         }

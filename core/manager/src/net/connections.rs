@@ -124,7 +124,7 @@ impl Ticket {
                 "the time limit for connections without a valid certificate has passed",
             )
         } else {
-            ("its holder's role or membership has changed", "its holder's certificate has expired")
+            ("the client's role or membership has changed", "the client's certificate has expired")
         };
         match self.until {
             Some(time) if tokio::time::timeout(time, self.cut.cancelled()).await.is_err() => return over,

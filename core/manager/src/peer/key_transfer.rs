@@ -33,19 +33,21 @@ const PATH: &str = "/wardroom.v1.Peer/Keys";
 /// Why a new manager did not get the keys.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    #[error("no manager's address is known; give one")]
+    #[error("no manager address is known; specify one")]
     NobodyToAsk,
     /// The leader refused, for this reason.
     #[error("{0}")]
     Denied(String),
     /// No manager sent the keys. `reason` is the last error.
     #[error(
-        "no manager sent the keys within {} s: {reason}. Make sure that more than half of the managers run, \
+        "no manager sent the keys within {} s: {reason}. Make sure that more than half of the managers are running, \
          then try again",
         FETCH_TIMEOUT.as_secs()
     )]
     Unanswered { reason: String },
-    #[error("a manager sent malformed keys; it may run another version of wardroom. Run the same version everywhere")]
+    #[error(
+        "a manager sent malformed keys; it may be running another version of wardroom. Run the same version everywhere"
+    )]
     Malformed,
 }
 
@@ -61,7 +63,7 @@ enum KeysDenial {
     #[error("node {hostname} is not a manager; promote it first")]
     NotPromoted { hostname: String },
     #[error(
-        "node {hostname} already votes, so its data directory has the keys; restore that directory, or demote the \
+        "node {hostname} is already a voter, so its data directory has the keys; restore that directory, or demote the \
          node and promote it again"
     )]
     AlreadyVotes { hostname: String },
@@ -131,7 +133,7 @@ pub fn fetch_keys<'a>(
             while let Some(address) = addresses.get(place).cloned() {
                 place += 1;
                 match tokio::time::timeout(CALL_TIMEOUT, ask(seams, tls, &address)).await {
-                    Err(_elapsed) => last = unanswered(format!("no answer from {address}")),
+                    Err(_elapsed) => last = unanswered(format!("no response from {address}")),
                     Ok(Ok(keys)) => return keyring(seams, cluster, node, keys),
                     Ok(Err(status)) if status.code() == Code::PermissionDenied => {
                         return Err(FetchError::Denied(status.message().to_owned()));
@@ -209,7 +211,7 @@ mod tests {
         cluster.apply(promote(9));
         assert_eq!(ask(&cluster, "w1", &[1, 2]), Ok(()));
         let refused = ask(&cluster, "w1", &[1, 2, 9]).expect_err("the node votes already");
-        assert!(refused.starts_with("node host-w1 already votes"), "{refused}");
+        assert!(refused.starts_with("node host-w1 is already a voter"), "{refused}");
         assert!(ask(&cluster, "m2", &[1, 2]).is_err());
         assert_eq!(ask(&cluster, "m2", &[1]), Ok(()), "it lost its vote");
     }

@@ -65,7 +65,7 @@ pub(crate) async fn write(context: &Context, note: &LockEvent) {
                 tracing::debug!(
                     action = note.action,
                     reason = status.message(),
-                    "the audit chain does not have this event yet"
+                    "the audit log does not contain this event yet"
                 );
             }
         }

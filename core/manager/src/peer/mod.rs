@@ -45,7 +45,7 @@ enum ElectionRefusal {
 /// Why the statuses of another manager do not arrive.
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
-    #[error("no answer from {address}")]
+    #[error("no response from {address}")]
     NoAnswer { address: String },
     #[error("{}", .0.message())]
     Call(#[from] Box<Status>),
@@ -101,7 +101,7 @@ impl PeerService for PeerHandler {
 
     async fn elect(&self, request: Request<v1::ElectRequest>) -> Result<Response<v1::ElectResponse>, Status> {
         self.check_election_request(&request).map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;
-        tracing::info!(term = request.get_ref().term, "the leader steps down in favour of this manager");
+        tracing::info!(term = request.get_ref().term, "the leader is stepping down in favor of this manager");
         if !self.context.consensus.elect().await {
             return Err(Status::unavailable("this manager has stopped"));
         }

@@ -57,7 +57,7 @@ impl ProposalBatches {
             }
         }
         let answer = timeout_at(deadline, answered).await.ok().and_then(Result::ok);
-        answer.unwrap_or_else(|| Err(Status::deadline_exceeded("the leader did not answer in time")))
+        answer.unwrap_or_else(|| Err(Status::deadline_exceeded("the leader did not respond in time")))
     }
 
     async fn run(self) {

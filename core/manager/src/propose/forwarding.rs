@@ -343,7 +343,7 @@ impl Proposer {
             LeaderReply::TooFarAhead(now_ms) => {
                 tracing::warn!(
                     at_ms = proposal.at_ms,
-                    "a manager whose clock is wrong proposes a change; it has to correct it"
+                    "a manager with a wrong clock proposed a change; its clock must be corrected"
                 );
                 v1::ProposeResponse { at_ms: now_ms, ..not_taken }
             }

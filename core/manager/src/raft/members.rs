@@ -41,9 +41,9 @@ impl Members {
 pub enum InitializeError {
     #[error("this manager already belongs to a cluster; start it without initializing, or give it an empty directory")]
     NotPristine,
-    #[error("raft id {0} is not among the first members; list this manager too")]
+    #[error("raft id {0} is not among the initial members; list this manager too")]
     NotAMember(u64),
-    #[error("no quorum of the first members answered; start the others, then try again")]
+    #[error("no quorum of the initial members responded; start the others, then try again")]
     NoQuorum,
     #[error(transparent)]
     Bootstrap(#[from] ProposeError),

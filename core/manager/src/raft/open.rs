@@ -57,7 +57,7 @@ pub enum OpenError {
     Disk(#[from] std::io::Error),
     #[error(
         "the timing settings are invalid ({0}); the heartbeat must be shorter than the shortest election timeout, \
-         and that must be shorter than the longest"
+         which must be shorter than the longest election timeout"
     )]
     Timing(openraft::ConfigError),
     #[error("cannot start Raft from the log and the snapshot: {0}")]
@@ -67,7 +67,7 @@ pub enum OpenError {
 /// The log no longer has entries that only a missing snapshot holds: its file was removed, or replaced by an older one.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the log begins after entry {purged}, and the snapshot of the entries before is missing or was replaced by an \
+    "the log starts after entry {purged}, and the snapshot of the earlier entries is missing or was replaced by an \
      older one; keep the state directory, and follow `wardroom help recovery`"
 )]
 pub struct SnapshotGone {

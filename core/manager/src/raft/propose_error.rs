@@ -24,36 +24,36 @@ pub enum ProposeError {
     NotLeader { leader: Option<Peer> },
     /// The change is in the leader's log, but no quorum confirmed it in time. It may still be applied.
     #[error(
-        "no quorum of managers confirmed the change within {} s; it may still be made. \
-         Make sure more than half of the managers are online, then check before you repeat it.",
+        "no quorum of managers confirmed the change within {} s; it may still be applied. Make sure more than half of \
+         the managers are online, then check before you repeat it.",
         DEADLINE.as_secs()
     )]
     NoQuorum,
     /// A snapshot has replaced the log on this manager, and the leader did not report what happened to the change.
     #[error(
-        "the change may have been made, but this manager cannot tell; check before you repeat it, or ask another \
+        "the change may have been made, but this manager cannot confirm it; check before you repeat it, or use another \
          manager"
     )]
     Unseen,
     /// Nothing was proposed.
     #[error(
-        "the change takes {bytes} bytes, more than the {PROPOSAL_BYTES_MAX} that managers replicate at once; make it \
+        "the change is {bytes} bytes, which exceeds the replication limit of {PROPOSAL_BYTES_MAX}; make the change \
          smaller"
     )]
     TooLarge { bytes: usize },
     /// Nothing was proposed.
     #[error(
         "a manager runs an older version of wardroom without this feature; `wardroom status` shows which one. Upgrade \
-         it, then repeat"
+         that manager, then try again"
     )]
     NotUnderstood,
     /// Nothing was proposed. `manager` names all managers with a full disk.
     #[error(
-        "the disk is full on {manager}, and too few other managers have room: free space there, then repeat. \
+        "the disk is full on {manager}, and too few other managers have free space: free up space, then try again. \
          Secrets, versions and services can still be removed"
     )]
     DiskFull { manager: String },
-    #[error("this manager has stopped ({0}); ask another one, and see its log for the reason")]
+    #[error("this manager has stopped ({0}); use another manager, and see its log for the reason")]
     Stopped(StopReason),
 }
 
@@ -89,10 +89,16 @@ mod tests {
         assert!(text(ProposeError::NotLeader { leader: Some(leader) }).contains("ask the one at 10.0.0.1:2377"));
         assert_eq!(text(ProposeError::NotLeader { leader: None }), NO_LEADER);
         assert!(text(ProposeError::NoQuorum).contains("check before you repeat it"));
-        assert!(text(ProposeError::TooLarge { bytes: 2_000_000 }).contains("2000000 bytes, more than the 1048576"));
+        assert!(
+            text(ProposeError::TooLarge { bytes: 2_000_000 })
+                .contains("2000000 bytes, which exceeds the replication limit of 1048576")
+        );
         let full = ProposeError::DiskFull { manager: "ada".into() };
-        assert!(text(full).starts_with("the disk is full on ada, and too few other managers have room: free space"));
-        assert!(text(ProposeError::Stopped(StopReason::Ended)).contains("ask another one"));
+        assert!(
+            text(full)
+                .starts_with("the disk is full on ada, and too few other managers have free space: free up space")
+        );
+        assert!(text(ProposeError::Stopped(StopReason::Ended)).contains("use another manager"));
     }
 
     #[test]

@@ -51,7 +51,8 @@ impl<'a> SourcePath<'a> {
             })
         })?;
         let definition = current(context, &definition)?;
-        let missing = || Failure::precondition(format!("source {source} has no stored login; add the source again"));
+        let missing =
+            || Failure::precondition(format!("source {source} has no stored credentials; add the source again"));
         Ok(Self { source, path, definition: definition.ok_or_else(missing)? })
     }
 
@@ -93,8 +94,9 @@ pub(crate) fn check_may_change(context: &Context, from: &str) -> Result<(), Fail
         return Ok(());
     }
     Err(Failure::precondition(format!(
-        "source {} changes no logins yet, because the old managers of this cluster may still run and use them; \
-         once they are gone, an administrator confirms it with `wardroom swarm update --old-cluster-gone`",
+        "source {} does not change credentials yet, because this cluster's old managers may still be running and using \
+         them; after the old managers are shut down, an administrator must run `wardroom swarm update \
+         --old-cluster-gone`",
         from.split(':').next().unwrap_or(from)
     )))
 }
@@ -199,25 +201,27 @@ fn check_previous_login_unused(state: &State, id: &SecretId, now_ms: i64) -> Res
         .filter(|(_, until_ms)| *until_ms > now_ms && state.running_rotation(id).is_none())
         .map(|(task, _)| task);
     let why = match (user_of_earlier(state, id), lingers) {
-        (Some(task), _) => format!("a task of {} may still use the previous login; restart it first", name(task)),
+        (Some(task), _) => {
+            format!("a task of {} may still be using the previous credentials; restart the task first", name(task))
+        }
         (None, Some(task)) if state.is_unreachable(task) => format!(
-            "a task of {} may use the previous login on a node that is down; bring the node back, drain it, or wait \
-             until it has been down for {LINGER_HOURS} hours",
+            "a task of {} may be using the previous credentials on a node that is down; bring the node back, drain it, \
+             or wait until it has been down for {LINGER_HOURS} hours",
             name(task)
         ),
         (None, Some(task)) => format!(
-            "processes of {} may use the previous login for {LINGER_HOURS} hours after one of them has read the \
-             current one; restart the service, or wait",
+            "processes of {} may keep using the previous credentials for {LINGER_HOURS} hours after one process has \
+             read the current credentials; restart the service, or wait",
             name(task)
         ),
         (None, None) => match swarm_user_of_earlier(state, id).filter(|_| state.running_rotation(id).is_none()) {
             Some(service) => format!(
-                "service {service} of the Docker Swarm still runs with the previous login; `docker service ps \
-                 {service}` shows why, and `wardroom secret write-off` forgets a Swarm that is no longer synced"
+                "Docker Swarm service {service} still runs with the previous credentials; `docker service ps \
+                 {service}` shows why. If the Swarm is no longer synced, use `wardroom secret write-off` to stop \
+                 tracking it"
             ),
-            None => {
-                "the secret's last rotation is still running or has just ended; try again in a few seconds".to_owned()
-            }
+            None => "the secret's last rotation is still running or has just finished; try again in a few seconds"
+                .to_owned(),
         },
     };
     Err(Failure::precondition(why))
@@ -231,7 +235,7 @@ fn check_is_free(state: &State, from: &str) -> Result<(), Failure> {
     match state.scheduled_secrets().find(follows) {
         None => Ok(()),
         Some(secret) => Err(Failure::precondition(format!(
-            "secret {} already has the logins of {}; grant that secret",
+            "secret {} already holds the credentials from {}; grant that secret instead",
             secret.name,
             from.split('#').next().unwrap_or_default()
         ))),
@@ -287,7 +291,7 @@ pub(crate) async fn close_all(context: &Context, from: &str, done: &str, next: &
     let why = match tokio::time::timeout(CLOSE_TIMEOUT, closed).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(failure)) => failure.to_string(),
-        Err(_elapsed) => format!("{from} did not answer in time, so its accounts may still be able to log in"),
+        Err(_elapsed) => format!("{from} did not respond in time, so its accounts may still be able to log in"),
     };
     Err(Failure::precondition(format!("{done}, but {why}; {next}")))
 }

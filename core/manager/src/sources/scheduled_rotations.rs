@@ -97,7 +97,9 @@ impl Work {
             Self::Close { secret, from, .. } => {
                 let closed = requests::close_before(context, secret, from).await;
                 closed
-                    .inspect_err(|error| tracing::warn!(from, %error, "cannot close the previous database login yet"))
+                    .inspect_err(
+                        |error| tracing::warn!(from, %error, "cannot disable the previous database account yet"),
+                    )
                     .is_ok()
             }
         }
@@ -274,20 +276,20 @@ enum NewValueError {
     Hook { name: String, source: io::Error },
     #[error(transparent)]
     Source(Failure),
-    #[error("the secret has no rotation schedule any more")]
+    #[error("the secret no longer has a rotation schedule")]
     NoSchedule,
     #[error(transparent)]
     Size(Refusal),
     #[error(transparent)]
     Template(Failure),
-    #[error("the new value equals that of the current version")]
+    #[error("the new value is the same as the current value")]
     Unchanged,
     /// The source still has the current value, and warns of a problem in its own words.
     #[error("{remark}")]
     Warning { remark: String },
     #[error(
-        "its source returned the value of {version}, which was rolled back or revoked; \
-         change it there, or use it again with `wardroom secret rotate {secret}`"
+        "its source returned the value of {version}, which was rolled back or revoked; change the value at the source, \
+         or accept it again with `wardroom secret rotate {secret}`"
     )]
     Withdrawn { version: String, secret: String },
 }

@@ -66,7 +66,7 @@ same_names!(
 
 pub(crate) fn requested_role(given: i32) -> Result<Role, Failure> {
     let role = v1::Role::try_from(given).ok().and_then(Role::from_wire);
-    role.ok_or_else(|| Failure::invalid(format!("unknown role {given}; name worker or manager")))
+    role.ok_or_else(|| Failure::invalid(format!("unknown role {given}; use worker or manager")))
 }
 
 /// The role in a request, or `None` if the request has none.
@@ -76,12 +76,12 @@ pub(crate) fn requested_role_if_any(given: i32) -> Result<Option<Role>, Failure>
 
 pub(crate) fn requested_operator_role(given: i32) -> Result<OperatorRole, Failure> {
     let role = v1::OperatorRole::try_from(given).ok().and_then(OperatorRole::from_wire);
-    role.ok_or_else(|| Failure::invalid(format!("unknown role {given}; name viewer, operator, admin or runner")))
+    role.ok_or_else(|| Failure::invalid(format!("unknown role {given}; use viewer, operator, admin or runner")))
 }
 
 /// The availability in a request, or `None` if the request has none.
 pub(crate) fn requested_availability(given: i32) -> Result<Option<Availability>, Failure> {
-    let unknown = |_| Failure::invalid(format!("unknown availability {given}; name active, pause or drain"));
+    let unknown = |_| Failure::invalid(format!("unknown availability {given}; use active, pause or drain"));
     Ok(Availability::from_wire(v1::Availability::try_from(given).map_err(unknown)?))
 }
 

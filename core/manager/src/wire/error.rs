@@ -23,12 +23,12 @@ pub(crate) enum Failure {
     /// the code whether to try again.
     #[error("{text}")]
     Source { kind: io::ErrorKind, text: String },
-    #[error("{NO_LEADER} `wardroom raft status` names those that answer.")]
+    #[error("{NO_LEADER} `wardroom raft status` shows which managers are reachable.")]
     NoLeader,
     /// This manager does not lead. Contains the leader's address, if known.
     #[error("{NOT_LEADER}")]
     NotLeader { leader: Option<String> },
-    #[error("the change was proposed but not confirmed in time; it may still be made. Check before you repeat it")]
+    #[error("the change was proposed but not confirmed in time; it may still be applied. Check before you repeat it")]
     Unconfirmed,
     /// The caller may call the method, but not with these arguments.
     #[error("{0}")]

@@ -64,7 +64,7 @@ pub(crate) fn schedule(schedule: v1::Schedule) -> Result<Schedule, Failure> {
         Some(v1::schedule::Source::Follow(v1::Follow { from, every_ms })) => Schedule::Follow { from, every_ms },
         None => {
             return Err(Failure::invalid(
-                "the schedule is empty; give a length to generate, a hook, or a path at a source",
+                "the schedule is empty; specify a length to generate, a hook, or a path at a source",
             ));
         }
     };
@@ -96,7 +96,7 @@ pub(crate) fn grant(state: &State, grant: &v1::Grant, before: &[Grant]) -> Resul
     limits::target(&grant.target)?;
     let secret = granted_secret(state, reference)?;
     if secret.name.starts_with(validate::SOURCE) {
-        let text = format!("{} is the login to a source and cannot be granted to a service", secret.name);
+        let text = format!("{} holds the credentials of a source and cannot be granted to a service", secret.name);
         return Err(Failure::invalid(text));
     }
     // As in Docker, each version has its own name, which refers to exactly that version.
@@ -158,7 +158,7 @@ fn default_on_change(state: &State) -> OnChange {
 /// Finds the secret of a grant. The error for a missing secret has Docker's text.
 fn granted_secret<'a>(state: &'a State, reference: &str) -> Result<&'a Secret, Failure> {
     if reference.is_empty() {
-        return Err(Failure::invalid("malformed secret reference: name the secret to grant"));
+        return Err(Failure::invalid("malformed secret reference: specify the secret to grant"));
     }
     state.find_secret(reference).map_err(|refusal| match refusal {
         Refusal::NotFound { reference, .. } => Refusal::SecretsNotFound { names: vec![reference] }.into(),

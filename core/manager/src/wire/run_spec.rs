@@ -15,7 +15,9 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
     let rest = rest(&run);
     let executor = match run.executor() {
         other if run.take_over && other != v1::Executor::Swarm => {
-            return Err(Failure::invalid("only a service of the swarm executor can take over secrets; leave that out"));
+            return Err(Failure::invalid(
+                "only a service with the swarm executor can take over secrets; omit that option",
+            ));
         }
         v1::Executor::Container if rest == v1::RunSpec::default() => Executor::Container,
         v1::Executor::Container => Executor::ContainerWith(rest.encode_to_vec()),
@@ -26,7 +28,7 @@ pub(crate) fn requested_run(run: v1::RunSpec) -> Result<RunSpec, Failure> {
             ));
         }
         _ if rest != v1::RunSpec::default() => {
-            return Err(Failure::invalid(format!("only containers have {}; leave that out", set_options(&rest))));
+            return Err(Failure::invalid(format!("only containers support {}; omit that setting", set_options(&rest))));
         }
         v1::Executor::Files => Executor::Files,
         v1::Executor::Swarm => Executor::Swarm { take_over: run.take_over },
@@ -90,8 +92,8 @@ fn set_options(rest: &v1::RunSpec) -> String {
         dns dns_search dns_options cap_add cap_drop sysctls ulimits tty stdin shm_bytes privileged security devices
         platform pid_mode ipc_mode userns_mode cgroup_parent runtime domainname no_entrypoint job login tuning);
     let others = [
-        ("options of mounts", is_set(&rest.mounts)),
-        ("addresses of ports", is_set(&rest.ports)),
+        ("mount options", is_set(&rest.mounts)),
+        ("port addresses", is_set(&rest.ports)),
         ("start_interval_ms", is_set(&rest.health)),
     ];
     let names = options.into_iter().chain(others).filter(|(_, is_set)| *is_set).map(|(name, _)| name);
@@ -195,14 +197,14 @@ fn signal_name(given: &str) -> String {
 }
 
 fn requested_mount(mount: v1::Mount) -> Result<Mount, Failure> {
-    let missing = || format!("mount {} has no type; name bind, volume or tmpfs", mount.target.escape_default());
+    let missing = || format!("mount {} has no type; use bind, volume or tmpfs", mount.target.escape_default());
     let kind = MountKind::from_wire(mount.kind()).ok_or_else(|| Failure::invalid(missing()))?;
     Ok(Mount { kind, source: mount.source, target: mount.target, read_only: mount.read_only })
 }
 
 fn requested_port(port: &v1::Port) -> Result<Port, Failure> {
     let number = |given: u32| {
-        u16::try_from(given).map_err(|_| Failure::invalid(format!("port {given} does not exist; give 1 to 65535")))
+        u16::try_from(given).map_err(|_| Failure::invalid(format!("port {given} is out of range; use 1 to 65535")))
     };
     let protocol = Protocol::from_wire(port.protocol()).unwrap_or(Protocol::Tcp);
     Ok(Port { published: number(port.published)?, target: number(port.target)?, protocol })
@@ -215,7 +217,7 @@ fn requested_reload(reload: v1::Reload) -> Result<Reload, Failure> {
         }
         Some(v1::reload::How::Unit(unit)) => Ok(Reload::Unit(unit)),
         Some(v1::reload::How::Command(command)) => Ok(Reload::Command(command.words)),
-        None => Err(Failure::invalid("the reload hook is empty; give a pidfile, a unit or a command")),
+        None => Err(Failure::invalid("the reload hook is empty; specify a pidfile, a unit or a command")),
     }
 }
 
@@ -346,7 +348,7 @@ mod tests {
         let options = v1::ContainerOptions { cap_add: vec!["NET_ADMIN".into()], pids: 9, ..Default::default() };
         let run = v1::RunSpec { options: Some(options.into()), ..Default::default() };
         let refused = requested_run(run).expect_err("a process has no capabilities to add").to_string();
-        assert!(refused.contains("only containers have pids, cap_add;"), "{refused}");
+        assert!(refused.contains("only containers support pids, cap_add;"), "{refused}");
         let job = v1::ContainerOptions { job: true, ..Default::default() };
         let refused = requested_run(v1::RunSpec { options: Some(job.into()), ..Default::default() });
         assert!(refused.is_err_and(|refused| refused.to_string().starts_with("only a container can be a job;")));

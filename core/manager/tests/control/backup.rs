@@ -89,9 +89,9 @@ async fn a_passphrase_opens_its_backup_and_invalid_keys_are_refused() {
     let both = v1::BackupRequest { recipients: vec!["age1x".into()], ..by_passphrase(PASSPHRASE) };
     let nonsense = v1::BackupRequest { recipients: vec!["ssh-ed25519 AAAA".into()], ..Default::default() };
     for (request, expected) in [
-        (by_passphrase(b"short"), "a backup's passphrase must have at least 12 characters"),
-        (v1::BackupRequest::default(), "give either recipients for the backup"),
-        (both, "give either recipients for the backup"),
+        (by_passphrase(b"short"), "the backup passphrase must have at least 12 characters"),
+        (v1::BackupRequest::default(), "specify either recipients"),
+        (both, "specify either recipients"),
         (nonsense, "'ssh-ed25519 AAAA' is not an age recipient"),
     ] {
         let refused = take(&mut control, request).await.unwrap_err();

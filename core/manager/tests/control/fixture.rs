@@ -240,7 +240,7 @@ impl Hooks for FakeHooks {
     fn run<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, std::io::Result<SecretBytes>> {
         let made = match hook {
             "give" => Ok(SecretBytes::new(format!("given to {secret}").into_bytes())),
-            _ => Err(std::io::Error::other("it ended with exit status: 1")),
+            _ => Err(std::io::Error::other("it failed with exit status: 1")),
         };
         std::future::ready(made).boxed()
     }

@@ -78,7 +78,7 @@ async fn an_unlock_key_is_shown_only_with_autolock_and_after_its_audit_record() 
 
     for (epoch, text) in [
         (1, "there is no unlock key of epoch 1: the first key"),
-        (7, "there is no unlock key of epoch 7: the newest has epoch 2"),
+        (7, "there is no unlock key of epoch 7: the newest key has epoch 2"),
     ] {
         let request = v1::GetUnlockKeyRequest { epoch, ..Default::default() };
         let unknown = control.get_unlock_key(request).await.unwrap_err();

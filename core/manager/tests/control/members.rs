@@ -162,7 +162,7 @@ async fn impossible_role_changes_are_refused_with_docker_s_text() {
     );
     let lost = control.update_node(to(&name, v1::Role::Worker)).await.unwrap().into_inner();
     let plan = lost.plan.unwrap();
-    assert!(plan.checks.iter().any(|check| check.text == "3 managers -> 2: tolerates 0 lost"));
+    assert!(plan.checks.iter().any(|check| check.text == "3 managers -> 2: can lose 0"));
     let desired = fleet.managers[leader].replica().read(|state| state.find_node(&name).unwrap().desired_role);
     assert_eq!(desired, NodeRole::Worker);
     fleet.stop().await;

@@ -38,11 +38,14 @@ async fn a_kept_value_comes_back_and_a_revoked_one_does_not() {
     assert!(again.message().contains("has the value of version 1 already"), "{again}");
     control.rotate_secret(rotate(bytes("four"))).await.unwrap();
     let revoked = control.revoke_secret(revoke(3)).await.unwrap().into_inner().plan.unwrap();
-    assert!(revoked.checks.iter().any(|check| check.text.contains("the same value stays in v1")), "{revoked:?}");
+    assert!(
+        revoked.checks.iter().any(|check| check.text.contains("the same value is still stored in v1")),
+        "{revoked:?}"
+    );
     for (version, code, cause) in [
-        (3, Code::FailedPrecondition, "was revoked or destroyed, and its value cannot come back"),
+        (3, Code::FailedPrecondition, "was revoked or destroyed, and its value cannot be restored"),
         (1, Code::FailedPrecondition, "has the value of version 3, which was revoked"),
-        (4, Code::FailedPrecondition, "is the current one already"),
+        (4, Code::FailedPrecondition, "is already the current version"),
         (9, Code::NotFound, "version 9"),
     ] {
         let refused = control.rotate_secret(rotate(v1::Value::earlier(version))).await.unwrap_err();

@@ -64,7 +64,7 @@ async fn a_hook_runs_once_and_its_value_is_used_once() {
         let failures = state.audit().filter(|record| record.action == "rotation.failed" && record.object == "key");
         failures.map(|record| record.detail.clone()).collect::<Vec<_>>()
     };
-    let expected_text = "scheduled: hook break: it ended with exit status: 1";
+    let expected_text = "scheduled: hook break: it failed with exit status: 1";
     assert_eq!(fleet.managers[follower].replica().read(reported), [expected_text]);
     let leader = fleet.leader();
     fleet.control(leader).step_down(v1::StepDownRequest::default()).await.unwrap();

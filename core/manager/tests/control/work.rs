@@ -91,7 +91,7 @@ fn run(spec: &mut v1::ServiceSpec) -> &mut v1::RunSpec {
 
 /// Invalid changes, each with a part of the error text.
 const REFUSED: [(Change, &str); 10] = [
-    (|spec| run(spec).image.clear(), "a container needs one"),
+    (|spec| run(spec).image.clear(), "a container needs an image"),
     (|spec| run(spec).env.push("hunter2".into()), "entry 2 is not NAME=value"),
     (|spec| run(spec).stop_signal = "NOPE".into(), "stop signal"),
     (
@@ -106,16 +106,16 @@ const REFUSED: [(Change, &str); 10] = [
             run(spec).executor = v1::Executor::Process.into();
             run(spec).command = vec!["serve".into()];
         },
-        "invalid image: a service with the process executor cannot have this",
+        "invalid image: the process executor does not support this setting",
     ),
     (
         |spec| {
             spec.run = Some(v1::RunSpec { command: vec!["serve".into()], ..Default::default() });
         },
-        "is an absolute path, which only a container can have",
+        "is an absolute path, which is allowed only for containers",
     ),
     (|spec| spec.grants.push(grant("db", "db")), "have a conflicting target: 'db'"),
-    (|spec| spec.grants.push(grant("db", "a/../b")), "begins with '..'"),
+    (|spec| spec.grants.push(grant("db", "a/../b")), "starts with '..'"),
     (
         |spec| {
             spec.rollback =
@@ -261,7 +261,7 @@ async fn a_cluster_can_forbid_secrets_in_environment_variables() {
     control.create_service(exposing("before")).await.unwrap();
     let refuse = v1::UpdateClusterRequest { refuse_env: Some(true), ..Default::default() };
     let changed = control.update_cluster(refuse).await.unwrap().into_inner();
-    assert_eq!(changed.plan.unwrap().steps[0].subject, "secrets in environments");
+    assert_eq!(changed.plan.unwrap().steps[0].subject, "secrets in environment variables");
     let refused = control.create_service(exposing("after")).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
     assert!(refused.message().contains("swarm update --refuse-env=false"), "{refused:?}");

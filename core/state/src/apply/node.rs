@@ -405,8 +405,7 @@ mod tests {
         );
         expect(
             &script.play(move_to("fd00::5:2377")),
-            "Invalid: 'fd00::5:2377' is not an address at which a node can be reached; give host:port, like \
-             10.0.0.5:2377",
+            "Invalid: 'fd00::5:2377' is not a valid node address; specify host:port, such as 10.0.0.5:2377",
         );
     }
 
@@ -420,7 +419,7 @@ mod tests {
         script.play(renew("n1"));
         expect(
             &script.play(renew("n2")),
-            "AlreadyExists: node ember has this key already; propose again with its id, n1",
+            "AlreadyExists: node ember already has this key; propose again with its id, n1",
         );
         script.play(Command::SetCertificate { node: NodeId::new("n1"), certificate: Certificate::default() });
         assert_eq!(script.state.node_by_key("key"), None);

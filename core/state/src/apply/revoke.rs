@@ -176,7 +176,7 @@ mod tests {
         );
         expect(
             &script.play(revoke("db", None)),
-            "Precondition: secret 'db' is revoked already; rotate it to give it a new value, or remove it",
+            "Precondition: secret 'db' is already revoked; rotate it to give it a new value, or remove it",
         );
         expect(
             &script.play(update("web", spec("web", &["api", "db"]))),
@@ -219,10 +219,10 @@ mod tests {
         );
         assert_eq!(script.state.find_secret("db").unwrap().current, None);
         assert!(testing::files_wanted(&script.state, script.state.find_service("web").unwrap()).is_empty());
-        expect(&script.play(revoke("db", Some(2))), "Precondition: version 2 of secret 'db' is revoked already");
+        expect(&script.play(revoke("db", Some(2))), "Precondition: version 2 of secret 'db' is already revoked");
         expect(
             &script.play(revoke("db", Some(9))),
-            "NotFound: secret db has no version 9; see its versions and name one of them",
+            "NotFound: secret db has no version 9; list its versions and choose one of them",
         );
         // The task has had the first version until now.
         expect(
@@ -246,7 +246,7 @@ mod tests {
         let reap = || change(TaskChange::Reap { task: TaskId::new("t1") });
         expect(
             &script.play(reap()),
-            "Precondition: the erasure of task web.1's files is not confirmed yet; wait for its node to answer",
+            "Precondition: the erasure of task web.1's files is not confirmed yet; wait for its node to respond",
         );
         expect(
             &script.play(inventory("n1", Vec::new())),

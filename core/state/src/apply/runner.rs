@@ -126,7 +126,7 @@ mod tests {
         assert!(state.admits_service(&NodeId::new("n1"), &spec("web", &[])));
         expect(
             &script.play(desire_role("r1", Role::Manager, 9)),
-            "Precondition: node builder is a runner, which stays a worker; join the machine with a join token instead",
+            "Precondition: node builder is a runner and cannot be promoted; join the machine with a join token instead",
         );
     }
 
@@ -164,7 +164,7 @@ mod tests {
         again.certificate.fingerprint = "newer".into();
         expect(&script.play(admit(&again, 9)), "node r1\nnode.certificate builder [ok] sha256 newer");
         again.id = NodeId::new("r2");
-        assert!(script.play(admit(&again, 9)).starts_with("AlreadyExists: node builder has this key already"));
+        assert!(script.play(admit(&again, 9)).starts_with("AlreadyExists: node builder already has this key"));
     }
 
     #[test]

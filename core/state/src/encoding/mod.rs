@@ -25,9 +25,9 @@ pub const OLDEST_FORMAT: u8 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("the {what} is empty; it was cut off before its first byte")]
+    #[error("the {what} is empty; it was truncated before its first byte")]
     Empty { what: &'static str },
-    #[error("the {what} has format {found} but this program supports formats up to {FORMAT}; install a newer wardroom")]
+    #[error("the {what} has format {found} but this binary supports formats up to {FORMAT}; install a newer wardroom")]
     Newer { what: &'static str, found: u8 },
     #[error("the {what} is damaged: {detail}; restore it from another manager")]
     Damaged { what: &'static str, detail: Damage },
@@ -38,11 +38,11 @@ pub enum DecodeError {
 pub enum Damage {
     #[error(transparent)]
     Malformed(postcard::Error),
-    #[error("no released program wrote format {0}")]
+    #[error("no release of wardroom has written format {0}")]
     UnreleasedFormat(u8),
-    #[error("its format does not have that command")]
+    #[error("its format does not support that command")]
     CommandOfNewerFormat,
-    #[error("{0} bytes too many")]
+    #[error("{0} unexpected trailing bytes")]
     TrailingBytes(usize),
 }
 

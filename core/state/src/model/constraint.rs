@@ -169,15 +169,15 @@ mod tests {
         check("node.role", "it has no == or !=");
         check("node.role=worker", "it has no == or !=");
         check("", "it has no == or !=");
-        check("engine.colour==b", "its key is not known");
-        check("==worker", "its key is not known");
-        check("node.labels.==b", "it names no label");
+        check("engine.colour==b", "its key is unknown");
+        check("==worker", "its key is unknown");
+        check("node.labels.==b", "the label name is missing");
         check("node.role== ", "it has no value");
-        check("node.role===worker", "its key has a blank, or it has too many =");
-        check("node.labels.a!==b", "its key has a blank, or it has too many =");
-        check("node.labels.a b==c", "its key has a blank, or it has too many =");
-        check("node.role==\u{1b}[2J", "it is too long, or has a control character");
-        check(&format!("node.role=={}", "x".repeat(300)), "it is too long, or has a control character");
+        check("node.role===worker", "its key contains a space, or it has too many = signs");
+        check("node.labels.a!==b", "its key contains a space, or it has too many = signs");
+        check("node.labels.a b==c", "its key contains a space, or it has too many = signs");
+        check("node.role==\u{1b}[2J", "it is too long, or contains a control character");
+        check(&format!("node.role=={}", "x".repeat(300)), "it is too long, or contains a control character");
         check("node.role==boss", "the role must be manager or worker");
     }
 

@@ -64,39 +64,41 @@ refusals! {
         ReferenceMissing { noun: Noun },
         #[error("{noun} {reference} is ambiguous ({matches} matches found)")]
         Ambiguous { noun: Noun, reference: String, matches: usize },
-        #[error("a schedule creates the next value at the secret's maximum age; set a maximum age")]
+        #[error("scheduled rotation runs when the secret reaches its maximum age; set a maximum age")]
         ScheduleWithoutAge,
         #[error("{} not found: {}", plural(.names.len(), "secret"), .names.join(", "))]
         SecretsNotFound { names: Vec<String> },
         #[error("malformed file secret reference, invalid target file name provided")]
         TargetMissing,
-        #[error("secret target '{target}' {problem}; give a path below the secrets directory, like db_password")]
+        #[error("secret target '{target}' {problem}; specify a path inside the secrets directory, such as db_password")]
         TargetUnsafe { target: String, problem: &'static str },
         #[error("secret references '{first}' and '{second}' have a conflicting target: '{target}'")]
         TargetConflict { first: String, second: String, target: String },
-        #[error("invalid mode specified: {mode:o} has more than permission bits; use 0000 to 0777, like 0444")]
+        #[error("invalid mode specified: {mode:o} contains bits other than permission bits; use 0000 to 0777, such as \
+                 0444")]
         ModeInvalid { mode: u32 },
-        #[error("signal '{signal}' is not known; use one of {}", crate::model::service::SIGNALS.join(", "))]
+        #[error("unknown signal '{signal}'; use one of {}", crate::model::service::SIGNALS.join(", "))]
         SignalUnknown { signal: String },
         #[error("a service that runs a {executor} needs a command")]
         CommandMissing { executor: String },
-        #[error("a service that only holds files runs no command; leave it out or choose another executor")]
+        #[error("a service that only holds files cannot run a command; omit the command or choose another executor")]
         CommandUnwanted,
-        #[error("a command's words cannot contain a NUL byte")]
+        #[error("command arguments cannot contain a NUL byte")]
         CommandNul,
         #[error("invalid {part}: {problem}")]
         SpecInvalid { part: String, problem: String },
-        #[error("{replicas} replicas are too many; a service has at most {most}")]
+        #[error("too many replicas ({replicas}); a service can have at most {most}")]
         ReplicasTooMany { replicas: u32, most: u32 },
         #[error("renaming services is not supported; create a new service and remove this one")]
         RenameUnsupported,
         #[error("service mode change is not allowed; create a new service and remove this one")]
         ModeChangeUnsupported,
-        #[error("service {service} is named twice in one change; name it once")]
+        #[error("service {service} is listed twice in one change; list it only once")]
         ServiceNamedTwice { service: String },
         #[error("node {node} cannot be part of a new cluster: {problem}")]
         MemberInvalid { node: String, problem: String },
-        #[error("a task of a replicated service has a slot from 1, one of a global service slot 0 and a node")]
+        #[error("a task of a replicated service needs a slot of 1 or higher; a task of a global service needs slot 0 \
+                 and a node")]
         SlotInvalid,
         #[error("A valid join token is necessary to join this cluster")]
         TokenUnknown,
@@ -109,46 +111,47 @@ refusals! {
         NodeInvalid { problem: String },
         #[error("a manager needs a Raft id; propose again with one")]
         RaftIdMissing,
-        #[error("a join token needs a secret of its own; propose again with a new one")]
+        #[error("a join token needs a unique secret; propose again with a new one")]
         TokenInvalid,
-        #[error("'{address}' is not an address at which a node can be reached; give host:port, like 10.0.0.5:2377")]
+        #[error("'{address}' is not a valid node address; specify host:port, such as 10.0.0.5:2377")]
         AddressInvalid { address: String },
         #[error("minimum certificate expiry time is: 1h0m0s")]
         CertificateLifeTooShort,
         #[error("{setting} must be {limits}")]
         SettingInvalid { setting: String, limits: String },
-        #[error("an admin reaches everything, and so cannot be in a team; choose the role operator, or no team")]
+        #[error("an admin can access everything and cannot be in a team; choose the operator role, or omit the team")]
         AdminInTeam,
         #[error(
-            "only a Unix user can change between viewer, operator and admin; a person with a certificate needs a new \
-             one: `wardroom operator renew {name} --role ROLE`"
+            "only the role of a Unix user can be changed directly; an operator with a certificate needs a new \
+             certificate: `wardroom operator renew {name} --role ROLE`"
         )]
         RoleIsFixed { name: String },
         #[error("Cannot update to a cert with an identical key")]
         RootKeyReused,
-        #[error("operator name '{name}' is not valid; use up to 64 of [a-zA-Z0-9-_.@], with a letter or digit first")]
+        #[error("operator name '{name}' is not valid; use up to 64 characters from [a-zA-Z0-9-_.@], starting with a \
+                 letter or digit")]
         OperatorNameInvalid { name: String },
-        #[error("a lease is 0 (never) or between 10 seconds and 365 days")]
+        #[error("a lease must be 0 (never expires) or between 10 seconds and 365 days")]
         LeaseInvalid,
         #[error(
             "invalid placement constraint '{text}': {problem}; write KEY==VALUE or KEY!=VALUE with node.id, \
              node.hostname, node.role or node.labels.NAME"
         )]
         ConstraintInvalid { text: String, problem: String },
-        #[error("autolock needs a new sealed unlock key; turn it on with one, after the cluster is initialised")]
+        #[error("autolock needs a new sealed unlock key; initialize the cluster, then turn on autolock with a new key")]
         UnlockKeyMissing,
     }
     NotFound {
         #[error("{noun} {reference} not found")]
         NotFound { noun: Noun, reference: String },
-        #[error("secret {secret} has no version {version}; see its versions and name one of them")]
+        #[error("secret {secret} has no version {version}; list its versions and choose one of them")]
         VersionNotFound { secret: String, version: u32 },
         #[error("no older root has the fingerprint {fingerprint}; check the cluster's current roots")]
         RootNotRetiring { fingerprint: String },
     }
     AlreadyExists {
-        #[error("Unix user {user} is operator {operator} already; change that one with \
-             `wardroom operator update {operator}`")]
+        #[error("Unix user {user} is already operator {operator}; change that operator with `wardroom operator update \
+                 {operator}`")]
         UnixUserTaken { user: String, operator: String },
         #[error("{noun} {name} already exists")]
         NameTaken { noun: Noun, name: String },
@@ -159,17 +162,17 @@ refusals! {
              '{secret}' again under another name"
         )]
         VersionNameTaken { secret: String, version: u32, name: String },
-        #[error("node {hostname} has this key already; propose again with its id, {id}")]
+        #[error("node {hostname} already has this key; propose again with its id, {id}")]
         KeyTaken { hostname: String, id: String },
         #[error("{noun} id {id} was removed and cannot be reused; propose again with a new id")]
         IdRetired { noun: Noun, id: String },
-        #[error("Raft id {raft_id} is or was another manager's; propose again with a new one")]
+        #[error("Raft id {raft_id} has been used by another manager; propose again with a new one")]
         RaftIdTaken { raft_id: u64 },
     }
     Precondition {
         #[error("pattern {pattern} overlaps {other} of team {team}; no name may match the patterns of two teams")]
         PatternsOverlap { pattern: String, other: String, team: String },
-        #[error("team {team} still has members: {}; remove them, or give them another team", shortened(.members))]
+        #[error("team {team} still has members: {}; remove them, or move them to another team", shortened(.members))]
         TeamHasMembers { team: String, members: Vec<String> },
         #[error(
             "secret '{secret}' is in use by the following {}: {}{}",
@@ -182,29 +185,29 @@ refusals! {
             /// No service uses the secret now, but a rollback could restore a spec that does.
             only_previous: bool,
         },
-        #[error("secret '{secret}' is revoked already; rotate it to give it a new value, or remove it")]
+        #[error("secret '{secret}' is already revoked; rotate it to give it a new value, or remove it")]
         AlreadyRevoked { secret: String },
-        #[error("version {version} of secret '{secret}' is revoked already")]
+        #[error("version {version} of secret '{secret}' is already revoked")]
         VersionAlreadyRevoked { secret: String, version: u32 },
         #[error("secret '{secret}' has no current version; rotate it first")]
         NoCurrentVersion { secret: String },
         #[error(
-            "version {version} of secret '{secret}' has no value any more; name another version or follow the current \
-             one"
+            "the value of version {version} of secret '{secret}' is no longer stored; specify another version or use \
+             the current version"
         )]
         VersionGone { secret: String, version: u32 },
-        #[error("version {version} of secret '{secret}' stays: {need}")]
+        #[error("version {version} of secret '{secret}' cannot be destroyed: {need}")]
         VersionNeeded { secret: String, version: u32, need: String },
         #[error("the retire hook of secret '{secret}' is revoking the value of version {version}; wait until it ends")]
         BeingRetired { secret: String, version: u32 },
         #[error(
-            "version {version} of secret '{secret}' is not retired yet; wait for its retire hook, or give that up \
+            "version {version} of secret '{secret}' is not retired yet; wait for its retire hook, or remove the hook \
              with `wardroom secret update --retire-off {secret}`"
         )]
         NotRetired { secret: String, version: u32 },
         #[error(
-            "service {service} of the Docker Swarm has secret '{secret}', as last reported; to remove it anyway, run \
-             `wardroom secret write-off {secret}` first"
+            "Docker Swarm service {service} was last reported to use secret '{secret}'; to remove the secret anyway, \
+             first run `wardroom secret write-off {secret}`"
         )]
         SecretInSwarm { secret: String, service: String },
         #[error("service {service} does not have a previous spec")]
@@ -214,19 +217,21 @@ refusals! {
              which has no value any more; update the service instead"
         )]
         WayBackGone { service: String, secret: String, version: u32 },
-        #[error("this cluster is not initialised yet; initialise it first")]
+        #[error("this cluster is not initialized yet; initialize it first")]
         NotBootstrapped,
-        #[error("this cluster is initialised already")]
+        #[error("this cluster is already initialized")]
         AlreadyBootstrapped,
-        #[error("task {task} has not ended; shut it down first")]
+        #[error("task {task} has not stopped; shut it down first")]
         TaskNotFinished { task: String },
-        #[error("the erasure of task {task}'s files is not confirmed yet; wait for its node to answer")]
+        #[error("the erasure of task {task}'s files is not confirmed yet; wait for its node to respond")]
         TaskOwesReceipt { task: String },
-        #[error("the rotation of '{secret}' is being rolled back already; wait until the rollback has finished")]
+        #[error("the rotation of '{secret}' is already being rolled back; wait until the rollback has finished")]
         RotationReturning { secret: String },
-        #[error("secret '{secret}' cannot be rolled back: its previous version has no value any more; rotate it again")]
+        #[error("secret '{secret}' cannot be rolled back: the value of its previous version is no longer stored; \
+                 rotate it again")]
         NothingToReturnTo { secret: String },
-        #[error("the rotation of '{secret}' is not proven: {proven} of {tasks} tasks; wait for their receipts")]
+        #[error("the rotation of '{secret}' is verified for only {proven} of {tasks} tasks; wait for the remaining \
+                 receipts")]
         RotationUnproven { secret: String, proven: u32, tasks: u32 },
         #[error(
             "this {role} join token has expired; ask a manager for a new one with `wardroom swarm join-token --rotate \
@@ -252,7 +257,7 @@ refusals! {
             "runner {name} has started {most} programs within an hour, which is the most; wait, or add another runner"
         )]
         RunnersTooMany { name: String, most: usize },
-        #[error("node {node} is a runner, which stays a worker; join the machine with a join token instead")]
+        #[error("node {node} is a runner and cannot be promoted; join the machine with a join token instead")]
         NodeIsRunner { node: String },
         #[error("attempting to demote the last manager of the swarm")]
         LastManager,
@@ -266,25 +271,25 @@ refusals! {
         )]
         NodeIsManager { node: String },
         #[error(
-            "{retiring} older roots are still in use; wait until they have retired, or remove the nodes that still use \
+            "{retiring} older roots are still in use; wait until they are retired, or remove the nodes that still use \
              them"
         )]
         RootsTooMany { retiring: usize },
         #[error(
-            "{} certificate{} still from that root: {}; wait until they are renewed",
+            "{} certificate{} still signed by that root: {}; wait until they are renewed",
             .names.len(), are(.names.len() == 1), shortened(.names)
         )]
         RootInUse { names: Vec<String> },
         #[error("cannot rotate because autolock is not turned on")]
         AutolockOff,
         #[error(
-            "{orders} DEK rotations wait for {}; start these managers, or demote and remove them",
+            "{orders} DEK rotations are waiting for {}; start these managers, or demote and remove them",
             shortened(.owing)
         )]
         OrdersTooMany { orders: usize, owing: Vec<String> },
         #[error("network {network} is in use by service {service}")]
         NetworkInUse { network: String, service: String },
-        #[error("a cluster has at most {most} {noun}s; remove one first")]
+        #[error("a cluster can have at most {most} {noun}s; remove one first")]
         TooMany { noun: Noun, most: usize },
     }
     Conflict {
@@ -296,9 +301,9 @@ refusals! {
         NotGranted { service: String, target: String },
         #[error("service {service} has a new spec; plan again")]
         GenerationGone { service: String },
-        #[error("task {task} has a node already; plan again")]
+        #[error("task {task} is already assigned to a node; plan again")]
         TaskPlaced { task: String },
-        #[error("rotation {rotation} has ended; check the secret's current state")]
+        #[error("rotation {rotation} has finished; check the secret's current state")]
         RotationOver { rotation: String },
         #[error("rotation {rotation} cannot change to that phase now; plan again")]
         RotationStep { rotation: String },

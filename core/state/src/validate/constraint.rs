@@ -33,19 +33,19 @@ impl Constraint {
         let label = key.strip_prefix(LABEL).or(key.strip_prefix(ENGINE_LABEL));
         let is_known = matches!(key.as_str(), "node.id" | "node.hostname" | ROLE) || self.is_on_a_fact();
         if !is_known && label.is_none() {
-            return Err(invalid("its key is not known"));
+            return Err(invalid("its key is unknown"));
         }
         if label == Some("") {
-            return Err(invalid("it names no label"));
+            return Err(invalid("the label name is missing"));
         }
         if value.is_empty() {
             return Err(invalid("it has no value"));
         }
         if self.key.len() + self.value.len() > LENGTH_MAX || self.to_string().contains(char::is_control) {
-            return Err(invalid("it is too long, or has a control character"));
+            return Err(invalid("it is too long, or contains a control character"));
         }
         if key.contains(char::is_whitespace) || key.contains('=') || value.starts_with('=') {
-            return Err(invalid("its key has a blank, or it has too many ="));
+            return Err(invalid("its key contains a space, or it has too many = signs"));
         }
         let role = value.to_lowercase();
         if key == ROLE && !role.contains('*') && !matches!(role.as_str(), "manager" | "worker") {

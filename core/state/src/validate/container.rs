@@ -32,7 +32,7 @@ pub(super) fn check(run: &RunSpec) -> Result<(), Refusal> {
     mounts(&run.mounts)?;
     ports(&run.ports)?;
     for (key, value) in &run.container_labels {
-        let problem = || format!("'{}' is one of wardroom's own; choose another name", quoted(key));
+        let problem = || format!("'{}' is reserved for wardroom; choose another name", quoted(key));
         require(!key.starts_with(OWN_LABELS), "container label", problem)?;
         let is_whole = !key.is_empty() && !key.contains('\0') && !value.contains('\0');
         require(is_whole, "container label", || "it needs a name, and cannot contain a NUL byte")?;
@@ -55,7 +55,7 @@ fn hostname(name: &str) -> Result<(), Refusal> {
     let is_name = well_formed && name.len() <= HOSTNAME_MAX && name.bytes().all(fits);
     let is_template = name.contains(TEMPLATE) && name.len() <= IMAGE_MAX;
     require(is_name || is_template, "hostname", || {
-        format!("'{}' is not valid; use up to {HOSTNAME_MAX} of [a-zA-Z0-9-.]", quoted(name))
+        format!("'{}' is not valid; use up to {HOSTNAME_MAX} characters from [a-zA-Z0-9-.]", quoted(name))
     })
 }
 
@@ -70,11 +70,11 @@ fn network_name(name: &str) -> Result<(), Refusal> {
 }
 
 fn networks(networks: &[String]) -> Result<(), Refusal> {
-    require(networks.len() <= NETWORKS_MAX, "networks", || format!("there are at most {NETWORKS_MAX}"))?;
+    require(networks.len() <= NETWORKS_MAX, "networks", || format!("at most {NETWORKS_MAX} are allowed"))?;
     let mut seen = BTreeSet::new();
     for name in networks {
         network_name(name)?;
-        require(seen.insert(name), "network", || format!("'{name}' is named twice"))?;
+        require(seen.insert(name), "network", || format!("'{name}' is listed twice"))?;
     }
     Ok(())
 }
@@ -84,16 +84,18 @@ pub fn new_network(name: &str, settings: &[u8], others: usize) -> Result<(), Ref
     const PART: &str = "network";
     network_name(name)?;
     require(!OF_EVERY_ENGINE.contains(&name), PART, || {
-        format!("every engine has a network {name} already; choose another name")
+        format!("{name} is a predefined Docker network; choose another name")
     })?;
     let is_short = settings.len() <= NETWORK_BYTES_MAX;
-    require(is_short, PART, || format!("its options and labels have more than {NETWORK_BYTES_MAX} bytes"))?;
+    require(is_short, PART, || format!("its options and labels exceed {NETWORK_BYTES_MAX} bytes"))?;
     let has_room = others < CLUSTER_NETWORKS_MAX;
-    require(has_room, PART, || format!("a cluster has at most {CLUSTER_NETWORKS_MAX}; remove unused ones"))
+    require(has_room, PART, || {
+        format!("a cluster can have at most {CLUSTER_NETWORKS_MAX} networks; remove unused ones")
+    })
 }
 
 fn mounts(mounts: &[Mount]) -> Result<(), Refusal> {
-    require(mounts.len() <= MOUNTS_MAX, "mounts", || format!("there are at most {MOUNTS_MAX}"))?;
+    require(mounts.len() <= MOUNTS_MAX, "mounts", || format!("at most {MOUNTS_MAX} are allowed"))?;
     let mut seen = BTreeSet::new();
     for mount in mounts {
         let target = mount_target(&mount.target)?;
@@ -120,7 +122,7 @@ fn mount_target(text: &str) -> Result<String, Refusal> {
     let parts: Vec<&str> = text.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
     require(!parts.is_empty(), PART, || "destination can't be '/'")?;
     let has_dots = parts.contains(&"..");
-    require(!has_dots, PART, || format!("'{}' has a part '..'; write the path without it", quoted(text)))?;
+    require(!has_dots, PART, || format!("'{}' contains '..'; write the path without it", quoted(text)))?;
     Ok(format!("/{}", parts.join("/")))
 }
 
@@ -135,15 +137,15 @@ fn source(mount: &Mount) -> Result<(), Refusal> {
                 format!("'{}' is not a volume name; use [a-zA-Z0-9][a-zA-Z0-9_.-]", quoted(source))
             })
         }
-        MountKind::Tmpfs => require(source.is_empty(), "mount", || "a tmpfs has no source; leave it out"),
+        MountKind::Tmpfs => require(source.is_empty(), "mount", || "a tmpfs cannot have a source; omit the source"),
     }
 }
 
 fn ports(ports: &[Port]) -> Result<(), Refusal> {
-    require(ports.len() <= PORTS_MAX, "published ports", || format!("there are at most {PORTS_MAX}"))?;
+    require(ports.len() <= PORTS_MAX, "published ports", || format!("at most {PORTS_MAX} are allowed"))?;
     let mut published = Vec::with_capacity(ports.len());
     for port in ports {
-        require(port.target != 0, "port", || "0 is not a port number; give 1 to 65535")?;
+        require(port.target != 0, "port", || "0 is not a port number; use 1 to 65535")?;
         let place = (port.published, port.protocol);
         let is_free = port.published == 0 || !published.contains(&place);
         require(is_free, "port", || format!("{} is published twice", port.published))?;

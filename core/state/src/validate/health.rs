@@ -14,17 +14,21 @@ pub(super) fn check(health: &HealthCheck, executor: &Executor) -> Result<(), Ref
     let words: Vec<&str> = health.test.iter().map(String::as_str).collect();
     match words.as_slice() {
         [] if executor.is_container() => {}
-        [] => return invalid("a process has no image with a test; give a test, like CMD-SHELL and a line"),
+        [] => {
+            return invalid(
+                "a process has no image to provide a test; specify a test, such as CMD-SHELL and a command line",
+            );
+        }
         ["NONE"] | ["CMD", _, ..] | ["CMD-SHELL", _] => {}
-        ["NONE", ..] => return invalid("NONE takes no arguments"),
-        ["CMD"] => return invalid("CMD needs a program, and then its arguments"),
-        ["CMD-SHELL", ..] => return invalid("CMD-SHELL needs exactly one line for the shell"),
-        _ => return invalid("its test must begin with CMD, CMD-SHELL or NONE"),
+        ["NONE", ..] => return invalid("NONE accepts no arguments"),
+        ["CMD"] => return invalid("CMD must be followed by a program and its arguments"),
+        ["CMD-SHELL", ..] => return invalid("CMD-SHELL must be followed by exactly one shell command line"),
+        _ => return invalid("its test must start with CMD, CMD-SHELL or NONE"),
     }
     let is_whole = !words.iter().any(|word| word.contains('\0')) && words.get(1).is_none_or(|word| !word.is_empty());
-    require(is_whole, PART, || "the words of its test cannot be empty or contain a NUL byte")?;
+    require(is_whole, PART, || "the arguments of its test cannot be empty or contain a NUL byte")?;
     let periods = [health.interval_ms, health.timeout_ms, health.start_period_ms];
-    require(periods.into_iter().all(fits), PART, || format!("its times must be {PERIOD_LIMIT}"))?;
+    require(periods.into_iter().all(fits), PART, || format!("its durations must be {PERIOD_LIMIT}"))?;
     require(health.retries <= RETRIES_MAX, PART, || format!("it can have at most {RETRIES_MAX} retries"))
 }
 

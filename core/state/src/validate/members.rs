@@ -25,7 +25,7 @@ pub const LEASE_MAX_MS: u64 = 365 * 86_400_000;
 pub fn hostname(name: &str) -> Result<(), Refusal> {
     if name.is_empty() || name.chars().count() > HOSTNAME_MAX || name.chars().any(is_unprintable) {
         return Err(Refusal::NodeInvalid {
-            problem: "its hostname must have 1 to 255 characters, without blanks and control characters".into(),
+            problem: "its hostname must have 1 to 255 characters, without spaces or control characters".into(),
         });
     }
     Ok(())
@@ -63,7 +63,7 @@ pub fn secret_patterns(patterns: &[String]) -> Result<(), Refusal> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.*/".contains(&byte);
     let is_pattern = |text: &String| (1..=SECRET_NAME_MAX * 2).contains(&text.len()) && text.bytes().all(fits);
     let is_valid = (1..=SECRET_PATTERNS_MAX).contains(&patterns.len()) && patterns.iter().all(is_pattern);
-    setting("the secrets of a runner", is_valid, "1 to 100 names, in which * stands for any text")
+    setting("the secrets of a runner", is_valid, "1 to 100 names, in which * matches any text")
 }
 
 /// `others` is the number of teams that exist.
@@ -81,14 +81,14 @@ pub fn team_patterns(patterns: &[String]) -> Result<(), Refusal> {
         (1..=SECRET_NAME_MAX * 2).contains(&text.len()) && text.bytes().all(fits)
     };
     let is_valid = (1..=TEAM_PATTERNS_MAX).contains(&patterns.len()) && patterns.iter().all(is_pattern);
-    setting("the patterns of a team", is_valid, "1 to 32 separate words, each like 'shop_*' or 'vault:kv/shop/*'")
+    setting("the patterns of a team", is_valid, "1 to 32 separate patterns, such as 'shop_*' or 'vault:kv/shop/*'")
 }
 
 pub fn unix_user(name: &str) -> Result<(), Refusal> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@$".contains(&byte);
     let is_valid = (1..=OPERATOR_NAME_MAX).contains(&name.len()) && name.bytes().all(fits);
     setting("a Unix user", is_valid, "1 to 64 of [a-zA-Z0-9-_.@$]")?;
-    setting("a Unix user", name != "root", "another one than root, who is always an admin")
+    setting("a Unix user", name != "root", "a user other than root, who is always an admin")
 }
 
 /// Checks the lifetime of certificates, which is at least one hour.

@@ -137,9 +137,13 @@ pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
         return Err(Refusal::ReplicasTooMany { replicas, most: REPLICAS_MAX });
     }
     let has_one_task = !spec.one_off || spec.mode == Mode::Replicated(1);
-    require(has_one_task, "one-off service", || "it can have only one task; give it one replica")?;
+    require(has_one_task, "one-off service", || "it can have only one task; use one replica")?;
     let is_single = !spec.run.executor.is_swarm() || (spec.mode == Mode::Replicated(1) && !spec.one_off);
-    require(is_single, "number of tasks", || "a service of the swarm executor has one; remove it to stop syncing")?;
+    require(
+        is_single,
+        "number of tasks",
+        || "a service with the swarm executor always has one task; to stop syncing, remove the service",
+    )?;
     let is_unlimited = spec.mode != Mode::Global || spec.max_per_node == 0;
     require(is_unlimited, "maximum per node", || "replicas-max-per-node can only be used with replicated mode")
 }

@@ -23,7 +23,7 @@ pub(super) fn check(run: &RunSpec) -> Result<(), Refusal> {
     if has_nul(&run.command) {
         return Err(Refusal::CommandNul);
     }
-    require(!has_nul(&run.entrypoint), "entrypoint", || "its words cannot contain a NUL byte")?;
+    require(!has_nul(&run.entrypoint), "entrypoint", || "its arguments cannot contain a NUL byte")?;
     environment(&run.env)?;
     user(&run.user)?;
     groups(&run.groups)?;
@@ -44,7 +44,7 @@ pub(super) fn check(run: &RunSpec) -> Result<(), Refusal> {
 fn executor(run: &RunSpec) -> Result<(), Refusal> {
     let name = match &run.executor {
         executor if executor.is_container() && run.image.is_empty() => {
-            return Err(invalid("image", "a container needs one; name it, like redis:7"));
+            return Err(invalid("image", "a container needs an image; specify one, such as redis:7"));
         }
         Executor::Process if run.command.is_empty() => {
             return Err(Refusal::CommandMissing { executor: "process".into() });
@@ -71,13 +71,13 @@ fn executor(run: &RunSpec) -> Result<(), Refusal> {
     ];
     for (part, is_given) in unwanted {
         require(!is_given || run.executor.is_container(), part, || {
-            format!("a service with the {name} executor cannot have this; leave it out, or run a container")
+            format!("the {name} executor does not support this setting; omit it, or run a container")
         })?;
     }
     require(
         run.reload.is_none() || run.executor == Executor::Files,
         "reload hook",
-        || "only the files executor can have it; give the grant an on-change action instead",
+        || "only the files executor supports a reload hook; set an on-change action on the grant instead",
     )
 }
 
@@ -90,7 +90,9 @@ fn environment(entries: &[String]) -> Result<(), Refusal> {
         require(!name.is_empty(), PART, || format!("entry {} is not NAME=value", place + 1))?;
         let is_clean =
             !entry.contains('\0') && !name.contains(|letter: char| letter.is_control() || letter.is_whitespace());
-        require(is_clean, PART, || format!("{} cannot contain a NUL byte, nor its name a blank", quoted(name)))?;
+        require(is_clean, PART, || {
+            format!("{} cannot contain a NUL byte, and its name cannot contain a space", quoted(name))
+        })?;
     }
     Ok(())
 }
@@ -103,7 +105,7 @@ fn user(text: &str) -> Result<(), Refusal> {
 }
 
 fn groups(groups: &[String]) -> Result<(), Refusal> {
-    require(groups.len() <= GROUPS_MAX, "groups", || format!("there are at most {GROUPS_MAX}"))?;
+    require(groups.len() <= GROUPS_MAX, "groups", || format!("at most {GROUPS_MAX} are allowed"))?;
     for group in groups {
         require(is_account(group), "group", || format!("'{}' is not valid; write NAME or GID", quoted(group)))?;
     }
@@ -130,7 +132,7 @@ pub fn stop_signal(name: &str) -> Result<(), Refusal> {
     let real_time = name.strip_prefix("SIGRTMIN+").and_then(|number| number.parse::<u8>().ok());
     let is_known = STOP_SIGNALS.contains(&name) || real_time.is_some_and(|number| number <= 15);
     require(is_known, "stop signal", || {
-        format!("'{}' is not known; use one of {}", quoted(name), STOP_SIGNALS.join(", "))
+        format!("'{}' is unknown; use one of {}", quoted(name), STOP_SIGNALS.join(", "))
     })
 }
 
@@ -145,14 +147,14 @@ fn reload(reload: &Reload) -> Result<(), Refusal> {
             let fits = |byte: u8| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte);
             let is_name = !unit.is_empty() && !unit.starts_with('-') && unit.bytes().all(fits);
             require(is_name && unit.len() <= UNIT_MAX, PART, || {
-                format!("'{}' is not a unit name; write one like nginx.service", quoted(unit))
+                format!("'{}' is not a unit name; use a name such as nginx.service", quoted(unit))
             })
         }
         Reload::Command(words) => {
             let has_program = words.first().is_some_and(|program| !program.is_empty());
-            require(has_program, PART, || "its command is empty; name a program")?;
+            require(has_program, PART, || "its command is empty; specify a program")?;
             let has_nul = words.iter().any(|word| word.contains('\0'));
-            require(!has_nul, PART, || "a command's words cannot contain a NUL byte")
+            require(!has_nul, PART, || "command arguments cannot contain a NUL byte")
         }
     }
 }

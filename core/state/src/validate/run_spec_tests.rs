@@ -51,22 +51,22 @@ fn each_executor_accepts_only_its_own_settings() {
     assert_eq!(container(|_| ()), Ok(()), "the image's own command");
     assert_eq!(
         container(|run| run.image.clear()),
-        Err("invalid image: a container needs one; name it, like redis:7".into())
+        Err("invalid image: a container needs an image; specify one, such as redis:7".into())
     );
     assert_eq!(process(|run| run.command.clear()), Err("a service that runs a process needs a command".into()));
-    assert!(files(|run| run.command = vec!["x".into()]).unwrap_err().contains("runs no command"));
+    assert!(files(|run| run.command = vec!["x".into()]).unwrap_err().contains("cannot run a command"));
     for (part, change) in OF_CONTAINERS {
         assert_eq!(container(change), Ok(()), "{part}");
         for (name, outcome) in [("process", process(change)), ("files", files(change))] {
             let text = format!(
-                "invalid {part}: a service with the {name} executor cannot have this; leave it out, or run a container"
+                "invalid {part}: the {name} executor does not support this setting; omit it, or run a container"
             );
             assert_eq!(outcome, Err(text));
         }
     }
     let reload: Change = |run| run.reload = Some(Reload::Unit("nginx.service".into()));
     assert_eq!(files(reload), Ok(()));
-    assert!(process(reload).unwrap_err().contains("only the files executor can have it"));
+    assert!(process(reload).unwrap_err().contains("only the files executor supports a reload hook"));
     let health = HealthCheck {
         test: vec!["CMD".into(), "true".into()],
         interval_ms: 0,
@@ -137,10 +137,10 @@ fn mounts_need_different_and_valid_targets() {
     for (bad, expected) in [
         (mount(MountKind::Bind, "data", "/data"), "source of a bind mount"),
         (mount(MountKind::Bind, "/a", "data"), "mount target"),
-        (mount(MountKind::Bind, "/a", "/data/../b"), "has a part '..'"),
+        (mount(MountKind::Bind, "/a", "/data/../b"), "contains '..'"),
         (mount(MountKind::Bind, "/a", "//./"), "destination can't be '/'"),
         (mount(MountKind::Volume, "a/b", "/b"), "not a volume name"),
-        (mount(MountKind::Tmpfs, "a", "/b"), "a tmpfs has no source"),
+        (mount(MountKind::Tmpfs, "a", "/b"), "a tmpfs cannot have a source"),
     ] {
         let text = outcome(&[bad]).unwrap_err();
         assert!(text.contains(expected), "{text}");
@@ -178,7 +178,7 @@ fn names_must_be_valid_for_the_engine() {
     let text = container(|run| {
         run.container_labels.insert("wardroom.task".into(), "x".into());
     });
-    assert!(text.unwrap_err().contains("one of wardroom's own"));
+    assert!(text.unwrap_err().contains("is reserved for wardroom"));
 }
 
 #[test]

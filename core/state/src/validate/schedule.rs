@@ -26,7 +26,7 @@ fn follow(from: &str, every_ms: u64) -> Result<(), Refusal> {
         format!("'{}' is not a path at a source; write SOURCE:PATH#FIELD", quoted(from))
     })?;
     let is_valid = every_ms == 0 || (FOLLOW_MIN_MS..=FOLLOW_MAX_MS).contains(&every_ms);
-    require(is_valid, "source", || "the time between two checks must be 10 seconds to 30 days")
+    require(is_valid, "source", || "the interval between checks must be between 10 seconds and 30 days")
 }
 
 /// Checks the name of a file in the hooks folder. Paths and hidden files are refused.
@@ -34,7 +34,8 @@ pub fn hook(name: &str) -> Result<(), Refusal> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let begins_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     require(begins_well && name.len() <= HOOK_NAME_MAX && name.bytes().all(fits), "hook", || {
-        let limits = format!("use up to {HOOK_NAME_MAX} of [a-zA-Z0-9-_.], with a letter or digit first");
+        let limits =
+            format!("use up to {HOOK_NAME_MAX} characters from [a-zA-Z0-9-_.], starting with a letter or digit");
         format!("'{}' is not valid; {limits}", quoted(name))
     })
 }

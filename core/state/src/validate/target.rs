@@ -14,12 +14,12 @@ const TARGET_PART_MAX: usize = 255;
 /// directory becomes relative to it; other absolute paths stay absolute.
 pub fn target(text: &str) -> Result<String, Refusal> {
     if text.chars().any(char::is_control) {
-        return Err(refused(text, "has a control character"));
+        return Err(refused(text, "contains a control character"));
     }
     let parts: Vec<&str> = text.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
     // The agent's own links in this directory have names such as `..data`.
     if parts.iter().any(|part| part.starts_with("..")) {
-        return Err(refused(text, "has a part that begins with '..'"));
+        return Err(refused(text, "has a component that starts with '..'"));
     }
     if text.len() > TARGET_MAX || parts.iter().any(|part| part.len() > TARGET_PART_MAX) {
         return Err(refused(text, "is too long"));
@@ -40,7 +40,7 @@ fn refused(text: &str, problem: &'static str) -> Refusal {
 pub(super) fn relative(grants: &[Grant]) -> Result<(), Refusal> {
     for grant in grants {
         if target(&grant.target)?.starts_with('/') {
-            return Err(refused(&grant.target, "is an absolute path, which only a container can have"));
+            return Err(refused(&grant.target, "is an absolute path, which is allowed only for containers"));
         }
     }
     Ok(())
@@ -125,13 +125,13 @@ mod tests {
             assert_eq!(target(text), Err(Refusal::TargetMissing), "{text:?}");
         }
         for (text, wrong) in [
-            ("../a", "has a part that begins with '..'"),
-            ("a/../b", "has a part that begins with '..'"),
-            ("/run/secrets/../a", "has a part that begins with '..'"),
-            ("/..data", "has a part that begins with '..'"),
-            ("..data", "has a part that begins with '..'"),
-            ("a\nb", "has a control character"),
-            ("/a\0b", "has a control character"),
+            ("../a", "has a component that starts with '..'"),
+            ("a/../b", "has a component that starts with '..'"),
+            ("/run/secrets/../a", "has a component that starts with '..'"),
+            ("/..data", "has a component that starts with '..'"),
+            ("..data", "has a component that starts with '..'"),
+            ("a\nb", "contains a control character"),
+            ("/a\0b", "contains a control character"),
             (&"x".repeat(256), "is too long"),
             (&format!("/{}", "x/".repeat(600)), "is too long"),
         ] {
@@ -146,8 +146,8 @@ mod tests {
         assert_eq!(
             text.err().as_deref(),
             Some(
-                "secret target '/etc/key' is an absolute path, which only a container can have; give a path below the \
-                 secrets directory, like db_password"
+                "secret target '/etc/key' is an absolute path, which is allowed only for containers; specify a path \
+                 inside the secrets directory, such as db_password"
             )
         );
     }

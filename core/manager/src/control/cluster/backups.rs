@@ -62,7 +62,8 @@ async fn made_here(
     request: v1::BackupRequest,
     led: bool,
 ) -> Result<Chunks, Status> {
-    let busy = || Failure::Unavailable("another backup is already running; wait until it ends, then try again".into());
+    let busy =
+        || Failure::Unavailable("another backup is already running; wait until it finishes, then try again".into());
     let permit = context.tables.backup_permit.clone().try_acquire_owned().map_err(|_| busy())?;
     let opens = opens(&request);
     let lock = blocking(move || lock(request)).await?;
@@ -103,7 +104,7 @@ async fn note(context: &Context, caller: &Caller, opens: String, led: bool) -> R
             actor = actor.name,
             from = actor.from,
             opens,
-            "making a backup without a leader; the audit chain does not record it"
+            "creating a backup without a leader; it is not recorded in the audit log"
         );
         return Ok(());
     }
@@ -115,7 +116,7 @@ async fn note(context: &Context, caller: &Caller, opens: String, led: bool) -> R
 
 /// Ends an incomplete backup with an error, so that it cannot be mistaken for a complete one.
 async fn error_if_incomplete(is_whole: Result<bool, RecvError>) -> Option<Result<v1::BackupChunk, Status>> {
-    let short = "the backup is incomplete because its reader was too slow or this manager is stopping; repeat it";
+    let short = "the backup is incomplete because the client read it too slowly or this manager is stopping; try again";
     (is_whole != Ok(true)).then(|| Err(Status::unavailable(short)))
 }
 

@@ -28,7 +28,7 @@ impl AutolockSettings {
                 version_index: cluster.version_index,
             })
         });
-        known.ok_or_else(|| Failure::precondition("this cluster is not initialised yet; initialise it first"))
+        known.ok_or_else(|| Failure::precondition("this cluster is not initialized yet; initialize it first"))
     }
 
     /// Turns autolock off, or on with a new unlock key. If the caller confirmed a plan, the command fails if the

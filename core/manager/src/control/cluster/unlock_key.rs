@@ -33,7 +33,7 @@ pub(crate) async fn show(call: Call, request: v1::GetUnlockKeyRequest) -> CallRe
         Some((noted, sealed)) if noted == epoch => sealed,
         // The key has changed since the access was recorded, so the record would name the wrong key.
         _ => {
-            return Err(Failure::conflict("the unlock key has been rotated meanwhile; ask again"));
+            return Err(Failure::conflict("the unlock key was rotated in the meantime; try again"));
         }
     };
     let sealing_root = call.keyring.sealing_root();
@@ -46,12 +46,12 @@ pub(crate) async fn show(call: Call, request: v1::GetUnlockKeyRequest) -> CallRe
 fn form(request: &v1::GetUnlockKeyRequest) -> Result<Form, Failure> {
     match (request.shares, request.threshold) {
         (0, 0) => Ok(Form::Whole),
-        (0, _) => Err(Failure::invalid("a threshold needs shares; give the number of shares too")),
+        (0, _) => Err(Failure::invalid("a threshold requires shares; also specify the number of shares")),
         (shares, threshold) => match (u8::try_from(shares), u8::try_from(threshold)) {
             (Ok(shares), Ok(threshold)) if (2..=shares).contains(&threshold) => Ok(Form::Shares { shares, threshold }),
             _ => Err(Failure::invalid(format!(
-                "{shares} shares with a threshold of {threshold} are not possible; use at most 255 shares, and a \
-                 threshold from 2 to the number of shares"
+                "cannot create {shares} shares with a threshold of {threshold}; use at most 255 shares, and a \
+                 threshold between 2 and the number of shares"
             ))),
         },
     }
@@ -84,11 +84,11 @@ fn wanted(state: &State, epoch: u32) -> Result<Option<(u32, SealedUnlockKey)>, F
 
 fn why_not(epoch: u32, current: u32) -> String {
     if epoch > current {
-        format!("the newest has epoch {current}")
+        format!("the newest key has epoch {current}")
     } else if epoch == wardroom_state::model::keys::FIRST_UNLOCK_KEY {
         "the first key is stored on the managers' disks and is not needed to unlock them".to_owned()
     } else {
-        format!("no manager needs it any more, or it was never confirmed; the newest has epoch {current}")
+        format!("no manager needs it any more, or it was never confirmed; the newest key has epoch {current}")
     }
 }
 

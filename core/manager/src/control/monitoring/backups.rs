@@ -37,12 +37,12 @@ pub(crate) async fn schedule(
 fn checked(given: v1::BackupSchedule) -> Result<BackupSchedule, Failure> {
     let v1::BackupSchedule { every_ms, recipients, folder, keep, .. } = given;
     BackupEncryption::to_recipients(&recipients).map_err(|error| Failure::invalid(error.to_string()))?;
-    check_text("the folder", &folder)?;
+    check_text("the directory", &folder)?;
     if !folder.starts_with('/') {
-        return Err(Failure::invalid("the folder is on the managers, so its path must begin with /"));
+        return Err(Failure::invalid("the directory is on the managers, so its path must be absolute"));
     }
     if !INTERVALS_MS.contains(&every_ms) {
-        return Err(Failure::invalid("the interval of backups must be between a minute and a year"));
+        return Err(Failure::invalid("the backup interval must be between a minute and a year"));
     }
     if !KEPT.contains(&keep) {
         return Err(Failure::invalid(format!("keep between {} and {} backups", KEPT.start(), KEPT.end())));
@@ -54,7 +54,7 @@ pub(crate) async fn record(call: Call, request: v1::RecordBackupRequest) -> Call
     let v1::BackupRecord { index, hostname, file, bytes, .. } = request.backup.unwrap_or_default();
     let new = if request.verified_cluster.is_empty() {
         check_text("the hostname", &hostname)?;
-        check_text("the path of the file", &file)?;
+        check_text("the file path", &file)?;
         let file = BackupFile { hostname, path: file };
         let backup =
             Backup { index, file, bytes, is_scheduled: false, at_ms: 0, by: String::new(), verified_at_ms: None };
@@ -63,7 +63,7 @@ pub(crate) async fn record(call: Call, request: v1::RecordBackupRequest) -> Call
         MonitoringChange::NoteBackupVerified { index }
     } else {
         return Err(Failure::precondition(
-            "the backup is of another cluster; select that one with --context or --host",
+            "the backup belongs to another cluster; select that cluster with --context or --host",
         ));
     };
     Ok(v1::RecordBackupResponse { index: change(&call, new).await? })

@@ -53,7 +53,7 @@ fn check_text(what: &str, text: &str) -> Result<(), Failure> {
 
 pub(super) async fn mute(call: Call, request: v1::MuteFindingRequest) -> CallResult<v1::MuteFindingResponse> {
     let v1::MuteFindingRequest { name, reason, until_ms } = request;
-    check_text("the name of a finding", &name)?;
+    check_text("the finding name", &name)?;
     if until_ms == 0 {
         return Ok(v1::MuteFindingResponse { index: change(&call, MonitoringChange::Unmute { name }).await? });
     }
@@ -63,10 +63,10 @@ pub(super) async fn mute(call: Call, request: v1::MuteFindingRequest) -> CallRes
         )));
     }
     if reason.trim().is_empty() {
-        return Err(Failure::invalid("a mute needs a reason, so that others know why they hear nothing"));
+        return Err(Failure::invalid("a mute needs a reason, so that others know why they receive no alerts"));
     }
     if !(1..=MUTE_MAX_MS).contains(&until_ms.saturating_sub(call.now_ms())) {
-        return Err(Failure::invalid("a mute must end in the future, and within a year"));
+        return Err(Failure::invalid("a mute must expire in the future, and within a year"));
     }
     Ok(v1::MuteFindingResponse { index: change(&call, MonitoringChange::Mute { name, reason, until_ms }).await? })
 }
@@ -97,12 +97,12 @@ fn networks(text: &str) -> Result<Vec<String>, Failure> {
         let network = word.parse::<IpNet>().ok().or_else(|| word.parse::<IpAddr>().ok().map(IpNet::from));
         network.map(|network| network.trunc().to_string()).ok_or_else(|| {
             let word: String = word.escape_default().take(64).collect();
-            Failure::invalid(format!("'{word}' is not a network; write for example 10.0.0.0/8,2001:db8::/32"))
+            Failure::invalid(format!("'{word}' is not a network; use a value such as 10.0.0.0/8,2001:db8::/32"))
         })
     };
     let words: Vec<&str> = text.split([',', ' ']).filter(|word| !word.is_empty()).collect();
     if words.len() > NETWORKS_MAX {
-        return Err(Failure::invalid(format!("name at most {NETWORKS_MAX} networks")));
+        return Err(Failure::invalid(format!("specify at most {NETWORKS_MAX} networks")));
     }
     words.into_iter().map(network).collect()
 }
@@ -112,7 +112,7 @@ pub(super) async fn report_forwarding(
     call: Call,
     request: v1::ReportForwardingRequest,
 ) -> CallResult<v1::ReportForwardingResponse> {
-    check_text("the name of a forwarder", &request.name)?;
+    check_text("the forwarder name", &request.name)?;
     let actor = call.caller.identity.actor_name();
     let person = format!("{}@", actor.split([':', ' ']).nth(1).unwrap_or_default());
     let name = format!("{person}{}", request.name);
@@ -129,8 +129,8 @@ pub(super) async fn report_forwarding(
         });
         if own >= FORWARDERS_OF_ONE || all >= FORWARDERS_OF_ALL {
             return Err(Failure::precondition(format!(
-                "the cluster watches at most {FORWARDERS_OF_ONE} forwarders of one person, and the last places are for \
-                 admins; an admin frees one with `wardroom alert update --forwarder-gone NAME`"
+                "the cluster monitors at most {FORWARDERS_OF_ONE} forwarders per person, and the last slots are \
+                 reserved for admins; an admin can free a slot with `wardroom alert update --forwarder-gone NAME`"
             )));
         }
     }

@@ -40,7 +40,7 @@ pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> Call
     tested
         .map_err(|error| Failure::precondition(format!("{}; nothing was stored", unreached(&call, &name, &error))))?;
     let index = change(&call, MonitoringChange::AddReceiver { name: name.clone(), destination, replace }).await?;
-    say_farewell(&call, former, &format!("the receiver {name} has got a new address")).await;
+    say_farewell(&call, former, &format!("the receiver {name} has a new address")).await;
     Ok(v1::AddReceiverResponse { index })
 }
 
@@ -59,12 +59,12 @@ async fn say_farewell(call: &Call, former: Option<Destination>, what: &str) {
     if let Err(error) =
         delivery::farewell(call, &former, format!("{what} (by {} from {})", actor.name, actor.from)).await
     {
-        tracing::warn!(to = former.target, %error, "a former receiver of alerts was not told of its end");
+        tracing::warn!(to = former.target, %error, "could not send a final notification to a removed alert receiver");
     }
 }
 
 fn unreached(call: &Call, name: &str, error: &std::io::Error) -> String {
-    format!("the test message of {} did not reach {name}: {error}", call.config.hostname)
+    format!("the test message from {} did not reach {name}: {error}", call.config.hostname)
 }
 
 /// Settings that the request leaves out stay as `before`.
@@ -74,17 +74,17 @@ fn destination(
     before: Option<Destination>,
 ) -> Result<Destination, Failure> {
     let kind =
-        ReceiverKind::from_wire(request.kind()).ok_or_else(|| Failure::invalid("name the kind of the receiver"))?;
+        ReceiverKind::from_wire(request.kind()).ok_or_else(|| Failure::invalid("specify the kind of receiver"))?;
     let address = request.address.take().map(|mut address| SecretBytes::new(address.take()));
     let key = request.key.take().map(|mut key| SecretBytes::new(key.take()));
     if address.iter().chain(&key).any(|text| text.len() > ADDRESS_MAX) {
-        return Err(Failure::invalid(format!("an address and a key have at most {ADDRESS_MAX} bytes each")));
+        return Err(Failure::invalid(format!("the address and the key are limited to {ADDRESS_MAX} bytes each")));
     }
     if key.as_ref().is_some_and(|key| receiver::is_empty_key(key.expose())) {
         return Err(Failure::invalid(receiver::EMPTY_KEY));
     }
     if request.ca_pem.len() > CA_MAX || request.ca_pem.contains("PRIVATE KEY") {
-        return Err(Failure::invalid("the CA file must have no private key, and at most 16 KiB"));
+        return Err(Failure::invalid("the CA file must not contain a private key or exceed 16 KiB"));
     }
     let seal =
         |plain: &SecretBytes| call.keyring.sealing_root().seal_forwarded(&*call.random, &call.config.cluster_id, plain);
@@ -96,10 +96,12 @@ fn destination(
         (Some(address), _) => web_address(kind, address).map(|(host, address)| (host, seal(&address)))?,
         (None, Some(before)) => (before.target.clone(), before.sealed_address.clone()),
         (None, None) => {
-            return Err(Failure::invalid("a new receiver, or one of another kind, needs an address or a program"));
+            return Err(Failure::invalid(
+                "a new receiver needs an address or a program, and so does a receiver whose kind changes",
+            ));
         }
     };
-    check_text("the name of a hook", &target)?;
+    check_text("the hook name", &target)?;
     let ca_pem = Some(std::mem::take(&mut request.ca_pem)).filter(|pem| !pem.is_empty());
     Ok(Destination {
         kind,
@@ -113,7 +115,7 @@ fn destination(
 
 /// The host, and the whole address to post to. No error repeats the address, because its path may be a secret.
 fn web_address(kind: ReceiverKind, address: SecretBytes) -> Result<(String, SecretBytes), Failure> {
-    let invalid = |cause: &dyn Display| Failure::invalid(format!("this is not an address: {cause}"));
+    let invalid = |cause: &dyn Display| Failure::invalid(format!("invalid address: {cause}"));
     let text = std::str::from_utf8(address.expose()).map_err(|_| invalid(&"it is not UTF-8 text"))?;
     let host = receiver::host(text).map_err(|cause| invalid(&cause))?;
     Uri::try_from(text).map_err(|cause| invalid(&cause))?;
@@ -137,7 +139,8 @@ fn heartbeat_ms(kind: ReceiverKind, given: Option<u64>) -> Result<u64, Failure> 
         (ReceiverKind::Webhook | ReceiverKind::Hook, None) => Ok(5 * MINUTE_MS),
         (ReceiverKind::Alertmanager, Some(given)) if !ALERTMANAGER_HEARTBEATS_MS.contains(&given) => {
             Err(Failure::invalid(
-                "Alertmanager needs a heartbeat at least every 15 minutes, because it resolves what is not repeated",
+                "Alertmanager needs a heartbeat at least every 15 minutes, because it resolves alerts that are not \
+                 repeated",
             ))
         }
         (_, Some(given)) if given == 0 || HEARTBEATS_MS.contains(&given) => Ok(given),
@@ -152,8 +155,8 @@ pub(crate) async fn test(call: Call, request: v1::TestReceiverRequest) -> CallRe
     }
     let destination = own_destination(&call, &name).ok_or_else(|| {
         Failure::precondition(format!(
-            "{name} gets nothing while the cluster that this one was restored from may still run; once that is gone, \
-             run `wardroom swarm update --old-cluster-gone`"
+            "{name} receives no alerts while the original cluster of this restored backup may still be running; after \
+             you shut down the original cluster, run `wardroom swarm update --old-cluster-gone`"
         ))
     })?;
     let tested = delivery::test(&call, &destination).await;

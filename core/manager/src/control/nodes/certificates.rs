@@ -33,7 +33,7 @@ impl Ca for CaHandler {
 async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewResponse> {
     let node = calling_node(&call)?;
     if call.replica.read(|state| state.is_runner(&node.id)) {
-        return Err(Failure::precondition("a runner's certificate ends with its token; start the command again"));
+        return Err(Failure::precondition("a runner's certificate expires with its token; run the command again"));
     }
     let role = certified_role(&node);
     let issuer = Issuer::of(&call)?;

@@ -49,7 +49,7 @@ impl Join for JoinHandler {
 async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::AdmitResponse> {
     if !call.tables.attempts.admits(call.caller.host()) {
         return Err(Failure::Unavailable(
-            "too many wrong join tokens from this machine at once; wait a moment, then try again".into(),
+            "too many attempts with invalid join tokens from this machine; wait a moment, then try again".into(),
         ));
     }
     let text = SecretBytes::new(request.token.take().map(|mut token| token.take()).unwrap_or_default());
@@ -214,7 +214,7 @@ fn check_hostname_and_version(request: &v1::AdmitRequest) -> Result<(), Failure>
     validate::hostname(&request.hostname)?;
     if request.hostname.len() > HOSTNAME_MAX || !plain(&request.hostname) {
         return Err(Failure::invalid(format!(
-            "a node's hostname has at most {HOSTNAME_MAX} letters, digits, `-`, `_` and `.`; rename this machine"
+            "a node's hostname is limited to {HOSTNAME_MAX} letters, digits, `-`, `_` and `.`; rename this machine"
         )));
     }
     if request.version.len() > VERSION_MAX || !plain(&request.version) {
@@ -247,7 +247,7 @@ fn admitted(
     index: u64,
 ) -> Result<v1::AdmitResponse, Failure> {
     let node = context.replica.read(|state| state.nodes().get(id).cloned());
-    let node = node.ok_or_else(|| Failure::conflict("this node was removed while it joined; join again"))?;
+    let node = node.ok_or_else(|| Failure::conflict("this node was removed while it was joining; join again"))?;
     Ok(v1::AdmitResponse {
         node_id: id.to_string(),
         cluster_id: context.config.cluster_id.clone(),

@@ -19,7 +19,7 @@ pub(crate) async fn show(call: Call, request: v1::GetJoinTokenRequest) -> CallRe
     let exists = |cluster: &Cluster| !cluster.token(role).sealed_secret.is_empty();
     if !exists(&cluster(&call)?) {
         return Err(Failure::precondition(format!(
-            "there is no join token for a {role} yet; make one with `wardroom swarm join-token --rotate {role}`"
+            "there is no join token for a {role} yet; create one with `wardroom swarm join-token --rotate {role}`"
         )));
     }
     let index = call.note_access("join-token.read", role.as_str(), "").await?;

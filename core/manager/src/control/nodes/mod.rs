@@ -118,7 +118,7 @@ pub(super) async fn step_down(call: Call, request: v1::StepDownRequest) -> CallR
     // The leader has already changed, so a failure to record it is not an error.
     let noted = call.proposer.routed().propose(call.caller.actor(), note).await;
     if let Err(error) = &noted {
-        tracing::warn!(%error, "could not record the change of leader in the audit chain");
+        tracing::warn!(%error, "could not record the change of leader in the audit log");
     }
     Ok(v1::StepDownResponse {
         leader: handover.leader.node_id,

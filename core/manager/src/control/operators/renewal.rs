@@ -17,7 +17,9 @@ pub(super) fn prepare(
     role: OperatorRole,
 ) -> Result<Vec<Command>, Failure> {
     if !state.has_format_4() {
-        return Err(Failure::precondition("not all managers can renew an operator; upgrade the older ones first"));
+        return Err(Failure::precondition(
+            "not all managers support renewing an operator; upgrade the older ones first",
+        ));
     }
     let operator = state.find_operator(&request.name)?;
     let name = &operator.name;
@@ -26,13 +28,16 @@ pub(super) fn prepare(
         return Err(Failure::invalid(format!("{name} is a Unix user, and has no certificate to renew")));
     }
     if runner.is_some() != (role == OperatorRole::Runner) {
-        return Err(Failure::invalid("a renewal cannot turn a person into a runner, or back; add a new operator"));
+        return Err(Failure::invalid(
+            "a renewal cannot turn a person into a runner, or a runner into a person; add a new operator",
+        ));
     }
     request.name.clone_from(name);
     let team = state.teams().members.get(&operator.id);
     if let Some(team) = team.filter(|_| role == OperatorRole::Admin) {
         return Err(Failure::precondition(format!(
-            "{name} is in team {team}, and an admin has no team; first run `wardroom operator update {name} --no-team`"
+            "{name} is in team {team}, and an admin cannot be in a team; first run `wardroom operator update {name} \
+             --no-team`"
         )));
     }
     request.team = team.cloned().unwrap_or_default();

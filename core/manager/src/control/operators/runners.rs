@@ -56,7 +56,7 @@ pub(super) async fn add(
     }
     let life_ms = if request.life_ms == 0 { LIFE_MS } else { request.life_ms };
     if life_ms > RUNNER_LIFE_MAX_MS && identity.is_none() {
-        return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter time"));
+        return Err(Failure::invalid("a runner's token is valid for at most 90 days; choose a shorter duration"));
     }
     let token = JoinToken::create(&join_tokens::root_der(&cluster(&call)?)?, &*call.random);
     let id = call.new_id();
@@ -83,7 +83,9 @@ fn check_issuer_ca(pem: &str, format: u8) -> Result<(), Failure> {
         return Ok(());
     }
     if pem.len() > CA_BYTES_MAX || !pem.contains("BEGIN CERTIFICATE") || pem.contains("PRIVATE KEY") {
-        return Err(Failure::invalid("the CA file must have certificates in PEM, no private key, and at most 64 KiB"));
+        return Err(Failure::invalid(
+            "the CA file must contain PEM certificates, and must not contain a private key or exceed 64 KiB",
+        ));
     }
     if format < 6 {
         return Err(Failure::precondition("not all managers support a CA for an issuer; upgrade the older ones first"));
@@ -99,12 +101,12 @@ fn identity(given: v1::JobIdentity) -> Result<JobIdentity, Failure> {
     // Without a claim, every job of a public CI system could use the token.
     if claims.is_empty() || !are_short || !is_short(&issuer) || !is_short(&audience) {
         return Err(Failure::invalid(
-            "name the issuer, the audience, and 1 to 20 claims of the jobs; each has up to 256 bytes",
+            "specify the issuer, the audience, and 1 to 20 job claims, each of at most 256 bytes",
         ));
     }
     if !pins_owner {
         return Err(Failure::invalid(
-            "no claim fixes the owner of the jobs, so the jobs of any other project could use this runner; add one \
+            "no claim restricts the owner of the jobs, so jobs of any other project could use this runner; add a claim \
              such as repository=ORG/APP for GitHub, or project_path=GROUP/APP for GitLab, with no * before the first /",
         ));
     }
@@ -113,8 +115,8 @@ fn identity(given: v1::JobIdentity) -> Result<JobIdentity, Failure> {
 
 fn unreadable_keys(issuer: &str, error: &std::io::Error) -> Failure {
     Failure::precondition(format!(
-        "the managers cannot read the keys of {issuer}, which sign the identity of its jobs: {error}; check the \
-         address, and that the managers may connect to it"
+        "the managers cannot fetch the signing keys of {issuer}: {error}; check the address, and that the managers can \
+         connect to it"
     ))
 }
 

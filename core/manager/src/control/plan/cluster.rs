@@ -25,8 +25,8 @@ pub(crate) fn cluster_update(
     }
     if let Some(refuse) = request.refuse_env.filter(|refuse| *refuse != cluster.refuse_env) {
         let policy = if refuse { "refused" } else { "allowed" };
-        let detail = format!("{policy} from now on; running tasks keep theirs");
-        plan.step(PlanAction::Swap, "secrets in environments", detail);
+        let detail = format!("{policy} from now on; running tasks keep their variables");
+        plan.step(PlanAction::Swap, "secrets in environment variables", detail);
     }
     if let Some(allowed) = request.operators_on_managers.filter(|allowed| *allowed != state.operators_on_managers()) {
         let policy = if allowed { "allowed" } else { "refused" };
@@ -36,19 +36,19 @@ pub(crate) fn cluster_update(
     if let Some(refuse) = request.refuse_runners.filter(|refuse| *refuse != state.refuses_runners()) {
         let running = counted(state.runner_nodes().count(), "runner");
         let detail =
-            if refuse { format!("refused from now on; {running} end") } else { "allowed from now on".to_owned() };
+            if refuse { format!("refused from now on; {running} will stop") } else { "allowed from now on".to_owned() };
         plan.step(PlanAction::Swap, "runners", detail);
     }
     if let Some(allowed) = request.group_admins.filter(|allowed| *allowed == state.teams().refuses_group_admins) {
         let role = if allowed { "are admins" } else { "are refused" };
-        let detail = format!("{role} from now on, unless an operator names them; root stays an admin");
+        let detail = format!("{role} from now on, unless they have a role; root stays an admin");
         plan.step(PlanAction::Swap, "users of the socket's group", detail);
     }
     if request.old_cluster_gone && state.outside_held_since_ms().is_some() {
-        let detail = "change logins again; programs of the old cluster would lose theirs";
+        let detail = "resume changing credentials; programs in the old cluster would lose access";
         plan.step(PlanAction::Swap, "sources and hooks", detail);
         if state.monitoring().receivers.values().any(|receiver| state.holds_alerts_of(receiver)) {
-            plan.step(PlanAction::Swap, "receivers of alerts", "get alerts and heartbeats from this cluster");
+            plan.step(PlanAction::Swap, "alert receivers", "receive alerts and heartbeats from this cluster");
         }
     }
     for name in &request.network_rm {
@@ -94,7 +94,7 @@ fn turn_on(plan: &mut Plan, managers: &Managers<'_>) {
 
 fn turn_off(plan: &mut Plan, state: &State, managers: &Managers<'_>) {
     let kept = state.keys().kept_unlock_key().0;
-    let detail = format!("number {kept} stays, and every manager stores it on its disk unencrypted");
+    let detail = format!("key number {kept} is kept, and every manager stores it unencrypted on its disk");
     plan.step(PlanAction::Keep, "unlock key", detail);
     plan.0.steps.extend(managers.still_locked());
     plan.0.checks.push(managers.check());
@@ -112,31 +112,35 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
     let mut plan = Plan::new(state, health);
     let detail = "a new root issues all certificates from now on; the old root cross-signs it";
     plan.step(PlanAction::Create, "root", detail);
-    plan.step(PlanAction::Swap, "join tokens", "both are new; the old ones are refused");
+    plan.step(PlanAction::Swap, "join tokens", "both tokens are replaced; the old tokens are refused");
     if !reached.is_empty() {
         let subject = counted(reached.len(), "node");
-        let detail = format!("renew their certificates at once, without losing a connection: {}", named(&reached));
+        let detail = format!("renew their certificates immediately, without losing a connection: {}", named(&reached));
         plan.step(PlanAction::Swap, subject, detail);
     }
     for node in &silent {
-        let detail = "renews once it answers; the old root stays trusted until then, or until the node is removed";
+        let detail = "renews its certificate when it reconnects; the old root stays trusted until then, or until the \
+                      node is removed";
         plan.step(PlanAction::Keep, format!("node {}", node.hostname), detail);
     }
     for operator in state.operators().values() {
         if operator.certificate.not_after_ms > now_ms {
-            let detail = "keeps its certificate from the old root; remove and add the operator for a new one";
+            let detail = "keeps its certificate from the old root; to get a new certificate, remove the operator and \
+                          add it again";
             plan.step(PlanAction::Keep, format!("operator {}", operator.name), detail);
         } else if state.runner(&operator.id).is_some_and(|runner| runner.ends_at_ms > now_ms) {
-            let detail =
-                "its token is refused once no node needs the old root; remove and add the runner for a new one";
+            let detail = "its token is refused once no node needs the old root; to get a new token, remove the runner \
+                          and add it again";
             plan.step(PlanAction::Cut, format!("runner {}", operator.name), detail);
         }
     }
     if silent.is_empty() {
-        plan.check(CheckLevel::Ok, "every node answers");
+        plan.check(CheckLevel::Ok, "all nodes are reachable");
     } else {
         let silent = are(silent.len(), "node");
-        let text = format!("{silent} silent; the old root stays trusted for them, and the other nodes do not wait");
+        let text = format!(
+            "{silent} unreachable; the old root stays trusted for unreachable nodes, and the other nodes do not wait"
+        );
         plan.check(CheckLevel::Warn, text);
     }
     if !cluster.retiring.is_empty() {
@@ -200,7 +204,7 @@ impl<'a> Managers<'a> {
 
     fn complete(&self, mut plan: Plan, subject: &str) -> Plan {
         plan.0.checks.push(self.check());
-        plan.check(CheckLevel::Warn, "earlier backups can still be opened by their recipients");
+        plan.check(CheckLevel::Warn, "earlier backups can still be decrypted by their recipients");
         plan.0.stays = hostnames(&self.down);
         plan.0.arrives = hostnames(&self.answering);
         plan.on_basis(subject, parts_of_keys(self.state))
@@ -209,10 +213,12 @@ impl<'a> Managers<'a> {
     /// Steps for a new unlock key, when autolock is turned on or the key is rotated.
     pub(super) fn new_unlock_key(&self, plan: &mut Plan) {
         let epoch = self.state.keys().unlock_epoch().saturating_add(1);
-        let detail = format!("number {epoch}; no disk changes until an operator has read and confirmed it");
+        let detail =
+            format!("key number {epoch}; nothing changes on disk until an operator has read and confirmed the key");
         plan.step(PlanAction::Create, "unlock key", detail);
         if !self.answering.is_empty() {
-            let detail = format!("then encrypt their keys with it: {}", hostnames(&self.answering).join(", "));
+            let detail =
+                format!("then encrypt their keys with the new unlock key: {}", hostnames(&self.answering).join(", "));
             plan.step(PlanAction::Swap, counted(self.answering.len(), "manager"), detail);
         }
         self.fresh_deks(plan);
@@ -221,7 +227,7 @@ impl<'a> Managers<'a> {
     pub(super) fn fresh_deks(&self, plan: &mut Plan) {
         if !self.answering.is_empty() {
             let names = hostnames(&self.answering).join(", ");
-            let detail = format!("each continue with a new disk key and destroy the old one: {names}");
+            let detail = format!("each switch to a new disk key and destroy the old one: {names}");
             plan.step(PlanAction::Swap, counted(self.answering.len(), "manager"), detail);
         }
         for node in &self.down {
@@ -233,7 +239,7 @@ impl<'a> Managers<'a> {
     /// Warns about managers that are down, with the unlock key that each of them needs.
     pub(super) fn check(&self) -> v1::PlanCheck {
         if self.down.is_empty() {
-            return check(CheckLevel::Ok, "every manager answers");
+            return check(CheckLevel::Ok, "all managers are reachable");
         }
         let texts: Vec<String> = self.down.iter().map(|node| self.describe_down(node)).collect();
         check(CheckLevel::Warn, texts.join("; "))
@@ -243,7 +249,7 @@ impl<'a> Managers<'a> {
         let hostname = &node.hostname;
         match self.reported_keys(node) {
             Some(keys) if !keys.locks => {
-                format!("{hostname} is down: it starts without an unlock key, and gets the new keys then")
+                format!("{hostname} is down: it starts without an unlock key, and then receives the new keys")
             }
             Some(keys) => {
                 format!("{hostname} is down: it needs unlock key number {} to start", keys.kek_epoch)

@@ -89,7 +89,7 @@ fn a_rotation_lists_managers_that_are_down_and_the_keys_they_need() {
     assert_eq!((plan.stays.as_slice(), plan.arrives.len()), (&["host-m3".to_owned()][..], 2));
     let warned = texts(&plan, CheckLevel::Warn);
     assert!(warned.contains("host-m3 is down: it needs unlock key number 2 to start"), "{warned}");
-    assert!(warned.contains("earlier backups can still be opened"), "{warned}");
+    assert!(warned.contains("earlier backups can still be decrypted"), "{warned}");
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn draining_the_last_suitable_node_of_a_service_gives_a_warning() {
     cluster.availability("w2", Availability::Pause);
     let drain = NodeChange { availability: Some(Availability::Drain), ..NOTHING };
     let plan = update(&cluster, "w1", &drain);
-    assert!(texts(&plan, CheckLevel::Warn).contains("no other node is suitable for web now"));
+    assert!(texts(&plan, CheckLevel::Warn).contains("no other node is currently suitable for web"));
     assert!(steps(&plan).contains(&(PlanAction::Cut, "service web")));
 }
 
@@ -108,7 +108,7 @@ fn a_promotion_needs_an_address_and_shows_the_tolerated_losses() {
     let plan = update(&cluster, "w1", &role(Role::Manager));
     assert!(plan.runnable, "{:?}", plan.checks);
     assert_eq!(steps(&plan), [(PlanAction::Create, "manager host-w1")]);
-    assert!(texts(&plan, CheckLevel::Ok).contains("1 manager -> 2: tolerates 0 lost"));
+    assert!(texts(&plan, CheckLevel::Ok).contains("1 manager -> 2: can lose 0"));
     assert!(texts(&plan, CheckLevel::Warn).contains("an even number of managers"));
 }
 
@@ -127,10 +127,10 @@ fn a_demotion_is_refused_with_docker_s_text() {
         texts(&demoted, CheckLevel::Blocked),
         "can't remove member from the raft: this would result in a loss of quorum"
     );
-    assert!(texts(&demoted, CheckLevel::Warn).contains("1 of 2 other managers would answer"));
+    assert!(texts(&demoted, CheckLevel::Warn).contains("1 of 2 other managers would be reachable"));
     let fine = update(&cluster, "m1", &role(Role::Worker));
     assert!(fine.runnable);
-    assert!(texts(&fine, CheckLevel::Warn).contains("2 managers -> 1: tolerates 0 lost"));
+    assert!(texts(&fine, CheckLevel::Warn).contains("2 managers -> 1: can lose 0"));
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_removal_is_refused_with_docker_s_text() {
     );
     assert_eq!(blocked(&removal(&cluster, "w1", false)), "node host-w1 is not down and can't be removed");
     let forced = removal(&cluster, "w1", true);
-    assert!(forced.runnable && texts(&forced, CheckLevel::Warn).contains("removed while it runs"));
+    assert!(forced.runnable && texts(&forced, CheckLevel::Warn).contains("removed while it is running"));
     cluster.node_state("w1", NodeState::Down);
     let plan = removal(&cluster, "w1", false);
     assert!(plan.runnable);
@@ -177,9 +177,9 @@ fn a_root_rotation_lists_nodes_that_renew_and_nodes_that_keep_the_old_root() {
     assert_eq!(plan.arrives, ["host-m1", "host-w1"]);
     assert_eq!(plan.stays, ["host-w2"]);
     assert!(steps(&plan).contains(&(PlanAction::Keep, "node host-w2")));
-    assert!(texts(&plan, CheckLevel::Warn).contains("1 node is silent"));
+    assert!(texts(&plan, CheckLevel::Warn).contains("1 node is unreachable"));
     cluster.node_state("w2", NodeState::Ready);
     let all = root_rotation(&cluster.state, 0, &health()).unwrap().0;
-    assert!(all.stays.is_empty() && texts(&all, CheckLevel::Ok).contains("every node answers"));
+    assert!(all.stays.is_empty() && texts(&all, CheckLevel::Ok).contains("all nodes are reachable"));
     assert!(root_rotation(&wardroom_state::State::default(), 0, &health()).is_err());
 }

@@ -110,7 +110,7 @@ impl Health {
             managers.partition(|node| self.silent.contains(&node.id.to_string()));
         let all = silent.len() + answering.len();
         let quorum = all / 2 + 1;
-        let text = format!("{} of {} answer, {quorum} needed", answering.len(), counted(all, "manager"));
+        let text = format!("{} of {} reachable, {quorum} needed", answering.len(), counted(all, "manager"));
         let names = || silent.iter().map(|node| node.hostname.as_str()).collect::<Vec<_>>().join(", ");
         let quorum = match answering.len() {
             reached if reached < quorum && self.confirmed => {
@@ -121,10 +121,10 @@ impl Health {
                 check(v1::CheckLevel::Blocked, format!("no quorum: {text}; start {}", names()))
             }
             _ if silent.is_empty() => check(v1::CheckLevel::Ok, format!("quorum: {text}")),
-            _ => check(v1::CheckLevel::Warn, format!("quorum: {text}; silent: {}", names())),
+            _ => check(v1::CheckLevel::Warn, format!("quorum: {text}; unreachable: {}", names())),
         };
         let leader = match &self.leader {
-            Some(hostname) => check(v1::CheckLevel::Ok, format!("{hostname} leads")),
+            Some(hostname) => check(v1::CheckLevel::Ok, format!("{hostname} is the leader")),
             None => check(v1::CheckLevel::Blocked, "there is no leader; wait for the election"),
         };
         vec![quorum, leader]
@@ -181,10 +181,11 @@ impl Holders {
 
     fn check(&self) -> v1::PlanCheck {
         if self.silent.is_empty() {
-            return check(v1::CheckLevel::Ok, "every worker that has it is connected");
+            return check(v1::CheckLevel::Ok, "all workers that hold the value are connected");
         }
         let names = self.silent.join(", ");
-        let text = format!("some workers that have it do not answer, and erase it only when they reconnect: {names}");
+        let text =
+            format!("some workers that hold the value are unreachable, and erase it only when they reconnect: {names}");
         check(v1::CheckLevel::Warn, text)
     }
 }

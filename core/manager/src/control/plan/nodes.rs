@@ -34,12 +34,12 @@ pub(crate) fn node_update(
     let drained = change.availability == Some(Availability::Drain);
     let leaving = leaving(state, node, |service| drained || !takes(state, service, &relabelled));
     match change.availability {
-        Some(Availability::Active) => plan.step(PlanAction::Keep, of(node), "takes new tasks again"),
+        Some(Availability::Active) => plan.step(PlanAction::Keep, of(node), "accepts new tasks again"),
         Some(Availability::Pause) => {
-            plan.step(PlanAction::Keep, of(node), "keeps its tasks and takes no new ones");
+            plan.step(PlanAction::Keep, of(node), "keeps its tasks and accepts no new ones");
         }
         Some(Availability::Drain) => {
-            plan.step(PlanAction::Cut, of(node), "its tasks move to other nodes, and it takes no new ones");
+            plan.step(PlanAction::Cut, of(node), "its tasks move to other nodes, and it accepts no new ones");
         }
         None => {}
     }
@@ -72,7 +72,7 @@ pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Hea
         let refusal = Refusal::NodeNotDown { node: node.hostname.clone() };
         plan.check(CheckLevel::Blocked, refusal.to_string());
     } else if up {
-        plan.check(CheckLevel::Warn, format!("{} is not down, so it is removed while it runs", node.hostname));
+        plan.check(CheckLevel::Warn, format!("{} is not down, so it is removed while it is running", node.hostname));
     }
     let held = state.holdings_on(&node.id).filter(|(_, holding)| holding.is_live()).count();
     if held > 0 {
@@ -86,7 +86,10 @@ pub(crate) fn node_removal(state: &State, node: &Node, force: bool, health: &Hea
         );
     }
     if let Some(machine) = state.suspect_machines().get(&node.id) {
-        plan.check(CheckLevel::Warn, format!("every secret stays on record as a copy: {}", machine.place()));
+        plan.check(
+            CheckLevel::Warn,
+            format!("every secret is recorded as having an unconfirmed copy: {}", machine.place()),
+        );
     }
     plan.0.checks.extend(leaving.iter().filter_map(|(service, _)| check_other_nodes(state, node, service)));
     plan.0.stays = if held > 0 { vec![node.hostname.clone()] } else { Vec::new() };
@@ -132,14 +135,16 @@ fn moves(state: &State, node: &Node, leaving: &[(&Service, Vec<&Task>)]) -> Vec<
             return step(
                 PlanAction::Cut,
                 subject,
-                format!("{names} ends, because the service runs on every suitable node"),
+                format!("{names} will stop, because the service already runs on every suitable node"),
             );
         }
         match able(state, node, service).count() {
-            0 => step(PlanAction::Cut, subject, format!("{names} ends and waits for a suitable node")),
-            nodes => {
-                step(PlanAction::Move, subject, format!("{names} moves to one of {}", counted(nodes, "other node")))
-            }
+            0 => step(PlanAction::Cut, subject, format!("{names} will stop and wait for a suitable node")),
+            nodes => step(
+                PlanAction::Move,
+                subject,
+                format!("{names} will move to another node ({} available)", counted(nodes, "node")),
+            ),
         }
     };
     leaving.iter().map(step_of).collect()
@@ -158,18 +163,24 @@ fn check_other_nodes(state: &State, node: &Node, service: &Service) -> Option<v1
     stuck.then(|| {
         check(
             CheckLevel::Warn,
-            format!("no other node is suitable for {} now; its tasks wait for one", service.spec.name),
+            format!(
+                "no other node is currently suitable for {}; its tasks will wait for a suitable node",
+                service.spec.name
+            ),
         )
     })
 }
 
 fn promotion(state: &State, node: &Node, plan: &mut Plan) {
-    let detail = "gets a manager's certificate and the cluster's keys, copies the log, then votes";
+    let detail = "receives a manager certificate and the cluster's keys, copies the log, then becomes a voter";
     plan.step(PlanAction::Create, format!("manager {}", node.hostname), detail);
     let before = managers(state);
     plan.0.checks.push(tolerance_check(before, before + 1));
     if (before + 1).is_multiple_of(2) {
-        plan.check(CheckLevel::Warn, "an even number of managers tolerates no more losses than one manager fewer");
+        plan.check(
+            CheckLevel::Warn,
+            "an even number of managers tolerates no more failures than the odd number below it",
+        );
     }
     if node.role == Role::Manager {
         let refusal = Refusal::StillDemoting { node: node.hostname.clone() };
@@ -187,7 +198,7 @@ fn promotion(state: &State, node: &Node, plan: &mut Plan) {
         plan.check(CheckLevel::Blocked, text);
     }
     if node.state != NodeState::Ready {
-        let text = format!("{} is not ready; it becomes a manager once it answers", node.hostname);
+        let text = format!("{} is not ready; it becomes a manager when it reconnects", node.hostname);
         plan.check(CheckLevel::Warn, text);
     }
 }
@@ -198,7 +209,7 @@ fn demotion(state: &State, node: &Node, risk: Option<&QuorumRisk>, plan: &mut Pl
         plan.step(PlanAction::Cut, subject, "its promotion is cancelled");
         return;
     }
-    let detail = "loses its vote, then its keys and its copy of the state, and stays as a worker";
+    let detail = "loses its vote, then its keys and its copy of the state, and becomes a worker";
     plan.step(PlanAction::Cut, subject, detail);
     let before = managers(state);
     let others = before.saturating_sub(usize::from(node.desired_role == Role::Manager));
@@ -207,7 +218,7 @@ fn demotion(state: &State, node: &Node, risk: Option<&QuorumRisk>, plan: &mut Pl
         plan.check(CheckLevel::Blocked, Refusal::LastManager.to_string());
     } else if let Some(risk) = risk {
         plan.check(CheckLevel::Blocked, QUORUM_LOSS);
-        let text = format!("{} of {} would answer", risk.left, counted(risk.of, "other manager"));
+        let text = format!("{} of {} would be reachable", risk.left, counted(risk.of, "other manager"));
         plan.check(CheckLevel::Warn, text);
     }
 }
@@ -219,7 +230,7 @@ fn tolerates(managers: usize) -> usize {
 
 /// Describes the change as `3 managers -> 2: tolerates 0 lost`. Warns if fewer losses are tolerated than before.
 fn tolerance_check(before: usize, after: usize) -> v1::PlanCheck {
-    let text = format!("{} -> {after}: tolerates {} lost", counted(before, "manager"), tolerates(after));
+    let text = format!("{} -> {after}: can lose {}", counted(before, "manager"), tolerates(after));
     let level = if tolerates(after) < tolerates(before) || after < before && tolerates(after) == 0 {
         CheckLevel::Warn
     } else {
@@ -246,11 +257,11 @@ mod tests {
         };
         let warn = v1::CheckLevel::Warn;
         let ok = v1::CheckLevel::Ok;
-        assert_eq!(check_for(3, 2), (warn, "3 managers -> 2: tolerates 0 lost".into()));
-        assert_eq!(check_for(5, 4), (warn, "5 managers -> 4: tolerates 1 lost".into()));
-        assert_eq!(check_for(4, 3), (ok, "4 managers -> 3: tolerates 1 lost".into()));
-        assert_eq!(check_for(2, 1), (warn, "2 managers -> 1: tolerates 0 lost".into()));
-        assert_eq!(check_for(1, 2), (ok, "1 manager -> 2: tolerates 0 lost".into()));
-        assert_eq!(check_for(2, 3), (ok, "2 managers -> 3: tolerates 1 lost".into()));
+        assert_eq!(check_for(3, 2), (warn, "3 managers -> 2: can lose 0".into()));
+        assert_eq!(check_for(5, 4), (warn, "5 managers -> 4: can lose 1".into()));
+        assert_eq!(check_for(4, 3), (ok, "4 managers -> 3: can lose 1".into()));
+        assert_eq!(check_for(2, 1), (warn, "2 managers -> 1: can lose 0".into()));
+        assert_eq!(check_for(1, 2), (ok, "1 manager -> 2: can lose 0".into()));
+        assert_eq!(check_for(2, 3), (ok, "2 managers -> 3: can lose 1".into()));
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn check_lost(state: &State, secret: &SecretId, is_affected: impl Fn(
         0 => String::new(),
         others => format!(", and {others} more"),
     };
-    let text = format!("out of reach, and not erased: {}{others}", named.join(", "));
+    let text = format!("unreachable and not erased: {}{others}", named.join(", "));
     Some(check(CheckLevel::Warn, text))
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
     if let Some(version) = in_use {
         plan.check(
             CheckLevel::Warn,
-            format!("{version} is still the current value, and a later revoke will not name these copies"),
+            format!("{version} is still the current value, and a later revoke will not list these copies"),
         );
     }
     plan.check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");

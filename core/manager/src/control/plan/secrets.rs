@@ -68,9 +68,9 @@ pub(crate) fn rotation(
     // The change also reports the copies of earlier values.
     plan.0.checks.extend(super::open_copies::check_lost(state, &secret.id, |_| erase_old));
     match followers {
-        0 => plan.check(CheckLevel::Warn, "no service follows it, so no task gets the new version"),
-        1 => plan.check(CheckLevel::Ok, "1 grant follows it"),
-        several => plan.check(CheckLevel::Ok, format!("{several} grants follow it")),
+        0 => plan.check(CheckLevel::Warn, "no service uses the current version, so no task receives the new version"),
+        1 => plan.check(CheckLevel::Ok, "1 grant uses the current version"),
+        several => plan.check(CheckLevel::Ok, format!("{several} grants use the current version")),
     }
     plan.0.checks.extend(running(state, secret));
     plan.0.checks.extend(fingerprint.and_then(|fingerprint| same_value(secret, fingerprint)));
@@ -82,7 +82,8 @@ pub(crate) fn rotation(
         plan.check(CheckLevel::Warn, format!("{NEW_VALUE}may have been revoked at its provider by the retire hook"));
     }
     if erase_old && state.retire_hooks().contains_key(&secret.id) {
-        let text = "the old value is erased only after its retire hook, which waits until no program can still use it";
+        let text = "the old value is erased only after its retire hook has run; the hook waits until no program can \
+                    still use the value";
         plan.check(CheckLevel::Warn, text);
     }
     plan.0.leaves = holders.connected;
@@ -147,9 +148,9 @@ fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
     let keeps = current.map(|version| {
         let subject = format!("version {}", version.number);
         if erase_old {
-            step(PlanAction::Destroy, subject, "once every task has confirmed the new one")
+            step(PlanAction::Destroy, subject, "once every task has confirmed the new version")
         } else {
-            step(PlanAction::Keep, subject, "stays encrypted, for a rollback")
+            step(PlanAction::Keep, subject, "kept encrypted for a rollback")
         }
     });
     let same = kept.iter().filter(|it| erase_old && Some(it.number) != secret.current && has_current_value(secret, it));
@@ -158,7 +159,7 @@ fn kept_and_destroyed(secret: &Secret, erase_old: bool) -> Vec<v1::PlanStep> {
         step(PlanAction::Destroy, format!("version {}", version.number), detail)
     });
     let destroys = surplus.iter().map(|version| {
-        let detail = format!("not among the newest {keep}; destroyed once nothing uses it");
+        let detail = format!("not among the newest {keep} versions; destroyed once nothing uses it");
         step(PlanAction::Destroy, format!("version {}", version.number), detail)
     });
     keeps.into_iter().chain(same).chain(destroys).collect()
@@ -176,14 +177,17 @@ fn unfinished_update(service: &Service, secret: &Secret) -> Option<v1::PlanCheck
     if !follows || !matches!(state, UpdateState::Updating | UpdateState::RollbackStarted) {
         return None;
     }
-    Some(check(CheckLevel::Warn, format!("the rotation waits until the update of service {} ends", service.spec.name)))
+    Some(check(
+        CheckLevel::Warn,
+        format!("the rotation waits until the update of service {} finishes", service.spec.name),
+    ))
 }
 
 fn running(state: &State, secret: &Secret) -> Option<v1::PlanCheck> {
     let running = state.running_rotation(&secret.id)?;
     Some(check(
         CheckLevel::Warn,
-        format!("the rotation to version {} is still running; this one replaces it", running.to),
+        format!("the rotation to version {} is still running; this rotation replaces it", running.to),
     ))
 }
 
@@ -192,7 +196,7 @@ fn same_value(secret: &Secret, fingerprint: [u8; 32]) -> Option<v1::PlanCheck> {
     let same = |version: &&Version| version.fingerprint == fingerprint;
     let version = secret.versions.values().rev().find(same)?;
     Some(if Some(version.number) == secret.current {
-        let text = format!("the value is the same as in the current version {}; give a new one", version.number);
+        let text = format!("the value is the same as in the current version {}; provide a new value", version.number);
         check(CheckLevel::Blocked, text)
     } else {
         check(CheckLevel::Warn, format!("{USED_BEFORE}{}", version.number))
@@ -234,18 +238,18 @@ pub(crate) fn revocation(
     plan.0.steps.extend(in_swarms);
     let holders = Holders::of(state, &secret.id, is_removed);
     for hostname in &holders.connected {
-        plan.step(PlanAction::Erase, hostname, "overwrites and removes the files, then confirms it");
+        plan.step(PlanAction::Erase, hostname, "overwrites and removes the files, then confirms the erasure");
     }
     for version in &going {
-        let detail = "the encrypted value is deleted at once and cannot be restored";
+        let detail = "the encrypted value is deleted immediately and cannot be restored";
         plan.step(PlanAction::Destroy, format!("version {}", version.number), detail);
     }
     if let Some(from) = logins(secret).filter(|_| version.is_none()) {
         let is_held = secret.schedule.as_deref().is_some_and(|schedule| state.held_since_ms(schedule).is_some());
         let detail = if is_held {
-            "database accounts stay open until an administrator confirms that the old cluster is gone"
+            "database accounts stay enabled until an administrator confirms that the old cluster is shut down"
         } else {
-            "database accounts are closed; a certificate stays valid until it expires"
+            "database accounts are disabled; a certificate stays valid until it expires"
         };
         plan.step(PlanAction::Cut, from, detail);
     }
@@ -257,7 +261,7 @@ pub(crate) fn revocation(
     let shown = v1::Secret { retire_hook: wire::retire_hook(state, &secret.id), ..wire::secret_without_ends(secret) };
     plan.0.checks.extend(never_retired(&shown, is_revoked).map(|text| check(CheckLevel::Warn, text)));
     if version.is_some() && version == secret.current {
-        plan.check(CheckLevel::Warn, "it is the current version, so new tasks wait until the secret is rotated");
+        plan.check(CheckLevel::Warn, "this is the current version, so new tasks wait until the secret is rotated");
     }
     if shred {
         let managers = Managers::of(state, health);
@@ -285,7 +289,10 @@ fn stays_elsewhere(secret: &Secret, number: u32) -> Option<v1::PlanCheck> {
     let keeps = |other: &&Version| other.number != number && other.fingerprint == fingerprint && other.sealed.is_some();
     let others: Vec<String> =
         secret.versions.values().filter(keeps).map(|other| format!("v{}", other.number)).collect();
-    let text = format!("the same value stays in {}; revoke that too, if the value has leaked", others.join(" and "));
+    let text = format!(
+        "the same value is still stored in {}; if the value has leaked, revoke it there too",
+        others.join(" and ")
+    );
     (!others.is_empty()).then(|| check(CheckLevel::Warn, text))
 }
 
@@ -364,7 +371,7 @@ pub(crate) fn pruning(
         }
     }
     if plan.0.steps.is_empty() {
-        plan.step(PlanAction::Keep, "secrets", "none of them has old versions");
+        plan.step(PlanAction::Keep, "secrets", "none of the secrets has old versions");
     }
     let plan = plan.on_basis("prune", parts);
     Ok((plan, pruned))
@@ -375,7 +382,7 @@ fn judged<'a>(state: &State, secret: &'a Secret, rule: RetentionRule) -> Vec<(&'
     let newest = usize::try_from(rule.newest).unwrap_or(usize::MAX);
     let judge = |(place, version): (usize, &'a Version)| {
         let stays = if place < newest {
-            Some(format!("one of the newest {newest}"))
+            Some(format!("one of the newest {newest} versions"))
         } else if version.state_since_ms >= rule.since_ms {
             Some("not old enough".to_owned())
         } else {

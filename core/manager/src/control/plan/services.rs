@@ -130,14 +130,17 @@ fn template_checks(state: &State, service: &Service, spec: &ServiceSpec) -> Vec<
     for input in service.spec.grants.iter().filter(|grant| !has_target(&grant.target)) {
         for template in state.templates_with(service, input).iter().filter(|it| has_target(&it.target)) {
             let (template, input) = (&template.target, &input.target);
-            texts.push(format!("template {template} inserts {input}: its file is erased too, and no new task starts"));
+            texts.push(format!(
+                "template {template} inserts {input}: its file is erased too, and no new task can start"
+            ));
         }
     }
     let is_new = |new: &Grant| service.spec.grants.iter().all(|old| old.secret != new.secret);
     for grant in spec.grants.iter().filter(|grant| state.is_template(&grant.secret) && is_new(grant)) {
         let template = &grant.target;
-        texts
-            .push(format!("template {template} is not checked: tasks fail if it inserts a file that they do not have"));
+        texts.push(format!(
+            "template {template} is not checked: tasks fail if it inserts a file that is not granted to them"
+        ));
     }
     texts.into_iter().map(|text| check(CheckLevel::Warn, text)).collect()
 }
@@ -212,7 +215,7 @@ fn scaling(service: &Service, spec: &ServiceSpec) -> Option<v1::PlanStep> {
         std::cmp::Ordering::Less => Some(step(PlanAction::Create, subject, format!("{} more", between(before, after)))),
         std::cmp::Ordering::Equal => None,
         std::cmp::Ordering::Greater => {
-            Some(step(PlanAction::Cut, subject, format!("{} removed, the highest slots first", between(after, before))))
+            Some(step(PlanAction::Cut, subject, format!("{} removed, highest slots first", between(after, before))))
         }
     }
 }
@@ -254,7 +257,7 @@ pub(super) fn reader_steps(
         steps.push(step(PlanAction::Restart, subject(), detail));
     }
     if !kept.is_empty() {
-        let detail = format!("not replaced, because they have read no version: {}", named(&kept));
+        let detail = format!("not replaced, because they have not read any version: {}", named(&kept));
         steps.push(step(PlanAction::Keep, subject(), detail));
     }
     steps

@@ -49,7 +49,7 @@ pub(super) fn revocation(
     }
     let mut steps = Vec::new();
     for (name, tasks) in users(copies.iter().copied()) {
-        let detail = format!("Docker restarts {} without the secret, which may fail", counted(tasks, "task"));
+        let detail = format!("Docker restarts {} without the secret, so the service may fail", counted(tasks, "task"));
         steps.push(step(PlanAction::Cut, format!("Swarm service {name}"), detail));
     }
     let names: Vec<&str> = copies.iter().flat_map(|copy| &copy.names).map(String::as_str).collect();
@@ -57,12 +57,15 @@ pub(super) fn revocation(
         steps.push(step(PlanAction::Erase, "Docker's store", format!("{} removed", names.join(", "))));
     }
     let text =
-        "Docker confirms no erasure: the Swarm's managers keep the value in their Raft log until it is compacted";
+        "Docker does not confirm erasure: the Swarm's managers keep the value in their Raft log until it is compacted";
     (steps, Some(check(CheckLevel::Warn, text)))
 }
 
 /// The step for a grant that a service of the swarm executor loses.
 pub(super) fn release_step(secret: &str, grant: &Grant) -> PlanStep {
-    let detail = format!("{} stays in the Docker Swarm, and gets no new versions; a revoke removes it", grant.target);
+    let detail = format!(
+        "{} stays in the Docker Swarm but receives no new versions; revoke the secret to remove it",
+        grant.target
+    );
     step(PlanAction::Keep, format!("secret {secret}"), detail)
 }

@@ -108,8 +108,8 @@ fn a_second_revocation_is_blocked_with_the_state_s_error() {
     let mut cluster = cluster();
     let secret = SecretId::new("db");
     cluster.apply(wardroom_state::command::Command::RevokeSecret { secret, version: None, expected: None });
-    assert!(texts(&revoke(&cluster, None), CheckLevel::Blocked).contains("is revoked already"));
-    assert!(texts(&revoke(&cluster, Some(1)), CheckLevel::Blocked).contains("is revoked already"));
+    assert!(texts(&revoke(&cluster, None), CheckLevel::Blocked).contains("is already revoked"));
+    assert!(texts(&revoke(&cluster, Some(1)), CheckLevel::Blocked).contains("is already revoked"));
     assert!(revocation(&cluster.state, db(&cluster.state), Some(9), true, &health()).is_err());
 }
 

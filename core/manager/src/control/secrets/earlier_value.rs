@@ -49,13 +49,13 @@ fn kept<'a>(state: &State, secret: &'a Secret, number: u32) -> Result<&'a Versio
     if version.sealed.is_none() {
         let retired = if state.retire_hooks().contains_key(&secret.id) { "retired, " } else { "" };
         let gone = format!("version {number} of {name} was {retired}revoked or destroyed");
-        return refuse(format!("{gone}, and its value cannot come back"));
+        return refuse(format!("{gone}, and its value cannot be restored"));
     }
     let same = || secret.versions.values().filter(|other| other.fingerprint == version.fingerprint);
     if let Some(current) = same().find(|other| secret.current == Some(other.number)) {
         return refuse(match current.number {
-            current if current == number => format!("version {number} of {name} is the current one already"),
-            current => format!("the current version {current} of {name} has the value of version {number} already"),
+            current if current == number => format!("version {number} of {name} is already the current version"),
+            current => format!("the current version {current} of {name} already has the value of version {number}"),
         });
     }
     // Retention destroys the oldest versions first, so somebody has destroyed a later one on purpose.
@@ -72,17 +72,17 @@ pub(super) fn name_in_plan(mut plan: Plan, state: &State, secret: &Secret, numbe
     let creations = plan.0.steps.iter_mut().filter(|step| step.action() == PlanAction::Create);
     creations.for_each(|step| step.detail = format!("{}, with the value of version {number}", step.detail));
     if was_rolled_back(secret, number) {
-        let text = format!("{NEW_VALUE}is that of version {number}, from which the last rollback went away");
+        let text = format!("{NEW_VALUE}is the same as in version {number}, which the last rollback replaced");
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
     if state.retire_attempt(&secret.id, number).is_some() {
-        let text = format!("{NEW_VALUE}may be revoked at its provider, even though the retire hook has failed for it");
+        let text = format!("{NEW_VALUE}may have been revoked at its provider, even though the retire hook failed");
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
     let names = known_to(state, secret, number);
     if !names.is_empty() {
         let text =
-            format!("the value of version {number} is known to {}, whose access has ended", copies::list(&names));
+            format!("the value of version {number} is known to {}, whose access was removed", copies::list(&names));
         plan.0.checks.push(v1::PlanCheck { level: v1::CheckLevel::Warn.into(), text });
     }
     plan

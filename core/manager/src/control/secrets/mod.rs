@@ -289,7 +289,7 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
     }
     let committed = call.propose(Command::RemoveSecret { secret: secret.clone() }).await?;
     if let Some(OpenLogins { from, done }) = logins {
-        sources::close_all(&call, &from, &done, "close them there manually").await?;
+        sources::close_all(&call, &from, &done, "disable the accounts manually in the database").await?;
     }
     Ok(v1::RemoveSecretResponse { id: secret.to_string(), index: committed.index })
 }
@@ -339,7 +339,7 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
     request.ends_at_ms.map_or(Ok(()), |at_ms| check_new_end(&call, &request.reference, at_ms))?;
     rotations::check_retire_hook(&call, request.retire_hook())?;
     if request.schedule_off && request.schedule.is_some() {
-        return Err(Failure::invalid("a schedule can be set or removed, not both at once"));
+        return Err(Failure::invalid("a schedule cannot be set and removed at the same time"));
     }
     let schedule = schedule(&call, request.schedule.take())?;
     let schedule = schedule.map(Some).or_else(|| request.schedule_off.then_some(None));
@@ -438,7 +438,7 @@ pub(super) fn whole_secret<'a>(state: &'a State, reference: &str) -> Result<&'a 
     match wire::version_named(secret, reference) {
         None => Ok(secret),
         Some(number) => Err(Failure::invalid(format!(
-            "{reference} is version {number} of secret {}; name the secret itself to change it as a whole",
+            "{reference} is version {number} of secret {}; specify the secret's name to change the whole secret",
             secret.name
         ))),
     }
@@ -454,7 +454,7 @@ async fn value(
 ) -> Result<SecretBytes, Failure> {
     use v1::value::Source;
     match value.and_then(|mut value| value.source.take()) {
-        None => Err(Failure::invalid("a value is missing; give bytes, a length to generate, or a path at a source")),
+        None => Err(Failure::invalid("a value is missing; provide bytes, a length to generate, or a path at a source")),
         Some(Source::Earlier(_)) => Err(Failure::invalid("only a rotation can use the value of an earlier version")),
         Some(Source::From(from)) => {
             let bytes = sources::next(context, &from, secret, max_age_ms).await?.value;

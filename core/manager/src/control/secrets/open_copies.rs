@@ -48,7 +48,7 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
     let v1::WriteOffCopiesRequest { reference, version, hostname, .. } = request;
     let is_every_secret = reference.is_empty();
     if is_every_secret && hostname.is_empty() {
-        return Err(Failure::invalid("name a secret, a machine, or both"));
+        return Err(Failure::invalid("specify a secret, a machine, or both"));
     }
     let secret = if is_every_secret { None } else { state.find_secret(reference).ok().map(|secret| &secret.id) };
     let is_named = |copy: &OpenCopy| copy.secret_name.eq_ignore_ascii_case(reference);
@@ -71,8 +71,9 @@ fn select(state: &State, request: &v1::WriteOffCopiesRequest) -> Result<WriteOff
     }
     let subject = if is_every_secret { format!("machine {hostname}") } else { format!("secret {reference}") };
     Err(Failure::not_found(format!(
-        "{subject} has no such copy to write off; a copy on a node of the cluster waits until that node answers or is \
-         removed, a rendered file until its `render` ends, and a copy in a Docker Swarm while it is synced"
+        "{subject} has no matching copy that can be written off. A copy on a cluster node is tracked until the node \
+         responds or is removed, a rendered file is tracked until its `render` command exits, and a copy in a Docker \
+         Swarm is tracked while it is synced"
     )))
 }
 
@@ -82,7 +83,7 @@ pub(crate) async fn confirm_erasure(
 ) -> CallResult<v1::ConfirmErasureResponse> {
     check_format(&call)?;
     let copies: Option<Vec<HoldingKey>> = request.holdings.iter().map(|id| list::holding_key(id)).collect();
-    let mut copies = copies.ok_or_else(|| Failure::invalid("this is not the id of a holding"))?;
+    let mut copies = copies.ok_or_else(|| Failure::invalid("invalid holding id"))?;
     call.replica.read(|state| copies.retain(|key| state.open_copy(key).is_some()));
     copies.truncate(COPIES_MAX);
     let committed = call.propose(Command::CloseCopies { copies, closure: Closure::Erased }).await?;
@@ -92,7 +93,7 @@ pub(crate) async fn confirm_erasure(
 fn check_format(call: &Call) -> Result<(), Failure> {
     if call.replica.read(State::format) < 6 {
         return Err(Failure::precondition(
-            "not all managers keep a record of copies yet; upgrade the older ones first",
+            "not all managers support tracking copies yet; upgrade the older ones first",
         ));
     }
     Ok(())

@@ -31,11 +31,11 @@ const PAUSE_EACH: Duration = Duration::from_micros(50);
 
 pub(crate) async fn scan(call: Call, request: v1::ScanRequest) -> CallResult<v1::ScanResponse> {
     if request.passages.len() > PASSAGES_MAX {
-        return Err(Failure::invalid(format!("at most {PASSAGES_MAX} passages at a time")));
+        return Err(Failure::invalid(format!("at most {PASSAGES_MAX} passages can be searched at a time")));
     }
     let passages: Vec<SecretBytes> = request.passages.into_iter().map(SecretBytes::new).collect();
     if passages.iter().any(|passage| passage.len() > PASSAGE) {
-        return Err(Failure::invalid(format!("a passage has at most {PASSAGE} bytes")));
+        return Err(Failure::invalid(format!("a passage is limited to {PASSAGE} bytes")));
     }
     let _turn = call.tables.scan_permit.acquire().await;
     let for_all = PAUSE_EACH * u32::try_from(passages.len()).unwrap_or(u32::MAX);

@@ -57,8 +57,8 @@ pub(crate) fn check_is_not_followed(secret: &Secret, value: Option<&v1::Value>) 
     match secret.schedule.as_deref() {
         Some(Schedule::Follow { from, .. }) if value.is_some() && !is_from_source => {
             Err(Failure::precondition(format!(
-                "{name} follows {from}; change the value there, or disconnect the secret with `wardroom secret update \
-                 --rotate-off {name}`",
+                "{name} is synced from {from}; change the value at the source, or disconnect the secret with `wardroom \
+                 secret update --rotate-off {name}`",
                 name = secret.name
             )))
         }
@@ -72,7 +72,7 @@ pub(crate) fn check_keeps_login(secret: &Secret, version: Option<u32>) -> Result
     match secret.name.strip_prefix(SOURCE) {
         Some(name) if version.is_none_or(|number| secret.current == Some(number)) => {
             Err(Failure::precondition(format!(
-                "{} is the login of source {name}, and cannot be revoked; replace it with `wardroom source add \
+                "{} holds the credentials of source {name} and cannot be revoked; replace it with `wardroom source add \
                  --replace`, or remove the source with `wardroom source rm {name}`",
                 secret.name
             )))

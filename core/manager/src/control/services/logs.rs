@@ -90,7 +90,7 @@ async fn access_ends(call: Call, request: v1::LogsRequest) -> Failure {
 
 fn read_here(context: &Context, request: v1::LogsRequest) -> Result<Stream, Failure> {
     if request.references.is_empty() || request.references.len() > REFERENCES {
-        return Err(Failure::invalid(format!("name 1 to {REFERENCES} services or tasks")));
+        return Err(Failure::invalid(format!("specify 1 to {REFERENCES} services or tasks")));
     }
     let busy = || Failure::Unavailable("too many log streams are open; try again later".into());
     let permit = context.tables.log_reader_permits.clone().try_acquire_owned().map_err(|_| busy())?;
@@ -296,7 +296,7 @@ impl Reading {
             }
             self.context.tables.logs.forget(&id);
             if let Some(open) = self.open.remove(&id) {
-                self.send_notice(&open, "its node does not answer").await;
+                self.send_notice(&open, "its node is not responding").await;
             }
         }
     }

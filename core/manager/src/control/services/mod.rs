@@ -59,7 +59,7 @@ fn check_signals(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(),
     let mut grants = spec.grants.iter().filter(|_| spec.run.executor.is_swarm());
     if let Some(grant) = grants.find(|grant| matches!(grant.on_change, OnChange::Signal(_) | OnChange::Restart)) {
         return Err(Failure::invalid(format!(
-            "Docker replaces the tasks of a Swarm's services when {} changes; leave out on-change",
+            "Docker replaces the tasks of a Swarm's services when {} changes; omit on-change",
             grant.target
         )));
     }
@@ -69,8 +69,8 @@ fn check_signals(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(),
     };
     match spec.grants.iter().find(|grant| is_lost(spec, grant) && !before.is_some_and(|old| is_lost(old, grant))) {
         Some(grant) => Err(Failure::invalid(format!(
-            "the files executor has no process to signal when {} changes; leave out on-change, and give the service \
-             a reload hook",
+            "the files executor has no process to signal when {} changes; omit on-change, and give the service a \
+             reload hook",
             grant.target
         ))),
         None => Ok(()),
@@ -89,8 +89,8 @@ pub(crate) async fn enter(call: Call, request: v1::EnterTaskRequest) -> CallResu
 /// Refuses secrets in environment variables if the cluster forbids them. Environments leak into child processes,
 /// `inspect` and crash reports.
 pub(super) fn check_env_allowed(call: &Call) -> Result<(), Failure> {
-    const REFUSED: &str = "this cluster does not allow secrets in environment variables; use a file, or let an admin \
-        allow them with `wardroom swarm update --refuse-env=false`";
+    const REFUSED: &str = "this cluster does not allow secrets in environment variables; use a file, or ask an admin \
+                           to allow them with `wardroom swarm update --refuse-env=false`";
     if call.replica.read(|state| state.cluster().is_some_and(|cluster| cluster.refuse_env)) {
         call.record_refusal(REFUSED);
         return Err(Failure::precondition(REFUSED));
@@ -190,7 +190,9 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveServiceRequest) -> Cal
 fn changed(state: &State, service: &Service, request: &v1::UpdateServiceRequest) -> Result<ServiceSpec, Failure> {
     if let Some(mut spec) = request.spec.clone() {
         if !request.add.is_empty() || !request.remove.is_empty() || request.replicas.is_some() {
-            return Err(Failure::invalid("give the whole new spec, or the grants and replicas to change; not both"));
+            return Err(Failure::invalid(
+                "specify either a complete new spec or the grants and replicas to change, not both",
+            ));
         }
         if spec.name.is_empty() {
             spec.name.clone_from(&service.spec.name);
@@ -223,7 +225,7 @@ pub(crate) async fn update_grants(
     request: v1::UpdateGrantsRequest,
 ) -> CallResult<v1::UpdateGrantsResponse> {
     if request.changes.is_empty() {
-        return Err(Failure::invalid("name at least one service to change"));
+        return Err(Failure::invalid("specify at least one service to change"));
     }
     if request.changes.len() > SERVICES {
         return Err(Failure::invalid(format!("at most {SERVICES} services can be changed at once; send fewer")));

@@ -20,14 +20,15 @@ pub(crate) fn check_change(
     let is_new = before != labels.get(NODE_LABEL);
     if let Some(team) = before.filter(|_| is_new && node.availability != Availability::Drain) {
         return Err(Failure::precondition(format!(
-            "team {team} could be root on {hostname}, which would get the secrets of others at once; drain it first, \
-             and better install it anew"
+            "team {team} could become root on {hostname} and read other teams' secrets there; drain the node first, \
+             and preferably reinstall it"
         )));
     }
     let Some(team) = labels.get(NODE_LABEL) else { return Ok(()) };
     if role == Some(Role::Manager) || (is_new && node.is_in_raft()) {
         return Err(Failure::precondition(format!(
-            "{hostname} cannot be a manager and a node of team {team}, whose members can be root there"
+            "{hostname} cannot be both a manager and a node of team {team}, because team members can become root on \
+             their nodes"
         )));
     }
     if !is_new {
@@ -52,7 +53,7 @@ pub(super) fn check_has_none(state: &State, team: &str) -> Result<(), Failure> {
     match state.nodes().values().find(|node| node.labels.get(NODE_LABEL).is_some_and(|label| label == team)) {
         None => Ok(()),
         Some(Node { hostname, .. }) => Err(Failure::precondition(format!(
-            "team {team} still has the node {hostname}; remove the node, or its label {NODE_LABEL}"
+            "team {team} still owns node {hostname}; remove the node, or remove its label {NODE_LABEL}"
         ))),
     }
 }

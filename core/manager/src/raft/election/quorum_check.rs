@@ -28,7 +28,10 @@ impl Silence {
 
     fn set(&self, is_on: bool) {
         if !self.0.swap(is_on, Ordering::Relaxed) && is_on {
-            tracing::warn!("this leader reaches no quorum; it is silent, so that the other managers can elect another");
+            tracing::warn!(
+                "this leader cannot reach a quorum; it stops sending heartbeats so that the other managers can elect a \
+                 new leader"
+            );
         }
     }
 }

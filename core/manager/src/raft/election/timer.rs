@@ -220,7 +220,7 @@ pub(crate) async fn run(
         }
         match asked {
             PreVoteResult::Quorum => {
-                tracing::info!(term = contact.vote.leader_id.term, "no leader is heard; starting an election");
+                tracing::info!(term = contact.vote.leader_id.term, "no heartbeat from a leader; starting an election");
                 unsuccessful = 0;
                 if !consensus.elect().await {
                     return;

@@ -46,13 +46,15 @@ pub struct NewClusterPosition {
 /// Why a new cluster could not be forced. Repeating the call is safe in every case.
 #[derive(Debug, thiserror::Error)]
 pub enum ForceNewClusterError {
-    #[error("the keyring is for node {found_node} of cluster {found_cluster}; give the data directory of this manager")]
+    #[error("the keyring is for node {found_node} of cluster {found_cluster}; use the data directory of this manager")]
     OtherKeyring { found_cluster: String, found_node: String },
-    #[error("the address at which other managers reach this one is not known; give one with --advertise-addr")]
+    #[error("this manager's advertise address is unknown; specify it with --advertise-addr")]
     NoAddress,
-    #[error("this disk has no data of a cluster; run this on the surviving manager, or restore a backup")]
+    #[error("this disk contains no cluster data; run this on the surviving manager, or restore a backup")]
     NothingHere,
-    #[error("this disk already has a manager's data; give an empty data directory, or move this one away")]
+    #[error(
+        "this disk already contains manager data; use an empty data directory, or move the existing directory away"
+    )]
     NotEmpty,
     #[error(transparent)]
     Open(#[from] OpenError),

@@ -14,20 +14,21 @@ use crate::raft::open::OpenError;
 const LOG_BEGUN: &str = "log-begun";
 const ENTRIES_LOST: &str = "entries-lost";
 
-const ADVICE: &str = "it must not vote any more. If the other managers have a leader, run `wardroom node demote NODE` \
-                      there, and then `wardroom node promote NODE`. Otherwise keep this directory, and force a new \
-                      cluster on the manager with the newest data, or restore a backup";
+const ADVICE: &str = "this manager must no longer vote. If the other managers have a leader, run `wardroom node demote \
+                      NODE` there, and then `wardroom node promote NODE`. Otherwise keep this directory, and force a \
+                      new cluster on the manager with the newest data, or restore a backup";
 
 /// How a manager has lost entries.
 #[derive(Debug, thiserror::Error)]
 pub enum LostEntries {
-    #[error("the log of this manager is missing, so {ADVICE}")]
+    #[error("the log is missing, so {ADVICE}")]
     NoLog,
-    #[error("this manager has lost entries that it had confirmed, as after a restore of its disk, so {ADVICE}")]
+    #[error("this manager has lost entries that it had confirmed, possibly because its disk was restored, so {ADVICE}")]
     EarlierCopy,
     #[error(
-        "the leader lacks changes that this manager has confirmed, as after a restore of another manager's disk; keep \
-         this directory, which may be their only copy, and follow `wardroom help recovery`"
+        "the leader does not have changes that this manager has confirmed, possibly because another manager's disk was \
+         restored; keep this directory, which may hold the only copy of those changes, and follow `wardroom help \
+         recovery`"
     )]
     ByLeader,
 }

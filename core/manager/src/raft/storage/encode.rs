@@ -17,7 +17,7 @@ const MEMBERSHIP: u8 = 2;
 /// Why bytes from the disk or from a peer were refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
-    #[error("this version of wardroom does not know raft encoding version {0}; upgrade it")]
+    #[error("this version of wardroom does not support raft encoding version {0}; upgrade it")]
     Version(u8),
     #[error("cannot decode the {0}")]
     Malformed(&'static str),

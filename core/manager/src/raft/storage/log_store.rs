@@ -292,7 +292,9 @@ impl LogStore {
         let vote = head.vote.filter(|vote| is_led_by(vote, self.0.me));
         let records: Vec<_> = vote.iter().map(|vote| Record::Vote(encode::vote(vote))).collect();
         if (head.committed_unwritten || vote.is_some()) && self.write(records).await.is_err() {
-            tracing::warn!("cannot write the last marks to the log; the next start gets them from the other managers");
+            tracing::warn!(
+                "cannot write the last markers to the log; they are fetched from the other managers at the next start"
+            );
         }
         self.0.writer.shutdown().await;
     }
@@ -454,7 +456,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         tracing::warn!(
             from = since.index,
             to = last.map(|id| id.index),
-            "dropping entries that the leader lacks: they were never confirmed, unless a manager's disk was put back"
+            "dropping entries that the leader does not have: they were never confirmed, unless a manager's disk was \
+             restored"
         );
         let last = match since.index.checked_sub(1) {
             Some(before) => self.id_at(before)?.or(purged),

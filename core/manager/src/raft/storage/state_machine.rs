@@ -213,7 +213,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
         let state = self.state.take().expect("openraft builds each snapshot once");
         if self.snapshots.save(&self.meta, &|take| state.encode(take))? == Saved::NoSpace {
-            tracing::warn!("no space left on the device for a snapshot; free space on the manager's disk");
+            tracing::warn!("no space left on the device for a snapshot; free up space on the manager's disk");
             tokio::time::sleep(SNAPSHOT_RETRY).await;
             // openraft stops for good on an error, so return an empty snapshot, which is older than any and changes
             // nothing. The log is not purged, and openraft tries again after the next entry.

@@ -128,7 +128,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
         if self.shared.silence.is_on() {
-            return Err(unreachable("this leader reaches no quorum"));
+            return Err(unreachable("this leader cannot reach a quorum"));
         }
         if self.commit_notices.can_wait(rpc.leader_commit) && rpc.entries.is_empty() {
             return Ok(AppendEntriesResponse::Success);

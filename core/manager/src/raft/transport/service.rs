@@ -154,7 +154,7 @@ impl RaftHandler {
     fn check_may_follow(&self) -> Result<(), Status> {
         if self.consensus.view().is_only_voter() {
             return Err(Status::failed_precondition(
-                "this manager is the only one of its cluster and follows no other",
+                "this manager is the only manager in its cluster and does not follow another manager",
             ));
         }
         Ok(())
@@ -234,7 +234,7 @@ impl RaftService for RaftHandler {
         // Raft stops a manager that cannot install a snapshot, so bytes that are not a state are refused here.
         let state = self.consensus.run_blocking(|| State::decode_pieces(&mut pieces.into_iter()));
         let state =
-            state.map_err(|error| Status::invalid_argument(format!("the snapshot does not decode: {error}")))?;
+            state.map_err(|error| Status::invalid_argument(format!("the snapshot cannot be decoded: {error}")))?;
         let snapshot = Snapshot { meta, snapshot: Box::new(SnapshotData::InMemory(state)) };
         let answer = self.consensus.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
         Ok(Response::new(v1::SnapshotResponse { vote: Some(wire::vote(&answer.vote)) }))

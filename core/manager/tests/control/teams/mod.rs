@@ -213,7 +213,7 @@ async fn a_member_reaches_no_worker_but_those_of_the_team() {
         label_add: [(teams::NODE_LABEL.to_owned(), "shop".to_owned())].into(),
         ..Default::default()
     };
-    assert!(admin.update_node(give("m1")).await.unwrap_err().message().contains("cannot be a manager"));
+    assert!(admin.update_node(give("m1")).await.unwrap_err().message().contains("cannot be both a manager"));
     admin.update_node(give("w1")).await.unwrap();
     create(&mut ben, process()).await.unwrap();
     let created = view(&mut ben).await.service_named("shop_api").unwrap().spec.clone().unwrap();

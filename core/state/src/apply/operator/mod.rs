@@ -136,8 +136,8 @@ mod tests {
             expect(
                 &script.play(add("o2", name)),
                 &format!(
-                    "Invalid: operator name '{shown}' is not valid; use up to 64 of [a-zA-Z0-9-_.@], with a letter or \
-                     digit first"
+                    "Invalid: operator name '{shown}' is not valid; use up to 64 characters from [a-zA-Z0-9-_.@], \
+                     starting with a letter or digit"
                 ),
             );
         }

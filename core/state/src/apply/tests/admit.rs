@@ -99,7 +99,7 @@ fn a_node_with_a_known_key_keeps_its_id() {
     let twin = Node { id: NodeId::new("n4"), ..opal };
     expect(
         &script.play(admit(&twin, 1)),
-        "AlreadyExists: node opal-2 has this key already; propose again with its id, n3",
+        "AlreadyExists: node opal-2 already has this key; propose again with its id, n3",
     );
     // A manager keeps its Raft id, even if the proposal has another one.
     let onyx = joiner("m2", "onyx", 7);
@@ -112,7 +112,7 @@ fn a_node_with_a_known_key_keeps_its_id() {
 fn a_new_node_needs_unused_ids() {
     let mut script = Script::new();
     let onyx = |raft_id| joiner("m2", "onyx", raft_id);
-    let taken = "AlreadyExists: Raft id 1 is or was another manager's; propose again with a new one";
+    let taken = "AlreadyExists: Raft id 1 has been used by another manager; propose again with a new one";
     expect(&script.play(admit(&onyx(1), 2)), taken);
     let missing = Node { role: Role::Manager, ..onyx(0) };
     expect(&script.play(admit(&missing, 2)), "Invalid: a manager needs a Raft id; propose again with one");
@@ -132,21 +132,21 @@ fn a_new_node_needs_unused_ids() {
     script.play(desire_role("n2", Role::Worker, 0));
     expect(
         &script.play(admit(&onyx(6), 2)),
-        "AlreadyExists: Raft id 6 is or was another manager's; propose again with a new one",
+        "AlreadyExists: Raft id 6 has been used by another manager; propose again with a new one",
     );
 }
 
 #[test]
 fn hostname_and_address_of_a_joining_node_are_checked() {
     let mut script = Script::new();
-    let hostname = "Invalid: a node cannot join: its hostname must have 1 to 255 characters, without blanks and \
-        control characters";
+    let hostname =
+        "Invalid: a node cannot join: its hostname must have 1 to 255 characters, without spaces or control characters";
     for name in ["", "a b", "a\u{1b}[2J", &"x".repeat(256)] {
         expect(&script.play(admit(&joiner("n3", name, 0), 1)), hostname);
     }
     let lost = Node { address: "onyx".into(), ..joiner("m2", "onyx", 7) };
     expect(
         &script.play(admit(&lost, 2)),
-        "Invalid: 'onyx' is not an address at which a node can be reached; give host:port, like 10.0.0.5:2377",
+        "Invalid: 'onyx' is not a valid node address; specify host:port, such as 10.0.0.5:2377",
     );
 }

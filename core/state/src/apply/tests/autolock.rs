@@ -36,7 +36,7 @@ fn invalid_key_rotations_are_refused_as_in_docker() {
     expect(&script.play(off()), "Precondition: cannot rotate because autolock is not turned on");
     let bare = Command::SetLock { autolock: true, unlock_key: None, expected: None };
     let missing =
-        "Invalid: autolock needs a new sealed unlock key; turn it on with one, after the cluster is initialised";
+        "Invalid: autolock needs a new sealed unlock key; initialize the cluster, then turn on autolock with a new key";
     expect(&script.play(bare), missing);
     let empty = Command::SetLock {
         autolock: true,

@@ -26,7 +26,7 @@ fn bootstrap_must_be_the_first_command_and_cannot_be_repeated() {
         "the unlock key is created afterwards"
     );
     let again = Command::Bootstrap { cluster: cluster(), nodes: Vec::new() };
-    expect(&script.play(again), "Precondition: this cluster is initialised already");
+    expect(&script.play(again), "Precondition: this cluster is already initialized");
 }
 
 #[test]

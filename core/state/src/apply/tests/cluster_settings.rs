@@ -71,7 +71,7 @@ fn a_replaced_token_must_be_new_and_starts_unused() {
     let (role, found) = script.state.token_by_digest(&[3; 32]).unwrap();
     assert_eq!((role, found.max_uses), (Role::Worker, 3));
     assert_eq!(script.state.token_by_digest(&[1; 32]), None);
-    let invalid = "Invalid: a join token needs a secret of its own; propose again with a new one";
+    let invalid = "Invalid: a join token needs a unique secret; propose again with a new one";
     // The current token, the other role's token, and one that admits no node.
     for token in [token(3), token(4), JoinToken::default()] {
         expect(&script.play(rotate(Role::Worker, token)), invalid);

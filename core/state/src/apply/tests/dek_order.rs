@@ -26,8 +26,8 @@ fn orders_are_refused_when_too_many_wait_for_a_lost_manager() {
         script.play(Command::OrderDek);
     }
     let full = format!(
-        "Precondition: {UNFINISHED_ORDERS_MAX} DEK rotations wait for harbour; start these managers, or demote and \
-         remove them"
+        "Precondition: {UNFINISHED_ORDERS_MAX} DEK rotations are waiting for harbour; start these managers, or demote \
+         and remove them"
     );
     expect(&script.play(Command::OrderDek), &full);
     expect(&script.play(lock(2)), &full);

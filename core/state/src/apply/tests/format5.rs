@@ -38,7 +38,7 @@ fn a_network_exists_until_it_is_removed() {
     expect(&script.play(network("edge")), "AlreadyExists: network edge already exists");
     expect(
         &script.play(network("host")),
-        "Invalid: invalid network: every engine has a network host already; choose another name",
+        "Invalid: invalid network: host is a predefined Docker network; choose another name",
     );
     expect(&script.play(network("a b")), "Invalid: invalid network: 'a b' is not a network name");
 

@@ -124,7 +124,7 @@ fn a_forced_new_cluster_has_one_manager() {
 fn a_new_machine_can_restore_a_cluster() {
     let mut script = Script::new();
     let old = joiner("m1", "harbour", 1);
-    let taken = "AlreadyExists: Raft id 1 is or was another manager's; propose again with a new one";
+    let taken = "AlreadyExists: Raft id 1 has been used by another manager; propose again with a new one";
     let fresh = |raft_id| Node { raft_id, ..joiner("m9", "basalt", 4) };
     expect(&script.play(Command::ForceNewCluster { node: fresh(1) }), taken);
     expect(

@@ -35,7 +35,7 @@ fn a_worker_can_be_promoted_and_demoted_again() {
     assert!(script.state.raft_id_used(7) && !script.state.subject_removed("n1"));
     expect(
         &script.play(desire_role("n1", Role::Manager, 7)),
-        "AlreadyExists: Raft id 7 is or was another manager's; propose again with a new one",
+        "AlreadyExists: Raft id 7 has been used by another manager; propose again with a new one",
     );
     expect(
         &script.play(desire_role("n1", Role::Manager, 0)),
@@ -94,7 +94,7 @@ fn a_change_of_role_needs_a_certificate_with_an_unused_key() {
         role: Role::Manager,
         certificate: Some(joiner("n3", "opal", 0).certificate),
     };
-    expect(&script.play(stolen), "AlreadyExists: node opal has this key already; propose again with its id, n3");
+    expect(&script.play(stolen), "AlreadyExists: node opal already has this key; propose again with its id, n3");
     expect(
         &script.play(remove_node("n1", true)),
         "Precondition: node ember is a cluster manager and is a member of the raft cluster. It must be demoted to \

@@ -57,18 +57,25 @@ fn unused_versions_are_destroyed_together() {
 #[test]
 fn one_missing_or_current_version_refuses_the_whole_command() {
     let mut script = four();
-    expect(&script.play(destroy(&[1, 4])), "Precondition: version 4 of secret 'db' stays: it is the current version");
+    expect(
+        &script.play(destroy(&[1, 4])),
+        "Precondition: version 4 of secret 'db' cannot be destroyed: it is the current version",
+    );
     expect(
         &script.play(destroy(&[1, 9])),
-        "NotFound: secret db has no version 9; see its versions and name one of them",
+        "NotFound: secret db has no version 9; list its versions and choose one of them",
     );
     assert_eq!(script.version("db", 1), VersionState::Superseded);
     script.play(destroy(&[1]));
-    assert!(script.play(destroy(&[1])).starts_with("Precondition: version 1 of secret 'db' has no value any more"));
+    assert!(
+        script
+            .play(destroy(&[1]))
+            .starts_with("Precondition: the value of version 1 of secret 'db' is no longer stored")
+    );
     script.play(rotate("db", 5));
     expect(
         &script.play(destroy(&[4])),
-        "Precondition: version 4 of secret 'db' stays: the running rotation may return to it",
+        "Precondition: version 4 of secret 'db' cannot be destroyed: the running rotation may return to it",
     );
 }
 
@@ -79,11 +86,14 @@ fn a_version_pinned_by_the_current_or_previous_spec_is_not_destroyed() {
     let with = |grants: Vec<Grant>| ServiceSpec { grants, ..spec("web", &[]) };
     script.play(service("web", &[]));
     script.play(update("web", with(vec![pinned])));
-    expect(&script.play(destroy(&[2])), "Precondition: version 2 of secret 'db' stays: service web pins it");
+    expect(
+        &script.play(destroy(&[2])),
+        "Precondition: version 2 of secret 'db' cannot be destroyed: service web pins it",
+    );
     script.play(update("web", with(Vec::new())));
     expect(
         &script.play(destroy(&[2])),
-        "Precondition: version 2 of secret 'db' stays: a rollback of service web would return to it",
+        "Precondition: version 2 of secret 'db' cannot be destroyed: a rollback of service web would return to it",
     );
     let labelled = ServiceSpec { labels: [("a".to_owned(), "b".to_owned())].into(), ..with(Vec::new()) };
     script.play(update("web", labelled));
@@ -96,9 +106,12 @@ fn a_version_used_by_a_task_or_worker_is_not_destroyed() {
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Present)]));
     script.play(rotate("db", 2));
     script.play(rotate("db", 3));
-    expect(&script.play(destroy(&[1])), "Precondition: version 1 of secret 'db' stays: in use by 1 task");
+    expect(&script.play(destroy(&[1])), "Precondition: version 1 of secret 'db' cannot be destroyed: in use by 1 task");
     script.refresh("t1");
-    expect(&script.play(destroy(&[1])), "Precondition: version 1 of secret 'db' stays: still held by 1 worker");
+    expect(
+        &script.play(destroy(&[1])),
+        "Precondition: version 1 of secret 'db' cannot be destroyed: still held by 1 worker",
+    );
     let both = vec![receipt("t1", "db", 3, Present), receipt("t1", "db", 1, Erased)];
     script.play(receipts("n1", both));
     expect(&script.play(destroy(&[1])), "secret s-db\n-holding s-db v1 t1\nsecret.destroy db v1 [ok] pruned");
@@ -110,7 +123,7 @@ fn a_schedule_needs_a_maximum_age_and_its_changes_are_recorded() {
     let generate = || Some(Some(Schedule::Generate(32)));
     expect(
         &script.play(retention(None, generate())),
-        "Invalid: a schedule creates the next value at the secret's maximum age; set a maximum age",
+        "Invalid: scheduled rotation runs when the secret reaches its maximum age; set a maximum age",
     );
     script.play(with_age(86_400_000));
     expect(

@@ -79,7 +79,7 @@ fn a_value_is_kept_until_it_is_retired_and_then_destroyed() {
     }));
     expect(
         &script.play(Command::DestroyVersions { secret: secret("db"), versions: vec![1], why: String::new() }),
-        "Precondition: version 1 of secret 'db' stays: its retire hook has not retired it",
+        "Precondition: version 1 of secret 'db' cannot be destroyed: its retire hook has not retired it",
     );
     script.play(begin(1));
     expect(&script.play(end(1, Some("503"))), "secret s-db\nsecret.retire.failed db [failed] v1: hook drop: 503");

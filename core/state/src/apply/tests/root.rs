@@ -59,12 +59,12 @@ fn a_root_retires_once_no_certificate_needs_it() {
     assert_eq!(script.state.holders_of_certificates_from("k0", 1_005), ["opal", "jade"]);
     expect(
         &script.play(retire("00")),
-        "Precondition: 2 certificates are still from that root: opal, jade; wait until they are renewed",
+        "Precondition: 2 certificates are still signed by that root: opal, jade; wait until they are renewed",
     );
     script.play(renew("n3", "k1", 1_000_000));
     expect(
         &script.play(retire("00")),
-        "Precondition: 1 certificate is still from that root: jade; wait until they are renewed",
+        "Precondition: 1 certificate is still signed by that root: jade; wait until they are renewed",
     );
     // An expired certificate does not keep a root.
     script.play(renew("n4", "k0", 1_009));
@@ -89,7 +89,7 @@ fn a_root_rotation_needs_a_new_key_and_new_tokens() {
     if let Command::RotateRoot(RotateRoot { worker_token, .. }) = &mut with_old_token {
         *worker_token = token(22);
     }
-    let invalid = "Invalid: a join token needs a secret of its own; propose again with a new one";
+    let invalid = "Invalid: a join token needs a unique secret; propose again with a new one";
     expect(&script.play(with_old_token), invalid);
     let mut without_token = rotate(3, None);
     if let Command::RotateRoot(RotateRoot { manager_token, .. }) = &mut without_token {
@@ -101,7 +101,7 @@ fn a_root_rotation_needs_a_new_key_and_new_tokens() {
     }
     expect(
         &script.play(rotate(9, None)),
-        "Precondition: 6 older roots are still in use; wait until they have retired, or remove the nodes that still \
-         use them",
+        "Precondition: 6 older roots are still in use; wait until they are retired, or remove the nodes that still use \
+         them",
     );
 }

@@ -91,7 +91,8 @@ fn a_rotation_is_done_only_when_every_task_has_proven_it() {
     let mut script = Script::with_web(&["db"]);
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Present)]));
     script.play(rotate("db", 2));
-    let unproven = "Precondition: the rotation of 'db' is not proven: 0 of 1 tasks; wait for their receipts";
+    let unproven =
+        "Precondition: the rotation of 'db' is verified for only 0 of 1 tasks; wait for the remaining receipts";
     expect(&script.play(advance("db", 2, Done)), unproven);
     expect(&script.refresh("t1"), "task t1\nholding s-db v1 t1: Present, proven, owed\nholding s-db v2 t1: Pending");
     expect(&script.refresh("t1"), "");
@@ -100,7 +101,7 @@ fn a_rotation_is_done_only_when_every_task_has_proven_it() {
     expect(&script.play(advance("db", 2, Done)), unproven);
     script.play(receipts("n1", vec![receipt("t1", "db", 2, Present), receipt("t1", "db", 1, Erased)]));
     expect(&script.play(advance("db", 2, Done)), "rotation r-db-2\nrotation.done db [ok] v1 -> v2");
-    let over = "Conflict: rotation r-db-2 has ended; check the secret's current state";
+    let over = "Conflict: rotation r-db-2 has finished; check the secret's current state";
     expect(&script.play(advance("db", 2, RollingBack)), over);
 }
 

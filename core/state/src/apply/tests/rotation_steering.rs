@@ -35,7 +35,7 @@ fn a_cancelled_rotation_is_rolled_back_like_a_failed_one() {
     assert_eq!(script.version("db", 2), VersionState::Failed);
     expect(
         &script.play(steer("db", 2, Pause)),
-        "Precondition: the rotation of 'db' is being rolled back already; wait until the rollback has finished",
+        "Precondition: the rotation of 'db' is already being rolled back; wait until the rollback has finished",
     );
 }
 
@@ -50,6 +50,6 @@ fn finished_rotations_and_those_without_a_previous_version_are_refused() {
     script.play(advance("db", 2, Done));
     expect(
         &script.play(steer("db", 2, Resume)),
-        "Conflict: rotation r-db-2 has ended; check the secret's current state",
+        "Conflict: rotation r-db-2 has finished; check the secret's current state",
     );
 }

@@ -56,7 +56,10 @@ fn a_lease_is_off_or_within_its_limits() {
     expect(&script.play(with_lease(0)), "NotFound: secret s-db not found");
     script.play(create("db"));
     for ms in [1, 9_999, 365 * 86_400_000 + 1] {
-        expect(&script.play(with_lease(ms)), "Invalid: a lease is 0 (never) or between 10 seconds and 365 days");
+        expect(
+            &script.play(with_lease(ms)),
+            "Invalid: a lease must be 0 (never expires) or between 10 seconds and 365 days",
+        );
     }
     expect(&script.play(with_lease(10_000)), "secret s-db\nsecret.update db [ok] lease none -> 10s");
 }

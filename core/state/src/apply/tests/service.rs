@@ -42,26 +42,27 @@ fn invalid_specs_are_refused() {
     check(spec("", &[]), "Invalid: meta: name must be provided");
     check(
         with_grants(vec![at("db", "/etc/db")]),
-        "Invalid: secret target '/etc/db' is an absolute path, which only a container can have; give a path below the \
-         secrets directory, like db_password",
+        "Invalid: secret target '/etc/db' is an absolute path, which is allowed only for containers; specify a path \
+         inside the secrets directory, such as db_password",
     );
     let mode = Grant { mode: 0o4755, ..grant("db") };
     check(
         with_grants(vec![mode]),
-        "Invalid: invalid mode specified: 4755 has more than permission bits; use 0000 to 0777, like 0444",
+        "Invalid: invalid mode specified: 4755 contains bits other than permission bits; use 0000 to 0777, such as \
+         0444",
     );
     let signal = Grant { on_change: OnChange::Signal("SIGKILL".into()), ..grant("db") };
     check(
         with_grants(vec![signal]),
-        "Invalid: signal 'SIGKILL' is not known; use one of SIGHUP, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGTERM, \
-         SIGCONT, SIGWINCH, SIGALRM",
+        "Invalid: unknown signal 'SIGKILL'; use one of SIGHUP, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGTERM, SIGCONT, \
+         SIGWINCH, SIGALRM",
     );
     let pinned = Grant { pinned: Some(7), ..grant("db") };
-    check(with_grants(vec![pinned]), "NotFound: secret db has no version 7; see its versions and name one of them");
+    check(with_grants(vec![pinned]), "NotFound: secret db has no version 7; list its versions and choose one of them");
     let process = ServiceSpec { run: RunSpec::default(), ..spec("web", &[]) };
     check(process, "Invalid: a service that runs a process needs a command");
     let many = ServiceSpec { mode: Mode::Replicated(5_000), ..spec("web", &[]) };
-    check(many, "Invalid: 5000 replicas are too many; a service has at most 1000");
+    check(many, "Invalid: too many replicas (5000); a service can have at most 1000");
 }
 
 #[test]
@@ -104,7 +105,8 @@ fn a_service_can_be_scaled_after_its_secret_was_revoked() {
     };
     expect(
         &script.play(Command::CreateService { id: service_id("api"), spec: gone }),
-        "Precondition: version 1 of secret 'db' has no value any more; name another version or follow the current one",
+        "Precondition: the value of version 1 of secret 'db' is no longer stored; specify another version or use the \
+         current version",
     );
 }
 
@@ -134,7 +136,7 @@ fn constraints_are_checked_and_recorded() {
     wrong.constraints[0].key = "node.ip".into();
     expect(
         &script.play(create(wrong)),
-        "Invalid: invalid placement constraint 'node.ip==worker': its key is not known; write KEY==VALUE or KEY!=VALUE \
+        "Invalid: invalid placement constraint 'node.ip==worker': its key is unknown; write KEY==VALUE or KEY!=VALUE \
          with node.id, node.hostname, node.role or node.labels.NAME",
     );
     expect(

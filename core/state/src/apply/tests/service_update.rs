@@ -94,7 +94,7 @@ fn several_services_are_updated_together_or_not_at_all() {
     );
     expect(
         &script.play(update_all(vec![spec("web", &[]), spec("web", &[])])),
-        "Invalid: service web is named twice in one change; name it once",
+        "Invalid: service web is listed twice in one change; list it only once",
     );
     expect(
         &script.play(update_all(vec![spec("web", &[]), spec("api", &[])])),

@@ -45,7 +45,7 @@ fn shredding_is_refused_when_revoking_would_be() {
     script.play(create("db"));
     expect(
         &script.play(shred("db", Some(9))),
-        "NotFound: secret db has no version 9; see its versions and name one of them",
+        "NotFound: secret db has no version 9; list its versions and choose one of them",
     );
     expect(&script.play(shred("none", None)), "NotFound: secret s-none not found");
     let stale = Command::ShredSecret { secret: secret("db"), version: None, expected: Some(1) };

@@ -23,7 +23,7 @@ fn a_task_gets_its_holdings_when_it_is_placed() {
     assert_eq!(script.state.tasks()[&id].name, "web.2");
     let place = || change(TaskChange::Place { task: id.clone(), node: node.clone() });
     expect(&script.play(place()), "task t2\nholding s-db v1 t2: Pending");
-    expect(&script.play(place()), "Conflict: task web.2 has a node already; plan again");
+    expect(&script.play(place()), "Conflict: task web.2 is already assigned to a node; plan again");
     assert_eq!(script.state.tasks_on(&node).count(), 1);
 }
 
@@ -32,7 +32,8 @@ fn a_task_must_match_its_service_and_have_a_known_node() {
     let mut script = Script::with_web(&["db"]);
     expect(
         &script.play(new_task("t2", 0, None)),
-        "Invalid: a task of a replicated service has a slot from 1, one of a global service slot 0 and a node",
+        "Invalid: a task of a replicated service needs a slot of 1 or higher; a task of a global service needs slot 0 \
+         and a node",
     );
     expect(&script.play(new_task("t2", 1, Some("n9"))), "NotFound: node n9 not found");
     let Command::CreateTasks { mut tasks } = new_task("t2", 2, None) else { unreachable!("a creation") };
@@ -90,7 +91,7 @@ fn an_ended_task_is_removed_only_after_its_files_are_erased() {
     expect(&script.play(desire(TaskState::Shutdown)), "task t1\nholding s-db v1 t1: Present, proven, owed");
     expect(&script.play(desire(TaskState::Running)), "");
     let reap = || change(TaskChange::Reap { task: id() });
-    expect(&script.play(reap()), "Precondition: task web.1 has not ended; shut it down first");
+    expect(&script.play(reap()), "Precondition: task web.1 has not stopped; shut it down first");
     expect(&script.play(status("n1", "t1", TaskState::Shutdown)), "task t1");
     expect(&script.play(change(TaskChange::Files { task: id(), files: Vec::new() })), "");
     script.play(receipts("n1", vec![receipt("t1", "db", 1, Erased)]));

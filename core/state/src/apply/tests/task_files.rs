@@ -20,6 +20,7 @@ fn a_task_gets_no_file_without_a_grant_and_a_value() {
     script.play(revoke("db", Some(2)));
     expect(
         &script.play(give(wanted[0].clone())),
-        "Precondition: version 2 of secret 'db' has no value any more; name another version or follow the current one",
+        "Precondition: the value of version 2 of secret 'db' is no longer stored; specify another version or use the \
+         current version",
     );
 }
