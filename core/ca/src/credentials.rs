@@ -26,19 +26,19 @@ pub enum CredentialError {
     #[error("this node's certificate cannot be used: {0}")]
     Certificate(#[source] IdentityError),
     #[error(
-        "this node's certificate was not issued by this cluster's root: restore the files of this cluster, or join \
-         again with a new token"
+        "this node's certificate was not issued by this cluster's root: restore this cluster's files, or join again \
+         with a new token"
     )]
     OtherRoot,
     #[error("the new roots belong to cluster {found}, not {expected}: the old roots stay in use")]
     RootsOfOther { expected: String, found: String },
-    #[error("this node's certificate belongs to cluster {found}, not {expected}: restore the files of this cluster")]
+    #[error("this node's certificate belongs to cluster {found}, not {expected}: restore this cluster's files")]
     OtherCluster { expected: String, found: String },
     #[error("the new certificate belongs to node {found}, not {expected}: request a certificate for this node")]
     OtherNode { expected: String, found: String },
     #[error("this node's key cannot be read: restore the key that was saved with the certificate")]
     Key,
-    #[error("this node's key does not belong to its certificate: restore both from the same backup")]
+    #[error("this node's key does not match its certificate: restore both from the same backup")]
     KeyMismatch,
 }
 

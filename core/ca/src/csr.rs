@@ -32,7 +32,7 @@ pub struct KeyRequest {
 pub enum RequestError {
     #[error("it is longer than {REQUEST_CHARACTERS_MAX} characters")]
     TooLong,
-    #[error("it is not one PKCS#10 request in PEM")]
+    #[error("it is not a single PEM-encoded PKCS#10 request")]
     Malformed,
     #[error("its key is not an Ed25519 key")]
     Algorithm,

@@ -49,8 +49,8 @@ impl fmt::Display for CertificateProblem {
             Self::Expired { issuer: None } => f.write_str("is a certificate that has expired"),
             Self::Expired { issuer: Some(name) } => write!(f, "is a certificate whose issuer {name:.80} has expired"),
             Self::NotYetValid => f.write_str("is a certificate that is not valid yet"),
-            Self::Unreadable => f.write_str("has a certificate that is cut off or damaged"),
-            Self::WrongKey => f.write_str("has a private key that belongs to none of its certificates"),
+            Self::Unreadable => f.write_str("has a certificate that is truncated or damaged"),
+            Self::WrongKey => f.write_str("has a private key that matches none of its certificates"),
         }
     }
 }

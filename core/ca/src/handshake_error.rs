@@ -18,38 +18,39 @@ pub enum PeerRefusal {
     )]
     OtherRoot,
     #[error(
-        "the other node's certificate expired at {}, and it is {} here: set the clock of this machine if it is wrong; \
-         otherwise renew that certificate, or let that node join again",
+        "the other node's certificate expired at {}, and the local time is {}: correct this machine's clock if it is \
+         wrong; otherwise renew that certificate, or let that node join again",
         utc(*not_after),
         utc(*now)
     )]
     Expired { not_after: u64, now: u64 },
     #[error(
-        "the other node's certificate is valid from {}, and it is {} here: compare the clocks of both machines, and \
-         set the one that is wrong",
+        "the other node's certificate is valid from {}, and the local time is {}: compare the clocks of both machines, \
+         and correct the one that is wrong",
         utc(*not_before),
         utc(*now)
     )]
     NotYetValid { not_before: u64, now: u64 },
     #[error(
-        "remote CA does not match fingerprint. Expected: {0}. Nothing was sent. Check the address; if it is right, \
-         take a new token from `wardroom swarm join-token` on a manager, because the root may have been rotated. A \
-         token of a Docker Swarm looks the same, but does not work here. If a new token fails too, somebody may be \
-         intercepting the connection"
+        "remote CA does not match fingerprint. Expected: {0}. Nothing was sent. Check the address; if it is right, get \
+         a new token from `wardroom swarm join-token` on a manager, because the root may have been rotated. A Docker \
+         Swarm token looks the same, but does not work here. If a new token fails too, somebody may be intercepting \
+         the connection"
     )]
     OtherPin(RootPin),
     #[error(
-        "a Docker Swarm listens there, not wardroom. Nothing was sent. Beside a Swarm, wardroom uses another port, \
-         usually 2378, and has its own tokens: `wardroom swarm join-token worker` on a manager shows both"
+        "this address belongs to a Docker Swarm, not to wardroom. Nothing was sent. On a machine that also runs a \
+         Swarm, wardroom uses another port, usually 2378, and has its own tokens: `wardroom swarm join-token worker` \
+         on a manager shows the port and the token"
     )]
     DockerSwarm,
     #[error(
-        "the other node sent the root {0}, but its own certificate is not from that root. Nothing was sent. If the \
-         cluster is rotating its root, try again in a minute. If the error stays, somebody may be intercepting the \
-         connection"
+        "the other node sent the root {0}, but its own certificate was not issued by that root. Nothing was sent. If \
+         the cluster is rotating its root, try again in a minute. If the error persists, somebody may be intercepting \
+         the connection"
     )]
     NotUnderPin(RootPin),
-    #[error("the other end's certificate is not a server's: check that the address is a manager's")]
+    #[error("the remote certificate is not a server certificate: check that the address belongs to a manager")]
     NoServer,
     #[error(
         "Permission denied: remote certificate not part of organization: {expected}. It belongs to cluster {found}: \
@@ -61,10 +62,10 @@ pub enum PeerRefusal {
          another role: connect to a manager"
     )]
     OtherRole { expected: &'static str, node_id: String },
-    #[error("node {found} answered instead of {expected}: check the address, another node may use it now")]
+    #[error("node {found} responded instead of {expected}: check the address, which another node may be using now")]
     OtherNode { expected: String, found: String },
     /// The id of a node or an operator.
-    #[error("Permission denied: node {0} was removed from swarm. To come back it has to join again")]
+    #[error("Permission denied: node {0} was removed from swarm. It must join the cluster again")]
     Removed(String),
     #[error("the other node's certificate cannot be used: {0}")]
     Unusable(IdentityError),
@@ -77,14 +78,14 @@ pub enum HandshakeError {
     Refused(#[from] PeerRefusal),
     /// This node's certificate has expired, so no peer would accept it.
     #[error(
-        "Swarm certificates have expired. To replace them, leave the swarm and join again. Leaving is not needed here: \
-         `wardroom swarm join` with a token gives this node new certificates and keeps its id"
+        "Swarm certificates have expired. To replace them, leave the swarm and join again. In wardroom, you do not \
+         need to leave first: `wardroom swarm join` with a token gives this node new certificates and keeps its id"
     )]
     OwnExpired,
     #[error(
         "the other node reports that this node's certificate has expired or is not valid yet: compare the clocks of \
-         both machines; if they are right, `wardroom swarm join` with a token gives this node a new one and keeps its \
-         id"
+         both machines; if they are right, `wardroom swarm join` with a token gives this node a new certificate and \
+         keeps its id"
     )]
     RefusedAsExpired,
     #[error(
@@ -92,15 +93,18 @@ pub enum HandshakeError {
          to another cluster"
     )]
     ToldRefused,
-    #[error("the other node did not finish the handshake in time: check that a wardroom manager listens there")]
+    #[error(
+        "the other node did not finish the handshake in time: check that a wardroom manager is listening on that \
+         address"
+    )]
     Timeout,
     /// The peer does not support TLS 1.3 with X25519MLKEM768, or violates the protocol.
     #[error(
-        "the other end does not use TLS as wardroom does: check that a current wardroom manager listens there, and \
-         not a Docker Swarm"
+        "the remote side does not use wardroom's TLS protocol: check that an up-to-date wardroom manager, not a Docker \
+         Swarm, is listening on that address"
     )]
     Protocol(#[source] rustls::Error),
-    #[error("the connection broke: check that the other node is running")]
+    #[error("the connection was lost: check that the other node is running")]
     Stream(#[source] io::Error),
 }
 

@@ -66,11 +66,11 @@ pub enum IdentityError {
     Malformed,
     #[error("its subject does not have exactly one usable {0}: use a certificate that this cluster issued")]
     Subject(&'static str),
-    #[error("its organizational unit is not a role of wardroom: use a certificate that this cluster issued")]
+    #[error("its organizational unit is not a wardroom role: use a certificate that this cluster issued")]
     Role,
     #[error("it is not a root certificate: use a root of this cluster")]
     NoRoot,
-    #[error("it contains the roots of several clusters: use the roots of one")]
+    #[error("it contains the roots of several clusters: use the roots of a single cluster")]
     Mixed,
 }
 

@@ -156,8 +156,8 @@ async fn the_error_names_a_clock_that_is_wrong_by_more_than_an_hour() {
     let late = refused(10 * YEAR_MS).await;
     assert!(matches!(late, PeerRefusal::Expired { .. }), "{late}");
     let text = late.to_string();
-    let dates = "expired at 2026-12-20 14:13:20 UTC, and it is 2036-09-18 14:13:20 UTC here";
-    assert!(text.contains(dates) && text.contains("set the clock of this machine"), "{text}");
+    let dates = "expired at 2026-12-20 14:13:20 UTC, and the local time is 2036-09-18 14:13:20 UTC";
+    assert!(text.contains(dates) && text.contains("correct this machine's clock"), "{text}");
     // No certificate is valid before 1970 either.
     assert!(matches!(refused(-100 * YEAR_MS).await, PeerRefusal::NotYetValid { .. }));
 }

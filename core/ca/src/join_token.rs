@@ -44,7 +44,7 @@ impl fmt::Display for RootPin {
 
 /// The text is not a join token, or a secret has the wrong length. The error does not contain the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid join token: copy the whole token that `wardroom swarm join-token` shows, from `SWMTKN-1-` on")]
+#[error("invalid join token: copy the whole token that `wardroom swarm join-token` shows, starting with `SWMTKN-1-`")]
 pub struct TokenError;
 
 /// Admits machines to the cluster. Everybody who has the token can join, so it has no `Debug` and no `Clone`, and is

@@ -35,15 +35,15 @@ pub struct Root {
 pub enum IssueError {
     #[error("minimum certificate expiry time is: 1h0m0s")]
     TooShort,
-    #[error("`{0}` cannot be used in a certificate: use letters, digits and `-`, at most 64")]
+    #[error("`{0}` cannot be used in a certificate: use at most 64 letters, digits and `-`")]
     Name(String),
     #[error("the date is out of range for a certificate: check the clock of this machine")]
     Date,
-    #[error("the certificate request was refused: {0}. Let the node create a new one")]
+    #[error("the certificate request was refused: {0}. The node must create a new request")]
     Request(#[from] RequestError),
     #[error("the root certificate cannot be used: {0}")]
     Root(#[from] IdentityError),
-    #[error("the root's key does not belong to its certificate: restore both from the same cluster")]
+    #[error("the root's key does not match its certificate: restore both from the same cluster")]
     RootKey,
     #[error("the next root belongs to cluster {found}, not {expected}: create one for this cluster")]
     OtherCluster { expected: String, found: String },

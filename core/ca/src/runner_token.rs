@@ -18,11 +18,11 @@ const AROUND: &[u8] = b" \t\r\n\"'`";
 pub enum RunnerTokenError {
     #[error("it is empty")]
     Empty,
-    #[error("it is a join token, which is for machines that stay in the cluster")]
+    #[error("it is a join token, which is for machines that join the cluster permanently")]
     JoinToken,
-    #[error("it does not begin with `wardroom-runner-`")]
+    #[error("it does not start with `wardroom-runner-`")]
     Unknown,
-    #[error("it was cut off or changed")]
+    #[error("it was truncated or modified")]
     Damaged,
 }
 

@@ -29,13 +29,13 @@ pub enum ReadValuesError {
     Engine(#[from] EngineError),
     #[error("interrupted")]
     Interrupted,
-    #[error("the service that reads the secrets: {task_error}")]
+    #[error("the service that reads the secrets failed: {task_error}")]
     TaskEnded { task_error: String },
-    #[error("the service that reads the secrets does not start {task_error}")]
+    #[error("the service that reads the secrets did not start {task_error}")]
     TaskNotStarted { task_error: String },
     #[error("cannot read {secret}: {source}")]
     Read { secret: String, source: ExecError },
-    #[error("cannot remove service {service}, which has all the values: {source}")]
+    #[error("cannot remove service {service}, which holds all the values: {source}")]
     Remove { service: String, source: EngineError },
 }
 

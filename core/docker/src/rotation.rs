@@ -29,7 +29,10 @@ pub(crate) enum RotationError {
     /// Another client or an operator has changed the journal.
     #[error("another client has taken over this rotation")]
     TakenOver,
-    #[error("rotation {earlier} changes the same services and is not over; resume or cancel it, then resume this one")]
+    #[error(
+        "rotation {earlier} changes the same services and has not finished; resume or cancel it, then resume this \
+         rotation"
+    )]
     Blocked { earlier: String },
     #[error("{STUCK}: {0}")]
     Stuck(#[source] MoveError),
@@ -69,7 +72,7 @@ pub(crate) struct Unfinished {
 
 #[derive(Debug, thiserror::Error)]
 enum EraseError {
-    #[error("a container on {host} still has it, or the node does not respond")]
+    #[error("a container on {host} still has it, or the node is not responding")]
     Held { host: String },
     #[error(transparent)]
     Engine(#[from] EngineError),

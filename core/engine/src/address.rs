@@ -18,13 +18,13 @@ use crate::json;
 
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    #[error("cannot find the directory of Docker's client; set DOCKER_CONFIG or HOME")]
+    #[error("cannot find the Docker client's configuration directory; set DOCKER_CONFIG or HOME")]
     NoConfigDirectory,
     #[error("Docker has no context {name}: {}: {source}", path.display())]
     NoContext { name: String, path: PathBuf, source: io::Error },
     #[error("{}: {source}", path.display())]
     InvalidContext { path: PathBuf, source: serde_json::Error },
-    #[error("Docker's context {name} has an unsupported host: {host:?}")]
+    #[error("Docker context {name} has an unsupported host: {host:?}")]
     UnsupportedHost { name: String, host: String },
     #[error("TLS needs ca.pem, cert.pem and key.pem in {}: {file}: {source}", folder.display())]
     UnreadablePem { folder: PathBuf, file: &'static str, source: pem::Error },

@@ -359,7 +359,7 @@ impl Engine {
             let ErrorBody { message } = json::read(&parse(&body));
             Err(EngineError::Response {
                 status,
-                message: message.unwrap_or_else(|| format!("the engine responds with status {status}")),
+                message: message.unwrap_or_else(|| format!("the engine responded with status {status}")),
             })
         })
     }

@@ -40,7 +40,7 @@ pub enum EngineError {
     /// A line of a stream is not JSON.
     #[error(transparent)]
     Json(Arc<serde_json::Error>),
-    #[error("the engine does not respond")]
+    #[error("the engine is not responding")]
     Timeout,
 }
 
@@ -83,9 +83,7 @@ impl From<EngineError> for Status {
             return Status::unavailable(NO_LEADER);
         }
         if message.contains("locked") && status == Some(503) {
-            return Status::failed_precondition(
-                "this manager of the swarm is locked: unlock it with `docker swarm unlock`",
-            );
+            return Status::failed_precondition("this swarm manager is locked: unlock it with `docker swarm unlock`");
         }
         let code = match status {
             Some(400) => Code::InvalidArgument,

@@ -21,7 +21,7 @@ pub type Nonce = [u8; NONCE_LEN];
 /// The bytes were not encrypted with this key and this context. The error has no details, because they could help an
 /// attacker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the bytes do not authenticate under this key and context")]
+#[error("authentication failed for this key and context")]
 pub struct OpenError;
 
 /// Ciphertext followed by the tag.

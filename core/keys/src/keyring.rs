@@ -18,7 +18,7 @@ use crate::unlock_key::UnlockKey;
 /// Why a keyring cannot be used. The texts say what to do next.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum KeyringError {
-    #[error("this is not a wardroom keyring; give the data directory of a manager")]
+    #[error("this is not a wardroom keyring; use the data directory of a manager")]
     NotAKeyring,
     #[error(
         "the keyring has format {format}, but this version of wardroom reads up to {KEYRING_FORMAT}; \

@@ -25,8 +25,8 @@ pub enum NodeKeyError {
     )]
     Newer { format: u16 },
     #[error(
-        "the node key is encrypted under DEK epoch {sealed}, not {given}; the keyring and the node key do not belong \
-         together: restore both files from the same time, or join the node again"
+        "the node key is encrypted under DEK epoch {sealed}, not {given}; the keyring and the node key do not match: \
+         restore both files from the same backup, or join the node again"
     )]
     OtherEpoch { sealed: u32, given: u32 },
     #[error("the node key is damaged, or belongs to another node; restore it from a copy, or join the node again")]

@@ -50,8 +50,8 @@ pub struct Opened {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum UnsealError {
     #[error(
-        "cannot decrypt the version's data key with this cluster's sealing root; \
-         the manager's keyring and its state do not belong together"
+        "cannot decrypt the version's data key with this cluster's sealing root; the manager's keyring and its state \
+         do not match"
     )]
     DataKey(#[source] OpenError),
     #[error("cannot decrypt the value with its data key; the state is damaged, so rotate the secret")]

@@ -22,10 +22,7 @@ const RECEIPT_KEY_LEN: usize = 32;
 /// Why a stream cannot transfer values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TransitError {
-    #[error(
-        "the other end sent an invalid key for the encryption of values; \
-         check that both ends run the same version of wardroom"
-    )]
+    #[error("the remote side sent an invalid encryption key; check that both sides run the same version of wardroom")]
     Key,
     #[error("a value was encrypted for another stream, or arrived out of order")]
     Value(#[source] OpenError),

@@ -10,8 +10,8 @@ use thiserror::Error;
 pub enum LogError {
     /// The log is unchanged, and the write may be tried again.
     #[error(
-        "no space left on the device for log segment {segment}: nothing was written; \
-         free space on the manager's disk and try again"
+        "no space left on the device for log segment {segment}: nothing was written; free up space on the manager's \
+         disk and try again"
     )]
     NoSpace { segment: u64 },
     #[error("{doing} log segment {segment} failed, so the manager stops writing; check its disk and restart it")]
@@ -28,7 +28,7 @@ pub enum LogError {
     OutOfOrder { index: u64, last: u64 },
     #[error("a log record of {bytes} bytes is larger than the limit of 16 MiB")]
     TooLarge { bytes: usize },
-    #[error("entry {index} of log segment {segment} no longer authenticates; {HEAL}")]
+    #[error("entry {index} of log segment {segment} failed its integrity check; {HEAL}")]
     Damaged { segment: u64, index: u64 },
     #[error("the log's writer has been shut down")]
     Closed,
@@ -42,11 +42,11 @@ pub(crate) const HEAL: &str = "keep the state directory, and follow `wardroom he
 pub enum Damage {
     #[error("this is not a log segment")]
     NotASegment,
-    #[error("no released program wrote its format")]
+    #[error("no release of wardroom has written its format")]
     UnknownFormat,
     #[error("its size is invalid")]
     FileSize,
-    #[error("the file was cut off or extended")]
+    #[error("the file was truncated or extended")]
     ChangedSize,
     #[error("its header is missing")]
     NoHeader,
@@ -54,7 +54,7 @@ pub enum Damage {
     NoIdentity,
     #[error("its header belongs to another segment")]
     HeaderOfAnotherSegment,
-    #[error("its header does not authenticate")]
+    #[error("its header failed the integrity check")]
     HeaderNotAuthentic,
     #[error("the record is incomplete")]
     RecordIncomplete,
@@ -62,7 +62,7 @@ pub enum Damage {
     RecordLength,
     #[error("the record belongs to another position")]
     RecordPosition,
-    #[error("the record does not authenticate")]
+    #[error("the record failed the integrity check")]
     RecordNotAuthentic,
     #[error("the record has an unknown kind")]
     RecordKind,
@@ -97,7 +97,7 @@ pub enum RecoverError {
     OtherNode { segment: u64, found: String, expected: String },
     #[error("log segment {segment} needs the data key of epoch {epoch}, which the keyring does not hold; {HEAL}")]
     KeyGone { segment: u64, epoch: u32 },
-    #[error("the ids of cluster and node must be 1 to 190 bytes long")]
+    #[error("the cluster id and the node id must be 1 to 190 bytes long")]
     BadIdentity,
     #[error("{doing} the log in the data directory failed; check the directory's disk and permissions")]
     Io {
@@ -122,9 +122,11 @@ pub enum SnapshotError {
     Foreign { number: u64, cluster: String, node: String },
     #[error("snapshot {number} needs the data key of epoch {epoch}, which the keyring does not hold; {HEAL}")]
     KeyGone { number: u64, epoch: u32 },
-    #[error("no space left on the device for a snapshot; free space on the manager's disk; the manager will try again")]
+    #[error(
+        "no space left on the device for a snapshot; free up space on the manager's disk; the manager will try again"
+    )]
     NoSpace,
-    #[error("the ids of cluster and node must be 1 to 190 bytes long")]
+    #[error("the cluster id and the node id must be 1 to 190 bytes long")]
     BadIdentity,
     #[error("{doing} snapshot {number} failed; check the manager's disk")]
     Io {

@@ -138,7 +138,7 @@ async fn ask(
     let endpoint = request.definition.get(Key::Endpoint).map_or_else(usual, str::to_owned);
     let uri: Uri = format!("{}/", endpoint.trim_end_matches('/'))
         .parse()
-        .map_err(|_| format!("{} is not an address", shown(&endpoint)))?;
+        .map_err(|_| format!("{} is not a valid address", shown(&endpoint)))?;
     let time = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let host = uri.authority().map_or("", |authority| authority.as_str()).to_owned();
     // Sorted by name, because the signature requires that.
@@ -222,15 +222,17 @@ impl Refused {
         let message = shown(message);
         match self.kind.as_str() {
             "ResourceNotFoundException" | "ParameterNotFound" => SourceError::missing(format!("{name} does not exist")),
-            "AccessDeniedException" => SourceError::denied(format!("the login may not read {name}: {message}")),
+            "AccessDeniedException" => {
+                SourceError::denied(format!("the credentials are not allowed to read {name}: {message}"))
+            }
             "ThrottlingException" | "TooManyUpdates" => SourceError::status(429),
-            "ExpiredTokenException" => {
-                SourceError::denied("its login has expired; add the source again with a new one (--replace)".to_owned())
-            }
+            "ExpiredTokenException" => SourceError::denied(
+                "its credentials have expired; add the source again with new credentials (--replace)".to_owned(),
+            ),
             "UnrecognizedClientException" | "InvalidSignatureException" | "InvalidClientTokenId" => {
-                SourceError::denied(format!("the login is refused: {message}"))
+                SourceError::denied(format!("the credentials were rejected: {message}"))
             }
-            "" if status == 403 => SourceError::denied("the login is refused".to_owned()),
+            "" if status == 403 => SourceError::denied("the credentials were rejected".to_owned()),
             "" => foreign(status, definition),
             kind => format!("{}: {message}", shown(kind)).into(),
         }
@@ -278,7 +280,7 @@ mod tests {
     fn only_a_given_endpoint_is_named_in_an_error() {
         let mut definition = Definition::new(Kind::AwsSm);
         let text = |definition: &Definition| Refused::default().error(404, "x", definition).text;
-        assert_eq!(text(&definition), "its response (status 404) is not from AWS; a proxy may have sent it");
+        assert_eq!(text(&definition), "the response (status 404) is not from AWS; a proxy may have sent it");
         definition.set(Key::Endpoint, Zeroizing::default());
         assert!(text(&definition).ends_with("check the address after --endpoint"));
     }

@@ -85,7 +85,7 @@ pub(crate) async fn read(
     }
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-/".contains(&byte);
     if !path.bytes().all(fits) {
-        return Err(format!("{} is not a valid name; names have only letters, digits and -", shown(path)).into());
+        return Err(format!("{} is not a valid name; names can contain only letters, digits and -", shown(path)).into());
     }
     let found: SecretResponse = ask(request, &address(path), path).await?;
     pick(&found.value, field)
@@ -122,7 +122,10 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
             None => return Ok(names),
             // Sends the token only to the vault, even if the next page has another address.
             Some(next) if !is_same_host(&next, endpoint) => {
-                return Err("the next page of its list is on another host, to which the login is not sent".into());
+                return Err(
+                    "the next page of the list is on another host, and wardroom does not send the credentials there"
+                        .into(),
+                );
             }
             Some(next) => query = next,
         }
@@ -165,7 +168,10 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
         }
         let said: Said = serde_json::from_slice(answer.body.expose()).unwrap_or_default();
         let said = said.error_description.lines().next().map(shown).unwrap_or_default();
-        return Err(SourceError::denied(format!("the login is refused with status {}: {said}", answer.status)));
+        return Err(SourceError::denied(format!(
+            "the credentials were rejected with status {}: {said}",
+            answer.status
+        )));
     };
     let life = &logged_in.expires_in;
     let life = life.as_u64().or_else(|| life.as_str()?.parse().ok()).unwrap_or(0);
@@ -206,7 +212,9 @@ fn words(answer: &HttpResponse, path: &str) -> SourceError {
     match (answer.status, inner_code(&error)) {
         (_, "SecretDisabled") => SourceError::missing(format!("{path} is disabled")),
         (404, _) => SourceError::missing(format!("{path} does not exist")),
-        (403, _) => SourceError::denied(format!("the login may not read {path}: {}", shown(&error.message))),
+        (403, _) => {
+            SourceError::denied(format!("the credentials are not allowed to read {path}: {}", shown(&error.message)))
+        }
         (429, _) => SourceError::status(429),
         (status, _) if error.code.is_empty() => SourceError::foreign(status, "Azure"),
         _ => format!("{}: {}", shown(&error.code), shown(&error.message)).into(),

@@ -149,8 +149,8 @@ async fn check_is_unused(request: &SourceRequest<'_>, role: &str) -> Result<(), 
     match open {
         None => Ok(()),
         Some(account) => Err(format!(
-            "{account} can already log in, and programs may use it; give this secret its own role, or close that \
-             account with {close}"
+            "{account} can already log in, and programs may use it; use a separate role for this secret, or disable \
+             that account with {close}"
         )
         .into()),
     }
@@ -184,7 +184,7 @@ async fn lock(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<
 
 pub(crate) fn missing_role(role: &str) -> SourceError {
     SourceError::missing(format!(
-        "role {role} does not exist; create it with the rights that the programs need: CREATE ROLE {role}"
+        "role {role} does not exist; create it with the privileges that your programs need: CREATE ROLE {role}"
     ))
 }
 
@@ -209,7 +209,7 @@ fn place<'a>(request: &SourceRequest<'_>, path: &'a str) -> Result<DatabaseRole<
     }
     let own = request.definition.need(Key::User)?;
     if [role.to_owned(), name(role, 1), name(role, 2)].iter().any(|name| name == own) {
-        return Err(format!("{own} is the managers' own login; use another role for programs").into());
+        return Err(format!("{own} is the account that the managers use; use another role for programs").into());
     }
     let form = match (form, request.definition.kind) {
         (None, _) => Form::Json,
@@ -217,9 +217,9 @@ fn place<'a>(request: &SourceRequest<'_>, path: &'a str) -> Result<DatabaseRole<
         (Some("service"), Kind::Postgres) => Form::Service,
         (Some("options"), Kind::Mariadb) => Form::Options,
         (Some(_), Kind::Postgres) => {
-            return Err("the format of a login is #url, #service, or JSON without a field".into());
+            return Err("the credentials format must be #url or #service; omit the field for JSON".into());
         }
-        (Some(_), _) => return Err("the format of a login is #url, #options, or JSON without a field".into()),
+        (Some(_), _) => return Err("the credentials format must be #url or #options; omit the field for JSON".into()),
     };
     Ok(DatabaseRole { role, form })
 }
@@ -257,7 +257,8 @@ fn other(place: &DatabaseRole<'_>, login: &SecretBytes) -> Result<u8, SourceErro
         Some(account) if account == name(place.role, 1) => Ok(2),
         Some(account) if account == name(place.role, 2) => Ok(1),
         _ => Err(format!(
-            "the current value is not a login of {}, so the account in use is unknown; create another secret",
+            "the current value does not hold credentials for {}, so the account in use is unknown; create another \
+             secret",
             place.role
         )
         .into()),

@@ -87,7 +87,7 @@ pub struct Definition {
 pub enum DefinitionError {
     #[error("its {} is missing; add the source again", format!("{:?}", .0).to_lowercase())]
     Missing(Key),
-    #[error("this version of wardroom does not know this kind of source; upgrade it")]
+    #[error("this version of wardroom does not support this kind of source; upgrade it")]
     UnknownKind,
 }
 

@@ -28,9 +28,9 @@ impl SourceError {
     /// The error for a response that has no words about its status.
     pub(crate) fn status(status: u16) -> Self {
         match status {
-            429 => Self::unavailable("it limits the rate of requests".to_owned()),
-            500.. => Self::unavailable(format!("it responds with status {status}")),
-            _ => format!("it responds with status {status}").into(),
+            429 => Self::unavailable("the server is rate-limiting requests".to_owned()),
+            500.. => Self::unavailable(format!("the server responded with status {status}")),
+            _ => format!("the server responded with status {status}").into(),
         }
     }
 
@@ -42,7 +42,7 @@ impl SourceError {
     pub(crate) fn of_another_server(status: u16, store: &str, next: &str) -> Self {
         match status {
             429 | 500.. => Self::status(status),
-            _ => format!("its response (status {status}) is not from {store}; {next}").into(),
+            _ => format!("the response (status {status}) is not from {store}; {next}").into(),
         }
     }
 

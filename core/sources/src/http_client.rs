@@ -64,7 +64,7 @@ impl Web {
         let config = match certificate {
             None => builder.with_no_client_auth(),
             Some(pem) => {
-                let unreadable = |error| format!("cannot read the certificate of its login: {error}");
+                let unreadable = |error| format!("cannot read the client certificate: {error}");
                 let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
                 let chain = chain.map_err(|error| unreadable(error.to_string()))?;
                 let key =
@@ -103,7 +103,7 @@ impl Web {
         let is_secure = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(format!("{} is not an address; write https://HOST", shown(&uri.to_string())).into()),
+            _ => return Err(format!("{} is not a valid address; write https://HOST", shown(&uri.to_string())).into()),
         };
         let port = port_of(&uri, if is_secure { 443 } else { 80 })?;
         let stream = match proxy::of(&uri, &|name| std::env::var(name).ok())? {
@@ -117,7 +117,7 @@ impl Web {
 
     pub(crate) async fn secure(&self, host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>, SourceError> {
         let name = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(name).map_err(|_| format!("{host} is not a host name"))?;
+        let name = ServerName::try_from(name).map_err(|_| format!("{host} is not a valid host name"))?;
         let stream = self.tls.connect(name, stream).await;
         stream.map_err(|error| tls_words(host, &error, self.untrusted).into())
     }
@@ -165,7 +165,7 @@ fn machine_store() -> RootCertStore {
 
 fn with_roots(mut store: RootCertStore, pem: &str) -> Result<RootCertStore, SourceError> {
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|error| format!("cannot read its --ca-file: {error}"))?;
+        let certificate = certificate.map_err(|error| format!("cannot read the --ca-file: {error}"))?;
         store.add(certificate).map_err(|error| error.to_string())?;
     }
     Ok(store)
@@ -197,7 +197,8 @@ async fn exchange(
 ) -> Result<HttpResponse, SourceError> {
     let uri = request.uri().clone();
     let host = host_of(&uri)?.to_owned();
-    let failed = |error: &dyn std::fmt::Display| SourceError::unavailable(format!("{host} broke off: {error}"));
+    let failed =
+        |error: &dyn std::fmt::Display| SourceError::unavailable(format!("the connection to {host} was lost: {error}"));
     let authority = uri.authority().map_or("", |authority| authority.as_str());
     let headers = request.headers_mut();
     if !headers.contains_key(header::HOST) {
@@ -238,13 +239,13 @@ fn tls_words(host: &str, error: &std::io::Error, untrusted: &str) -> String {
         }
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        )) => format!("cannot open a TLS connection to {host}: {error}; use a name of the certificate as the address"),
+        )) => format!("cannot open a TLS connection to {host}: {error}; use an address that the certificate lists"),
         Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
-            format!("{host} does not answer with TLS at this port; check the port, and whether it expects http://")
+            format!("{host} does not use TLS on this port; check the port, and whether it expects http://")
         }
         // rustls has no kind of its own for this error of its certificate library.
         Some(error) if error.to_string().contains("CaUsedAsEndEntity") => format!(
-            "{host}'s certificate is that of a CA, which cannot be a server's; create it again with \
+            "{host}'s certificate is a CA certificate, which a server cannot use; create it again with \
              basicConstraints=CA:FALSE"
         ),
         _ => format!("cannot open a TLS connection to {host}: {error}"),

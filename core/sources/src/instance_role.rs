@@ -34,7 +34,7 @@ pub(crate) struct Keys {
 /// Returns the credentials of the role, and caches them until they expire.
 pub(crate) async fn aws(request: &SourceRequest<'_>, role: &str) -> Result<Keys, SourceError> {
     let read =
-        |text: &str| serde_json::from_str::<Keys>(text).map_err(|_| "the response has no credentials of a role".into());
+        |text: &str| serde_json::from_str::<Keys>(text).map_err(|_| "the response contains no role credentials".into());
     if let Some(known) = request.logins.get(request.definition) {
         return read(&known);
     }
@@ -51,7 +51,7 @@ pub(crate) async fn aws(request: &SourceRequest<'_>, role: &str) -> Result<Keys,
     };
     let answer = text(&answer)?;
     let keys = read(&answer)?;
-    let end: Timestamp = keys.expiration.parse().map_err(|_| "the credentials of the role have no expiry time")?;
+    let end: Timestamp = keys.expiration.parse().map_err(|_| "the role credentials have no expiry time")?;
     let left = u64::try_from(end.as_second().saturating_sub(Timestamp::now().as_second())).unwrap_or(0);
     request.logins.keep(request.definition, &answer, Duration::from_secs(left), None);
     Ok(keys)
@@ -89,8 +89,8 @@ async fn ask(
     }
     let answer = tokio::time::timeout(TIMEOUT, request.web.ask(http_request.body(Bytes::new()))).await;
     let answer = answer.map_err(|_elapsed| {
-        "no credentials service responds for this manager's role; for a container on an instance, set the instance's \
-         hop limit to 2"
+        "the credentials service for this manager's role is not responding; if the manager runs in a container on an \
+         instance, set the instance's hop limit to 2"
     })??;
     match answer.status {
         200 => Ok(answer),

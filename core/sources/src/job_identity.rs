@@ -32,7 +32,7 @@ const KEYS_KEPT: Duration = Duration::from_secs(600);
 /// The shortest time between two requests to an issuer.
 const REQUESTS_APART: Duration = Duration::from_secs(10);
 /// What to do if the CA of an issuer is unknown.
-const UNTRUSTED: &str = "an admin names that CA with --ca-file when adding the runner";
+const UNTRUSTED: &str = "an admin can specify that CA with --ca-file when adding the runner";
 /// The algorithms of CI systems. Each belongs to one kind of public key, so a token cannot choose a weaker one.
 const ALGORITHMS: [Algorithm; 2] = [Algorithm::RS256, Algorithm::ES256];
 /// The variables of a GitHub job that may request its identity token.
@@ -166,7 +166,7 @@ async fn read_keys(Issuer { url, extra_roots }: &Issuer) -> Result<Keys, SourceE
     let web = Web::with_extra_roots(extra_roots)?.advising(UNTRUSTED);
     let configuration: Configuration = get(&web, &format!("{}{DISCOVERY}", url.trim_end_matches('/'))).await?;
     if configuration.issuer != *url {
-        return Err(format!("{url} says that it is {}", shown(&configuration.issuer)).into());
+        return Err(format!("{url} identifies itself as {}", shown(&configuration.issuer)).into());
     }
     let published: Published = get(&web, &configuration.jwks_uri).await?;
     // A key of an unknown kind does not make the others useless.
@@ -188,7 +188,8 @@ async fn get<T: DeserializeOwned>(web: &Web, url: &str) -> Result<T, SourceError
     if answer.status != 200 {
         return Err(SourceError::status(answer.status).within(|text| format!("{}: {text}", shown(url))));
     }
-    serde_json::from_slice(answer.body.expose()).map_err(|_| format!("{} has an unexpected answer", shown(url)).into())
+    serde_json::from_slice(answer.body.expose())
+        .map_err(|_| format!("{} sent an unexpected response", shown(url)).into())
 }
 
 /// Why an identity token is refused. The errors of the parser are left out, because they may quote the token.

@@ -169,7 +169,7 @@ impl Sources {
             match definition.kind {
                 Kind::Postgres | Kind::Mariadb => database_accounts::make(&request, path, order).await,
                 Kind::Certificate => service_ca::issue(definition, path, order.max_age),
-                _ => Err("this kind of source does not create values".into()),
+                _ => Err("this kind of source cannot create values".into()),
             }
         })
     }

@@ -36,18 +36,18 @@ pub(crate) async fn open(
         Some(found) if found == role => {
             let changed = change(&mut session, format!("ALTER USER '{account}'@'%' {by} ACCOUNT UNLOCK"));
             // The server's own error has this hint only for new users.
-            let hint = "; with a plugin that checks passwords, set strict_password_validation=OFF";
+            let hint = "; if a password validation plugin is installed, set strict_password_validation=OFF";
             changed.await.map_err(|error| error.within(|why| format!("{why}{hint}")))?;
         }
         Some(_) => {
-            return Err(format!("a user {account} already exists, but not for {role}; rename it").into());
+            return Err(format!("user {account} already exists, but does not belong to {role}; rename it").into());
         }
         None => {
             change(&mut session, format!("CREATE USER '{account}'@'%' {by}")).await?;
             if let Err(error) = give(&mut session, role, account).await {
                 // The next attempt would take the user for another program's.
                 let _ = change(&mut session, format!("DROP USER '{account}'@'%'")).await;
-                return Err(error.within(|why| format!("{account} cannot get the role {role}: {why}")));
+                return Err(error.within(|why| format!("{account} cannot be granted the role {role}: {why}")));
             }
         }
     }

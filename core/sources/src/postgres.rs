@@ -82,7 +82,7 @@ pub(crate) async fn open(
         ),
         Some(remark) if remark == REMARK => format!("ALTER ROLE \"{account}\" LOGIN PASSWORD '{verifier}'"),
         Some(_) => {
-            return Err(format!("a role {account} already exists, but not for {role}; rename it").into());
+            return Err(format!("role {account} already exists, but does not belong to {role}; rename it").into());
         }
     };
     execute(request, &session, role, &change).await?;
@@ -148,7 +148,9 @@ async fn log_in(request: &SourceRequest<'_>, user: &str, password: &[u8]) -> Res
         .ssl_mode(SslMode::Disable);
     let secure = async {
         let mut stream = http_client::connect(server.host, server.port).await?;
-        let broken = |error: std::io::Error| SourceError::unavailable(format!("{} broke off: {error}", server.host));
+        let broken = |error: std::io::Error| {
+            SourceError::unavailable(format!("the connection to {} was lost: {error}", server.host))
+        };
         stream.write_all(&TLS_REQUEST).await.map_err(broken)?;
         if stream.read_u8().await.map_err(broken)? != b'S' {
             return Err(server.no_tls().into());

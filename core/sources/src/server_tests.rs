@@ -123,7 +123,7 @@ async fn an_invalid_token_of_openbao_is_not_a_missing_permission() {
     assert_eq!(asked(Kind::Vault, TOKEN, "", valid).await, Ok(String::new()));
     let blocked = &[("lookup-self", 403, FORBIDDEN), ("ui/mounts ", 403, "<h1>Forbidden</h1>")];
     let why = asked(Kind::Vault, TOKEN, "", blocked).await.unwrap_err();
-    assert!(why.starts_with("cannot check whether its token is valid: its response (status 403)"), "{why}");
+    assert!(why.starts_with("cannot check whether its token is valid: the response (status 403)"), "{why}");
 }
 
 #[tokio::test]
@@ -137,7 +137,7 @@ async fn a_server_that_is_not_the_expected_store_is_reported() {
         for (turns, status) in [(page, 200), (missing, 404)] {
             let why = asked(kind, with, "", turns).await.unwrap_err();
             let expected =
-                format!("its response (status {status}) is not from {store}; check the address after --endpoint");
+                format!("the response (status {status}) is not from {store}; check the address after --endpoint");
             assert_eq!(why, expected);
         }
     }
@@ -176,10 +176,10 @@ async fn deleted_and_forbidden_values_have_different_errors() {
     assert_eq!(why, "the latest version of team/kv/data/app was deleted on 2026-12-01T00:00:00Z");
     let forbidden = &[OWN, ("mounts", 403, FORBIDDEN), ("GET", 403, FORBIDDEN)];
     let why = asked(Kind::Vault, TOKEN, "kv/app", forbidden).await.unwrap_err();
-    assert!(why.contains("may not read kv/data/app, or the mount does not exist"), "{why}");
+    assert!(why.contains("are not allowed to read kv/data/app, or the mount does not exist"), "{why}");
     let sealed = &[("GET", 503, r#"{"errors":["Vault is sealed"]}"#)];
     let why = asked(Kind::Vault, TOKEN, "kv/app", sealed).await.unwrap_err();
-    assert_eq!(why, "it is sealed or in maintenance: Vault is sealed");
+    assert_eq!(why, "the server is sealed or in maintenance: Vault is sealed");
 }
 
 #[tokio::test]
@@ -227,12 +227,12 @@ async fn aws_values_can_be_text_or_bytes() {
 async fn errors_of_aws_are_read_from_the_response() {
     let throttled = &[("POST", 400, r#"{"__type":"com.amazon#ThrottlingException"}"#)];
     let why = asked(Kind::AwsSm, KEYS, "app", throttled).await.unwrap_err();
-    assert_eq!(why, "it limits the rate of requests");
+    assert_eq!(why, "the server is rate-limiting requests");
     let known = &[("POST", 400, r#"{"__type":"ParameterNotFound","message":"x","Message":"x"}"#)];
     assert_eq!(asked(Kind::AwsSsm, KEYS, "", known).await, Ok(String::new()), "the login is valid");
     let unknown = &[("POST", 400, r#"{"__type":"UnrecognizedClientException","message":"invalid"}"#)];
     let why = asked(Kind::AwsSm, KEYS, "", unknown).await.unwrap_err();
-    assert_eq!(why, "the login is refused: invalid");
+    assert_eq!(why, "the credentials were rejected: invalid");
 }
 
 const LOGIN: Turn = ("client_secret=a%2Fb&", 200, r#"{"access_token":"tok","expires_in":3600}"#);

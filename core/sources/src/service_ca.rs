@@ -55,9 +55,11 @@ fn names(path: &str) -> Result<Vec<String>, SourceError> {
     let is_name = |name: &String| !name.is_empty() && (name.bytes().all(fits) || name.parse::<IpAddr>().is_ok());
     match names.iter().find(|name| !is_name(name)) {
         None => Ok(names),
-        Some(wrong) => {
-            Err(format!("'{}' is not a service's name or address; write db.example.org,10.0.0.5", shown(wrong)).into())
-        }
+        Some(wrong) => Err(format!(
+            "'{}' is not a valid host name or IP address; use a list such as db.example.org,10.0.0.5",
+            shown(wrong)
+        )
+        .into()),
     }
 }
 

@@ -158,13 +158,13 @@ async fn value(
         404 => Err(match parse::<Data<Versioned>>(&answer) {
             Ok(Data { data }) => deleted(&place, &data.metadata),
             Err(_) => SourceError::missing(format!(
-                "{} does not exist, or the login may not read it{}",
+                "{} does not exist, or the credentials are not allowed to read it{}",
                 shown(&place),
                 guess(version)
             )),
         }),
         403 => Err(SourceError::denied(format!(
-            "the login may not read {}, or the mount does not exist{}",
+            "the credentials are not allowed to read {}, or the mount does not exist{}",
             shown(&place),
             guess(version)
         ))),
@@ -207,7 +207,9 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
         match answer.status {
             200 => {}
             404 => continue,
-            403 => return Err(SourceError::denied(format!("the login may not list {}", shown(&query)))),
+            403 => {
+                return Err(SourceError::denied(format!("the credentials are not allowed to list {}", shown(&query))));
+            }
             _ => return Err(words(&answer)),
         }
         let Data { data }: Data<Keys> = parse(&answer)?;
@@ -227,7 +229,7 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
 
 /// Suggests `--kv 1` if the login may not read the version of the store.
 fn guess(version: Option<u8>) -> &'static str {
-    if version.is_none() { "; for a KV store of version 1 add the source with --kv 1" } else { "" }
+    if version.is_none() { "; for a KV version 1 store, add the source with --kv 1" } else { "" }
 }
 
 fn deleted(place: &str, metadata: &Metadata) -> SourceError {
@@ -260,8 +262,8 @@ async fn mount<'p>(
     let is_static = path.split('/').any(|part| matches!(part, "static-creds" | "static-cred"));
     if !is_static && !["", "kv", "generic", "cubbyhole"].contains(&found.kind.as_str()) {
         return Err(format!(
-            "{} is not a KV store but of type {}, which may create another value for each request; for the login to a \
-             database add the database itself as a source",
+            "{} has type {} and is not a KV store, so it may return a different value for each request; for database \
+             credentials, add the database itself as a source",
             shown(&found.path),
             shown(&found.kind)
         )
@@ -295,7 +297,7 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
             return Err(words);
         }
         let hint = if words.text.contains("client certificate must be supplied") {
-            "; a proxy may terminate TLS on the way to the server"
+            "; a proxy in front of the server may be terminating TLS"
         } else if answer.status == 400 && definition.get(Key::RoleId).is_some() {
             "; the secret ID may be expired or used up; add the source with one that has secret_id_num_uses=0"
         } else {
@@ -303,7 +305,7 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
         };
         // A server that is sealed or overloaded has not judged the login.
         let kind = if words.kind == ErrorKind::Other { ErrorKind::PermissionDenied } else { words.kind };
-        return Err(SourceError { kind, text: format!("the login is refused: {words}{hint}") });
+        return Err(SourceError { kind, text: format!("the credentials were rejected: {words}{hint}") });
     }
     let LoggedIn { auth } = parse(&answer)?;
     let life = Duration::from_secs(auth.lease_duration);
@@ -408,8 +410,8 @@ fn words(answer: &HttpResponse) -> SourceError {
         Err(foreign) => (String::new(), foreign),
     };
     let meaning = match answer.status {
-        307 | 308 => "it redirects to another node; use the address of the active node or of the cluster",
-        503 => "it is sealed or in maintenance",
+        307 | 308 => "the server redirects to another node; use the address of the active node or of the cluster",
+        503 => "the server is sealed or in maintenance",
         _ => "",
     };
     plain.within(|plain| match (said.as_str(), meaning) {

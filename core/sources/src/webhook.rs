@@ -82,7 +82,7 @@ impl Webhook {
                 408 | 425 | 429 | 500.. => ErrorKind::NotConnected,
                 _ => ErrorKind::PermissionDenied,
             };
-            let text = format!("the server responds with status {}{}", response.status, self.reason(&response));
+            let text = format!("the server responded with status {}{}", response.status, self.reason(&response));
             Err(WebhookError { cause: SourceError { kind, text }, retry_after: retry_after(&response.headers) })
         })
     }

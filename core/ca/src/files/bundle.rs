@@ -54,13 +54,13 @@ pub struct Bundle {
 /// What is wrong with a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BundleFault {
-    #[error("it is not an operator's bundle, which begins with `# wardroom operator`")]
+    #[error("it is not an operator bundle, which starts with `# wardroom operator`")]
     First,
     #[error("`{0}` is missing, repeated or in the wrong place")]
     Heading(&'static str),
     #[error("the operator's name is empty, too long or has control characters")]
     Name,
-    #[error("it has no manager's address, as `# manager: host:port`")]
+    #[error("it does not list a manager address (`# manager: host:port`)")]
     NoManager,
     #[error("one of its managers is not written as `host:port`")]
     Manager,
@@ -68,20 +68,20 @@ pub enum BundleFault {
     Certificate(&'static str),
     #[error("there is no readable private key under `# key`")]
     Key,
-    #[error("its key does not belong to its certificate")]
+    #[error("its key does not match its certificate")]
     Mismatch,
 }
 
 /// Why a bundle could not be written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
-    #[error("cannot write {}: check that the folder exists, belongs to you and has free space", path.display())]
+    #[error("cannot write {}: check that the directory exists, belongs to you and has free space", path.display())]
     Write {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("{} exists already: choose another name, or allow replacing it", path.display())]
+    #[error("{} already exists: choose another name, or allow replacing it", path.display())]
     Exists { path: PathBuf },
     #[error("cannot read {}: check the path", path.display())]
     Read {
@@ -90,14 +90,14 @@ pub enum BundleError {
         source: io::Error,
     },
     #[error(
-        "others can read {}: run `chmod 600` on it. If another user may have read it, ask an administrator to \
+        "other users can read {}: run `chmod 600` on it. If another user may have read it, ask an administrator to \
          renew the operator",
         path.display()
     )]
     Exposed { path: PathBuf },
     #[error("{} cannot be used: {fault}. Ask an administrator for a new bundle", path.display())]
     Content { path: PathBuf, fault: BundleFault },
-    #[error("the operator's bundle cannot be created: {0}")]
+    #[error("the operator bundle cannot be created: {0}")]
     Unwritable(BundleFault),
 }
 

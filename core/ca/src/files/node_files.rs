@@ -33,23 +33,29 @@ pub struct NodeFiles {
 /// Why a node's files could not be saved or loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
-    #[error("cannot write {}: check that the folder exists, belongs to this user and has free space", path.display())]
+    #[error(
+        "cannot write {}: check that the directory exists, belongs to this user and has free space",
+        path.display()
+    )]
     Write {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("cannot read {}: restore it from a backup of this node's folder, or join again", path.display())]
+    #[error("cannot read {}: restore it from a backup of this node's directory, or join again", path.display())]
     Read {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("{} is readable by others: run `chmod 600` on it, and renew this node's certificate", path.display())]
+    #[error("{} is readable by other users: run `chmod 600` on it, and renew this node's certificate", path.display())]
     Exposed { path: PathBuf },
-    #[error("no key in {} belongs to the certificate there: restore both from the same backup", folder.display())]
+    #[error(
+        "no key in {} matches the certificate in that directory: restore both from the same backup",
+        folder.display()
+    )]
     Mismatch { folder: PathBuf },
-    #[error("{} is sealed under the keys of this node's manager: restore the keyring that was saved with it, or \
+    #[error("{} is encrypted with the keys of this node's manager: restore the keyring that was saved with it, or \
              unlock the manager", path.display())]
     Sealed { path: PathBuf },
     #[error("{} cannot be decrypted", path.display())]
@@ -58,7 +64,10 @@ pub enum FilesError {
         #[source]
         source: NodeKeyError,
     },
-    #[error("{} names no node: restore it from a backup of this node's folder, or join again", path.display())]
+    #[error(
+        "{} does not identify a node: restore it from a backup of this node's directory, or join again",
+        path.display()
+    )]
     Certificate {
         path: PathBuf,
         #[source]

@@ -194,8 +194,8 @@ pub(super) async fn handle(
             task_of(&known.container_id, client, engine).await?;
         }
         _ => {
-            let text =
-                "containers here are tasks of services: change the service, or use the engine of the node directly";
+            let text = "containers in this cluster are tasks of services: change the service, or use the node's Docker \
+                        Engine directly";
             return Err(ErrorResponse(StatusCode::FORBIDDEN, text.to_owned()));
         }
     }

@@ -22,7 +22,7 @@ const HIDDEN_FIELDS: [(&str, &str); 4] =
 pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option<&Engine>) -> ApiResult {
     let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
     if !is_allowed(&request.method, &path) {
-        let text = "this socket is read-only: it shows services, tasks, nodes, networks and events, and nothing else";
+        let text = "this socket is read-only: it shows only services, tasks, nodes, networks and events";
         return Err(ErrorResponse(StatusCode::FORBIDDEN, text.to_owned()));
     }
     let response = routes::handle(request, client, engine).await?;

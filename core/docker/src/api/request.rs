@@ -31,12 +31,12 @@ const REFUSED_FIELDS: [RefusedField; 2] = [
     RefusedField {
         parent: "Reservations",
         name: "NanoCPUs",
-        reason: "processors cannot be reserved on this cluster; limit them instead",
+        reason: "CPUs cannot be reserved on this cluster; set a CPU limit instead",
     },
     RefusedField {
         parent: "TmpfsOptions",
         name: "Options",
-        reason: "a tmpfs has a size and a mode on this cluster, and no other options",
+        reason: "this cluster supports only the size and mode options for a tmpfs",
     },
 ];
 

@@ -135,7 +135,7 @@ async fn wanted(
     let is_limit =
         |at_once| (1..completions).contains(&at_once) && before.is_none_or(|spec| u64::from(spec.replicas) != at_once);
     if job.is_some_and(|job| is_limit(job.max_concurrent)) {
-        return Err(ErrorResponse::bad("all tasks of a job run at once on this cluster; leave --max-concurrent out"));
+        return Err(ErrorResponse::bad("all tasks of a job run at once on this cluster; omit --max-concurrent"));
     }
     let mut spec = service(&sent, before);
     networks::join(spec.run.get_or_insert_default(), &docker, client).await?;

@@ -133,8 +133,8 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
             // Docker's client shows no warning for this request.
             if let Some(version) = restored(secret, &plan).filter(|_| !secret.name.starts_with(CONFIG)) {
                 return Err(ErrorResponse::bad(format!(
-                    "this is the value of version {version} of secret {name}, which was replaced; if it should be \
-                     current again, run `wardroom secret rotate {name} FILE`",
+                    "this is the value of version {version} of secret {name}, which was replaced; to make it current \
+                     again, run `wardroom secret rotate {name} FILE`",
                     name = secret.name
                 )));
             }

@@ -21,8 +21,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const OVERLAY_FIELDS: [&str; 3] = ["/DataPathAddr", "/DataPathPort", "/DefaultAddrPool"];
 
 /// Begins with Docker's text, which scripts search for.
-const EMBEDDED: &str = "This node is already part of a swarm. The `wardroom` program that has started this swarm runs \
-                        all of it: to leave, end that program.";
+const EMBEDDED: &str = "This node is already part of a swarm. The whole swarm runs inside the `wardroom` process that \
+                        started it: to leave, stop that process.";
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

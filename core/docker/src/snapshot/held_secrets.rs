@@ -49,7 +49,7 @@ pub(super) fn mark(objects: &mut [Object], docker: &EngineObjects) {
 /// Why a container still runs with a version that its service should not have.
 pub(crate) fn reason(docker: &EngineObjects, task: &Task, version: &str) -> String {
     if docker.node_of(task).is_none_or(|node| node.status.state != "ready") {
-        return "its node does not respond".to_owned();
+        return "its node is not responding".to_owned();
     }
     let Some(service) = service_that_keeps(docker, task) else {
         return "it is being stopped".to_owned();

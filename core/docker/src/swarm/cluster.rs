@@ -55,7 +55,7 @@ fn check_removal(node: &Node, force: bool) -> Result<(), Status> {
         return Err(Status::invalid_argument(format!("{name} is a manager; demote it first")));
     }
     if node.status.state == "ready" && !force {
-        return Err(Status::invalid_argument(format!("{name} is not down; let it leave the swarm, or use --force")));
+        return Err(Status::invalid_argument(format!("{name} is not down; make it leave the swarm, or use --force")));
     }
     Ok(())
 }
@@ -194,7 +194,7 @@ impl Swarm {
                 plan: Some(snapshot.plan(vec![v1::PlanStep {
                     action: v1::PlanAction::Swap.into(),
                     subject: "the swarm's settings".to_owned(),
-                    detail: "change at once; no task restarts".to_owned(),
+                    detail: "change immediately; no task restarts".to_owned(),
                 }])),
             });
         }

@@ -99,9 +99,9 @@ where
     let mut by_prefix = all.filter(|one| id(one)[0].starts_with(reference) && reference.len() >= prefix_min);
     match (by_prefix.next(), by_prefix.next()) {
         (Some(found), None) => Ok(found),
-        (Some(_), Some(_)) => {
-            Err(Status::invalid_argument(format!("{noun} {reference} is ambiguous: several ids begin with it")))
-        }
+        (Some(_), Some(_)) => Err(Status::invalid_argument(format!(
+            "{noun} {reference} is ambiguous: several ids start with this prefix"
+        ))),
         (None, _) => Err(missing(noun, reference)),
     }
 }
@@ -196,7 +196,7 @@ impl Swarm {
                     }
                 }
                 Err(error) => {
-                    active_rotations::record_failure(format!("the rotation to {} is not over: {error}", new.name));
+                    active_rotations::record_failure(format!("the rotation to {} has not finished: {error}", new.name));
                 }
             }
             drop(active);
@@ -337,8 +337,8 @@ impl Control for Swarm {
         enter_task: EnterTaskRequest -> EnterTaskResponse, "record of access to containers";
         scan: ScanRequest -> ScanResponse, "values to search for";
         check_deployment: CheckDeploymentRequest -> CheckDeploymentResponse, "way to check a deployment";
-        confirm_erasure: ConfirmErasureRequest -> ConfirmErasureResponse, "record of rendered files";
-        step_down: StepDownRequest -> StepDownResponse, "command to hand over leadership";
+        confirm_erasure: ConfirmErasureRequest -> ConfirmErasureResponse, "tracking of rendered files";
+        step_down: StepDownRequest -> StepDownResponse, "command to transfer leadership";
         add_operator: AddOperatorRequest -> AddOperatorResponse, "operators";
         remove_operator: RemoveOperatorRequest -> RemoveOperatorResponse, "operators";
         rotate_dek: RotateDekRequest -> RotateDekResponse, "command to rotate disk keys";
@@ -361,7 +361,9 @@ fn check_basis(confirmed: &str, plan: &v1::Plan) -> Result<(), Status> {
     if confirmed.is_empty() || confirmed == plan.basis {
         return Ok(());
     }
-    Err(Status::aborted("the swarm has changed since this plan was made; plan again and confirm the new plan"))
+    Err(Status::aborted(
+        "the swarm has changed since this plan was created; run the command again and confirm the new plan",
+    ))
 }
 
 fn relabel(spec: &mut Value, add: &BTreeMap<String, String>, remove: &[String]) -> bool {

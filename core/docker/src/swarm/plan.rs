@@ -114,7 +114,7 @@ pub(crate) fn plan_replacement(
         services.push(RotatedService { id: service.id.clone(), name, files });
     }
     let warnings = [
-        (warned.run_once, "runs once, so it is left out and keeps its version"),
+        (warned.run_once, "runs once, so it is skipped and keeps its version"),
         (warned.lack_tasks, "already runs fewer tasks than it should"),
         (warned.lack_health_check, "no health check: a task counts as healthy after the monitor time"),
         (warned.lack_digest, "the image has no digest: new tasks may get another image"),
@@ -158,9 +158,9 @@ pub(crate) fn plan_node_removal(snapshot: &SwarmSnapshot, node: &str, is_removed
     }
     let held = held.into_iter().collect::<Vec<_>>().join(", ");
     let warnings = [
-        (!unavailable.is_empty()).then(|| format!("{}: not available until a new task runs", unavailable.join(", "))),
+        (!unavailable.is_empty()).then(|| format!("{}: unavailable until a new task runs", unavailable.join(", "))),
         (is_removed && !held.is_empty())
-            .then(|| format!("an unreachable machine keeps using {held}: rotate them unless it is switched off")),
+            .then(|| format!("an unreachable machine keeps using {held}: rotate them unless the machine is shut down")),
     ];
     let checks = warnings.into_iter().flatten().map(|text| PlanCheck { level: CheckLevel::Warn.into(), text });
     Plan { checks: checks.collect(), ..snapshot.plan(steps) }

@@ -65,7 +65,7 @@ fn old_versions<'a>(
         let next = secret.versions.iter().find(|next| next.number > version.number);
         let age_ms = next.map_or(0, |next| snapshot.docker.now_ms.saturating_sub(next.docker.created_at.unix_ms));
         if old.len() - position <= keep {
-            Some(format!("one of the newest {keep}"))
+            Some(format!("one of the newest {keep} versions"))
         } else if u64::try_from(age_ms).unwrap_or(0) < request.older_than_ms {
             Some("not old enough".to_owned())
         } else {
@@ -78,7 +78,8 @@ fn old_versions<'a>(
     let keeps_earlier = reasons.iter().any(|(version, reason)| reason.is_some() && !version.is_unusable);
     let latest = secret.latest().map(|latest| latest.number);
     if let Some((_, reason)) = reasons.iter_mut().find(|(version, _)| keeps_earlier && Some(version.number) == latest) {
-        reason.get_or_insert_with(|| "an earlier version would be current again; revoke that one, too".to_owned());
+        reason
+            .get_or_insert_with(|| "an earlier version would become current again; revoke that version too".to_owned());
     }
     reasons
 }

@@ -26,7 +26,8 @@ use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{SwarmSnapshot, held_secrets};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
-const ROLLBACK: &str = "rollback of secrets, as it never returns a value (rotate with a file that has the earlier one)";
+const ROLLBACK: &str =
+    "secret rollback, because it never returns a secret's value (rotate with a file that contains the earlier value)";
 
 /// The bytes of a request, or as many random characters as it asks for.
 fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
@@ -36,13 +37,13 @@ fn bytes(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
             let length = usize::try_from(generate.length).unwrap_or(usize::MAX);
             // Docker has the same limit, but would report it only after the memory was allocated.
             if length > VALUE_BYTES_MAX {
-                return Err(Status::invalid_argument(format!("a secret has at most {VALUE_BYTES_MAX} bytes")));
+                return Err(Status::invalid_argument(format!("a secret is limited to {VALUE_BYTES_MAX} bytes")));
             }
             Ok(password(&OsRandom, length))
         }
         Some(value::Source::From(_)) => Err(unsupported_by_docker("sources")),
         Some(value::Source::Earlier(_)) => Err(unsupported_by_docker(ROLLBACK)),
-        None => Err(Status::invalid_argument("a value is needed: bytes, or a length to generate")),
+        None => Err(Status::invalid_argument("a value is required: provide bytes, or a length to generate")),
     }
 }
 
@@ -152,7 +153,7 @@ impl Swarm {
         // A revoked secret gets a new value, too.
         let current = secret.latest().ok_or_else(|| {
             Status::failed_precondition(
-                "Docker has no version of the secret any more; create it again with `wardroom secret create`",
+                "Docker no longer has any version of the secret; create it again with `wardroom secret create`",
             )
         })?;
         let mut id = [0; 8];
@@ -303,7 +304,7 @@ impl Swarm {
         let (version, mut journal) = found.ok_or_else(|| missing("running rotation", &request.reference))?;
         let is_same_way = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
         if is_same_way && !active_rotations::has(&journal.id) && !is_free(&self.poller, &journal.id).await? {
-            let text = "another program runs this rotation; wait for its end, or cancel it";
+            let text = "another process is running this rotation; wait until it finishes, or cancel it";
             return Err(Status::failed_precondition(text));
         }
         let action = match (request.action(), journal.phase) {
@@ -311,8 +312,8 @@ impl Swarm {
             (RotationAction::Cancel, Phase::Back) => "rotation.cancel",
             (RotationAction::Cancel, Phase::Erasing) => {
                 return Err(Status::failed_precondition(
-                    "every service has the new version, and the previous one is being removed; it cannot be restored, \
-                     rotate again instead",
+                    "every service has the new version, and the previous version is being removed and cannot be \
+                     restored; rotate again instead",
                 ));
             }
             (RotationAction::Cancel, before) => {
@@ -320,7 +321,7 @@ impl Swarm {
                 "called off".clone_into(&mut journal.why);
                 if !journal.write(&self.engine, &version.docker.id, before).await? {
                     return Err(Status::aborted(
-                        "the rotation has changed meanwhile; check its progress and try again",
+                        "the rotation has changed in the meantime; check its progress and try again",
                     ));
                 }
                 "rotation.cancel"
@@ -379,7 +380,7 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
         "restores the old version"
     };
     let next_deployment = format!(
-        "the next `docker stack deploy` {effect}; write `external: true` and `name: {}` in the stack's file, or use \
+        "the next `docker stack deploy` {effect}; write `external: true` and `name: {}` in the stack file, or use \
          `wardroom stack deploy`, which keeps the new version",
         next(snapshot, secret, 0).1
     );
@@ -397,10 +398,13 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
         planned.block(owner.refusal(&secret.name));
     }
     if let Some(driver) = secret.current().map(|it| &it.docker.spec.driver.name).filter(|name| !name.is_empty()) {
-        planned.block(format!("the driver {driver} provides its value; change it there, and restart the services"));
+        planned.block(format!(
+            "the driver {driver} provides the value of this secret; change the value in the driver's store, and \
+             restart the services"
+        ));
     }
     if let Some(journal) = secret.journals().find(|journal| !journal.is_over()) {
-        planned.block(format!("rotation {} is not over; resume or cancel it first", journal.id));
+        planned.block(format!("rotation {} has not finished; resume or cancel it first", journal.id));
     }
     // Rotations that run in this process are waited for. Only unattended ones block the plan.
     let all = snapshot.journals();
@@ -408,7 +412,7 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
     if let Some((journal, service)) = unattended.find_map(|journal| Some((journal, journal.shared(&planned.services)?)))
     {
         let text = format!(
-            "{service}: rotation {} of {} is not over there; resume or cancel it first",
+            "{service}: rotation {} of {} has not finished for this service; resume or cancel it first",
             journal.id, journal.from.name
         );
         planned.block(text);
@@ -420,7 +424,7 @@ pub(crate) fn planned(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases
 /// missing.
 fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String]) -> Planned {
     let next_deployment = "the next `docker stack deploy` restores the revoked value; `wardroom stack deploy` does not";
-    let mut planned = plan_replacement(snapshot, ids, PlanAction::Cut, "without it", next_deployment);
+    let mut planned = plan_replacement(snapshot, ids, PlanAction::Cut, "without the secret", next_deployment);
     if let Some(owner) = secret.owner() {
         planned.block(owner.refusal(&secret.name));
     }
@@ -429,7 +433,9 @@ fn revoked(snapshot: &SwarmSnapshot, secret: &VersionedSecret, ids: &[String]) -
         ids.iter().any(|id| *id == version.docker.id || journal.needs(id)).then(|| journal.id.clone())
     };
     if let Some(rotation) = secret.versions.iter().find_map(concerns) {
-        planned.block(format!("rotation {rotation} is not over; resume or cancel it, and revoke when it is"));
+        planned.block(format!(
+            "rotation {rotation} has not finished; resume or cancel it, and revoke the secret after it finishes"
+        ));
     }
     planned
 }

@@ -22,7 +22,7 @@ impl Swarm {
     ) -> CallResult<v1::UpdateServiceResponse> {
         if request.registry_login.is_some() {
             return Err(Status::failed_precondition(
-                "wardroom does not set registry logins on a Docker Swarm; use `docker service update \
+                "wardroom does not set registry credentials on a Docker Swarm; use `docker service update \
                  --with-registry-auth`",
             ));
         }
@@ -67,7 +67,7 @@ impl Swarm {
             steps.push(v1::PlanStep {
                 action: PlanAction::Restart.into(),
                 subject: format!("service {}", service.spec.name),
-                detail: format!("{} secrets come, {} go", changed.new.len(), changed.removed.len()),
+                detail: format!("secrets: {} added, {} removed", changed.new.len(), changed.removed.len()),
             });
             edits.push((service, changed));
         }
@@ -127,8 +127,8 @@ fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Resul
         }
         let refusal = |cause: &str| {
             Status::failed_precondition(format!(
-                "a rollback would give {docker_name} to service {name} again, which {cause}; change the service with \
-                 `wardroom service update` instead"
+                "a rollback would give service {name} access to {docker_name} again, which {cause}; change the service \
+                 with `wardroom service update` instead"
             ))
         };
         let secrets = snapshot.docker.versioned_secrets();
@@ -142,7 +142,7 @@ fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Resul
         }
         let is_rotation = |journal: &Journal| journal.from_number >= version.number && !journal.is_back();
         if !secret.name.starts_with(CONFIG) && secret.journals().any(is_rotation) {
-            return Err(refusal("a rotation has replaced"));
+            return Err(refusal("was replaced by a rotation"));
         }
         let text =
             format!("service {name} returns to version {} of {}, which is not current", version.number, secret.name);
@@ -239,8 +239,8 @@ pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: 
     };
     if known != *after {
         return Err(Status::failed_precondition(
-            "wardroom changes only size, image, variables, labels and secrets of a Docker Swarm's service; \
-             use `docker service update` for the rest",
+            "on a Docker Swarm, wardroom can change only a service's replicas, image, variables, labels and secrets; \
+             use `docker service update` for other settings",
         ));
     }
     let docker: objects::ServiceSpec = json::read(spec);
@@ -332,7 +332,7 @@ mod tests {
             ..Default::default()
         };
         for (secrets, expected) in [
-            (vec![plain(1), secret(2, LABEL, &journal(Phase::Done).text())], Err("which a rotation has replaced")),
+            (vec![plain(1), secret(2, LABEL, &journal(Phase::Done).text())], Err("which was replaced by a rotation")),
             (vec![secret(1, REVOKED, ""), plain(2)], Err("which is revoked")),
             (vec![plain(2)], Err("which was removed")),
             (vec![plain(1), plain(2)], Ok(1)),

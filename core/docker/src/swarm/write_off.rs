@@ -14,7 +14,7 @@ impl Swarm {
     ) -> CallResult<v1::WriteOffCopiesResponse> {
         let v1::WriteOffCopiesRequest { reference, version, hostname, reason, .. } = &request;
         if reference.is_empty() && hostname.is_empty() {
-            return Err(Status::invalid_argument("name a secret, a machine, or both"));
+            return Err(Status::invalid_argument("specify a secret, a machine, or both"));
         }
         let snapshot = self.snapshot().await?;
         let id = snapshot.secret(reference).map(|secret| secret.id).unwrap_or_default();
@@ -24,7 +24,8 @@ impl Swarm {
         copies.retain(|copy| matches(hostname, &copy.hostname) && (*version == 0 || copy.version == *version));
         if copies.is_empty() {
             return Err(Status::not_found(
-                "there is no such copy to write off; only those on a node that `wardroom node rm` has removed can be",
+                "there is no matching copy to write off; only copies on a node that was removed with `wardroom node \
+                 rm` can be written off",
             ));
         }
         let step = |copy: &LostCopy| PlanStep {

@@ -11,20 +11,21 @@ const NAME_MAX: usize = 57;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error(
-        "Docker refuses the name '{}': it may have letters, digits, '.', '_' and '-', must begin and end with a letter \
-         or digit, and may have {NAME_MAX} characters before a version's number; choose another with target=NAME",
+        "Docker does not accept the name '{}': a name can contain letters, digits, '.', '_' and '-', must start and \
+         end with a letter or digit, and is limited to {NAME_MAX} characters before the version number; choose another \
+         name with target=NAME",
         .0.escape_default()
     )]
     Name(String),
-    #[error("the name {name} is taken in the Docker Swarm, by {other}; choose another with target=NAME")]
+    #[error("the name {name} is already used in the Docker Swarm by {other}; choose another name with target=NAME")]
     NameTaken { name: String, other: String },
     #[error(
         "the driver {driver} provides the value of {name} in the Docker Swarm; choose another name with target=NAME"
     )]
     Driver { name: String, driver: String },
     #[error(
-        "{name} exists in the Docker Swarm already; `wardroom service update --take-over {service}` gives it, and the \
-         services that use it, the value in wardroom"
+        "{name} already exists in the Docker Swarm; to replace its value with wardroom's value for all services that \
+         use it, run `wardroom service update --take-over {service}`"
     )]
     Exists { name: String, service: String },
     #[error("{}", .owner.refusal(.name))]

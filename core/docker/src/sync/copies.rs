@@ -146,7 +146,7 @@ impl Copies {
 fn why_kept(docker: &EngineObjects, name: &str, containers: &[&Task], ids: &[String]) -> Option<String> {
     let service = docker.services.iter().find(|service| service.spec.name == name)?;
     if service.spec.mode.is_job() {
-        return Some(format!("{name} is a job, which a change would run again; remove it"));
+        return Some(format!("{name} is a job, and a change would run it again; remove the job"));
     }
     let task = containers.iter().find(|task| task.should_run())?;
     Some(held_secrets::reason(docker, task, ids.iter().find(|id| task.has_version(id))?))

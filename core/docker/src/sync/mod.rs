@@ -73,7 +73,7 @@ pub enum SyncError {
     Read(#[source] EngineError),
     #[error(transparent)]
     Refused(#[from] Refusal),
-    #[error("somebody else has changed or removed {0} in the Docker Swarm; the next task syncs it again")]
+    #[error("another client has changed or removed {0} in the Docker Swarm; the next task syncs it again")]
     Changed(String),
 }
 
@@ -88,7 +88,7 @@ enum Interruption {
     Call(#[from] Status),
     #[error(transparent)]
     Rotation(#[from] RotationError),
-    #[error("Docker has closed the stream of its events")]
+    #[error("Docker closed its event stream")]
     EventsClosed,
 }
 

@@ -35,29 +35,29 @@ pub struct Share {
 /// Why a share was refused. The texts never contain the share, and say what to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ShareError {
-    #[error("this is not a share of an unlock key: a share has 78 characters and begins with SWMSHARE-1-")]
+    #[error("this is not an unlock key share: a share has 78 characters and starts with SWMSHARE-1-")]
     NotAShare,
-    #[error("the share has a typing error: its checksum does not match; compare it with the written copy")]
+    #[error("the share has a typo: its checksum does not match; compare it with the written copy")]
     Mistyped,
     #[error(
-        "the share belongs to unlock key epoch {given}, but the earlier shares to epoch {held}; \
-         collect shares of one key, or start again with this share"
+        "the share belongs to unlock key epoch {given}, but the earlier shares belong to epoch {held}; use shares of \
+         the same key, or start again with this share"
     )]
     OtherEpoch { held: u32, given: u32 },
     #[error(
-        "the share belongs to set {}, but the earlier shares to set {}: the key was split more than once, and \
-         only shares of one set can be combined",
+        "the share belongs to set {}, but the earlier shares belong to set {}: the key was split more than once, and \
+         only shares of the same set can be combined",
         set_text(*.given), set_text(*.held)
     )]
     OtherSet { held: [u8; 4], given: [u8; 4] },
     #[error(
-        "share {number} contradicts the earlier shares about the key or the number of shares; \
-         one of them is forged: compare them with the written copies"
+        "share {number} does not match the earlier shares in its key or number of shares; one of the shares is forged: \
+         compare them with the written copies"
     )]
     Disagrees { number: u8 },
     #[error(
-        "share {number} was already given with another content; one of the two is forged: \
-         compare them with the written copies"
+        "share {number} was already entered with different content; one of the two is forged: compare them with the \
+         written copies"
     )]
     GivenOtherwise { number: u8 },
 }

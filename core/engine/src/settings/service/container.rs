@@ -53,7 +53,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "mem_reservation",
         option: "reserve-memory",
         value: "SIZE",
-        help: "Memory that is reserved for a task",
+        help: "Reserve memory for a task",
         field: "/TaskTemplate/Resources/Reservations/MemoryBytes",
         container: "/HostConfig/MemoryReservation",
         ..Setting::new(Form::Bytes(|it| &mut options(it).memory_reserved_bytes))
@@ -62,7 +62,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "oom_score_adj",
         option: "oom-score-adj",
         value: "N",
-        help: "Prefer (1000) or spare (-1000) a task when memory runs out",
+        help: "Set the out-of-memory score of a task, from -1000 to 1000",
         field: container_spec!("OomScoreAdj"),
         container: "/HostConfig/OomScoreAdj",
         ..Setting::new(Form::Number(|it| tuning(it, "oom_score_adj"), &(-1000..=1000)))
@@ -71,7 +71,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "cpu_shares",
         option: "cpu-shares",
         value: "N",
-        help: "Set the share of a task when processors are scarce (default 1024)",
+        help: "Set the relative CPU weight of a task (default 1024)",
         container: "/HostConfig/CpuShares",
         ..Setting::new(Form::Number(|it| tuning(it, "cpu_shares"), &(0..=262_144)))
     },
@@ -97,7 +97,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "dns",
         option: "dns",
         value: "ADDRESS",
-        help: "DNS server of the containers",
+        help: "Set a DNS server for the containers",
         field: container_spec!("DNSConfig/Nameservers"),
         container: "/HostConfig/Dns",
         ..Setting::new(Form::Texts(|it| &mut options(it).dns))
@@ -115,7 +115,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "dns_search",
         option: "dns-search",
         value: "DOMAIN",
-        help: "DNS search domain",
+        help: "Set a DNS search domain",
         field: container_spec!("DNSConfig/Search"),
         container: "/HostConfig/DnsSearch",
         ..Setting::new(Form::Texts(|it| &mut options(it).dns_search))

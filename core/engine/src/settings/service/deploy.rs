@@ -40,7 +40,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.placement.constraints",
         option: "constraint",
         value: "KEY==VALUE",
-        help: "Limit the nodes, e.g. node.role==worker",
+        help: "Add a placement constraint, e.g. node.role==worker",
         field: "/TaskTemplate/Placement/Constraints",
         ..Setting::new(Form::Constraints(|it| &mut it.constraints))
     },
@@ -56,7 +56,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.restart_policy.condition",
         option: "restart-condition",
         value: "WHEN",
-        help: "Set when an ended task is restarted (default any)",
+        help: "Set when a task that exits is restarted (default any)",
         field: "/TaskTemplate/RestartPolicy/Condition",
         ..Setting::new(Form::Choice(|it| &mut restart(it).condition, RestartCondition::WORDS))
     },
@@ -104,7 +104,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.update_config.failure_action",
         option: "update-failure-action",
         value: "ACTION",
-        help: "Set what a failed update does (default pause)",
+        help: "Set the action when an update fails (default pause)",
         field: "/UpdateConfig/FailureAction",
         ..Setting::new(Form::Choice(|it| &mut update(it).on_failure, FailureAction::WORDS))
     },
@@ -128,7 +128,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.update_config.order",
         option: "update-order",
         value: "ORDER",
-        help: "Set which task changes first in an update (default stop-first)",
+        help: "Set the order of stop and start in updates (default stop-first)",
         field: "/UpdateConfig/Order",
         ..Setting::new(Form::Choice(|it| &mut update(it).order, RollOrder::WORDS))
     },
@@ -152,7 +152,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.rollback_config.failure_action",
         option: "rollback-failure-action",
         value: "ACTION",
-        help: "Set what a failed rollback does (default pause)",
+        help: "Set the action when a rollback fails (default pause)",
         field: "/RollbackConfig/FailureAction",
         ..Setting::new(Form::Choice(|it| &mut rollback(it).on_failure, AFTER_ROLLBACK))
     },
@@ -176,7 +176,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "deploy.rollback_config.order",
         option: "rollback-order",
         value: "ORDER",
-        help: "Set which task changes first in a rollback (default stop-first)",
+        help: "Set the order of stop and start in rollbacks (default stop-first)",
         field: "/RollbackConfig/Order",
         ..Setting::new(Form::Choice(|it| &mut rollback(it).order, RollOrder::WORDS))
     },

@@ -36,14 +36,14 @@ pub(super) const ROWS: &[Setting] = &[
         key: "configs",
         option: "config",
         value: "SPEC",
-        help: "Grant a config, as --secret does, with a target below /",
+        help: "Grant a config; like --secret, but the target is relative to /",
         ..Setting::new(Form::Part(Part::Configs))
     },
     Setting {
         key: "environment",
         option: "env",
         value: "NAME=VALUE",
-        help: "Set a variable; NAME alone copies its value from here",
+        help: "Set a variable; NAME alone copies it from your environment",
         field: container_spec!("Env"),
         container: "/Env",
         ..Setting::new(Form::Environment(|it| &mut run(it).env))
@@ -186,7 +186,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "healthcheck.start_period",
         option: "health-start-period",
         value: "DURATION",
-        help: "Ignore failed checks for this time after the start",
+        help: "Ignore failed checks for this long after a task starts",
         field: container_spec!("Healthcheck/StartPeriod"),
         container: "/Healthcheck/StartPeriod",
         ..Setting::new(Form::Span(|it| &mut health(it).start_period_ms))
@@ -204,7 +204,7 @@ pub(super) const ROWS: &[Setting] = &[
         key: "healthcheck.retries",
         option: "health-retries",
         value: "N",
-        help: "Set the failed checks before a task is unhealthy (default 3)",
+        help: "Set how many failed checks make a task unhealthy (default 3)",
         field: container_spec!("Healthcheck/Retries"),
         container: "/Healthcheck/Retries",
         ..Setting::new(Form::Count(|it| &mut health(it).retries))
