@@ -40,9 +40,9 @@ pub enum StartError {
     Root(#[from] RootError),
     #[error(transparent)]
     Files(#[from] FilesError),
-    #[error("this is {expected}, but the certificate belongs to {found}; start it with its own identity folder")]
+    #[error("this is {expected}, but the certificate belongs to {found}; start it with its own identity directory")]
     Identity { expected: String, found: String },
-    #[error("no manager address is given; name at least one")]
+    #[error("no manager address was specified; specify at least one")]
     NoManagers,
 }
 
@@ -95,7 +95,7 @@ impl Agent {
         let leftovers = Leftovers::of(&*seams.files);
         leftovers.erase_others(&*seams.files)?;
         if !leftovers.adoptable.is_empty() {
-            tracing::info!(tasks = leftovers.adoptable.len(), "adopting the tasks of the last run");
+            tracing::info!(tasks = leftovers.adoptable.len(), "adopting the tasks from the previous run");
         }
         let outbox = Arc::new(Outbox::default());
         let read_outbox = Arc::clone(&outbox);
@@ -199,11 +199,11 @@ async fn run(session: &SessionKeeper) {
         if let Ok(removed) = crate::panics::catch(attempt).await {
             break removed;
         }
-        tracing::error!("the session with the managers panicked; it is restarted");
+        tracing::error!("the session with the managers panicked; restarting it");
         session.recover();
         sleep(PANIC_RESTART_DELAY).await;
     };
-    tracing::warn!(words = removed, "this node was removed; its tasks end and its secrets are erased");
+    tracing::warn!(words = removed, "this node was removed; its tasks are stopped and its secrets are erased");
     session.instructions.send_modify(|instructions| instructions.removed = Some(removed));
     if is_planted("agent.removed-keeps-files") {
         return;

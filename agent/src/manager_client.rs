@@ -66,7 +66,7 @@ where
         }
     }
     if reasons.is_empty() {
-        reasons.push("no manager's address is known".to_owned());
+        reasons.push("no manager address is known".to_owned());
     }
     Err(CallFailure::Unanswered(worst, reasons.join("; ")))
 }
@@ -122,7 +122,7 @@ async fn dial(net: &dyn Net, address: &str) -> Result<BoxStream, CallFailure> {
     match tokio::time::timeout(CONNECT_DEADLINE, net.connect(address)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(unreachable(error.to_string())),
-        Err(_elapsed) => Err(unreachable("no answer in time")),
+        Err(_elapsed) => Err(unreachable("no response in time")),
     }
 }
 
@@ -152,7 +152,7 @@ async fn channel_over(stream: BoxStream) -> Result<Channel, CallFailure> {
 async fn classify<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, CallFailure> {
     let answer = match tokio::time::timeout(CALL_DEADLINE, call).await {
         Ok(answer) => answer,
-        Err(_elapsed) => return Err(unreachable("no answer in time")),
+        Err(_elapsed) => return Err(unreachable("no response in time")),
     };
     answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled => {
@@ -207,6 +207,6 @@ mod tests {
         let (answer, _) = call_one(&[("a", None), ("b", None)]).await;
         assert_eq!(answer.unwrap_err().to_string(), "a: silent; b: silent");
         let (answer, _) = call_one(&[]).await;
-        assert_eq!(answer.unwrap_err().to_string(), "no manager's address is known");
+        assert_eq!(answer.unwrap_err().to_string(), "no manager address is known");
     }
 }

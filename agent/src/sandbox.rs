@@ -43,11 +43,11 @@ const HIDDEN_FOLDERS: [HiddenFolder; 5] = [
 /// What the machine's other programs do not see.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateMountError {
-    #[error("only the daemon sees the mount with its secret files; {MOUNT_ON_HOST}")]
+    #[error("the mount with the secret files is visible only to the daemon; {MOUNT_ON_HOST}")]
     Files,
     #[error(
-        "only the daemon sees what is in {}; remove the line of wardroom.service that mounts it, such as \
-         `TemporaryFileSystem=`",
+        "the contents of {} are visible only to the daemon; remove the line of wardroom.service that mounts it, such \
+         as `TemporaryFileSystem=`",
         .0.display()
     )]
     ServicePaths(PathBuf),
@@ -100,7 +100,7 @@ impl HiddenFolderHint {
 impl fmt::Display for HiddenFolderHint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(HiddenFolder { path, line }) = self.0 else { return Ok(()) };
-        write!(f, "; wardroom.service hides {path}, which `{line}` in `systemctl edit wardroom` undoes")
+        write!(f, "; wardroom.service hides {path}: to make it visible, add `{line}` with `systemctl edit wardroom`")
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) enum ExpandError {
     /// Has no source, because that may contain a value.
     #[error("the template of {target} cannot be expanded: {reason}")]
     Template { target: String, reason: String },
-    #[error("this worker does not know template driver '{0}'; update it to the managers' version")]
+    #[error("this worker does not support template driver '{0}'; update it to the managers' version")]
     Driver(String),
 }
 
@@ -154,7 +154,7 @@ impl fmt::Write for Expansion {
 /// Go's `index`. A label that does not exist is an empty text, as in Docker.
 fn index(args: &[Value]) -> Result<Value, TemplateError> {
     let (first, keys) =
-        args.split_first().ok_or_else(|| TemplateError::Exec("index takes a value and a key".into()))?;
+        args.split_first().ok_or_else(|| TemplateError::Exec("index requires a value and a key".into()))?;
     let found = keys.iter().try_fold(first.clone(), |value, key| value.index(key))?;
     Ok(if matches!(found, Value::Nil) { "".to_value() } else { found })
 }
@@ -188,7 +188,7 @@ fn argument<'a>(function: &str, args: &'a [Value]) -> Result<&'a str, TemplateEr
         [name] => name.as_str(),
         _ => None,
     }
-    .ok_or_else(|| TemplateError::Exec(format!("{function} takes one argument, a name in quotes")))
+    .ok_or_else(|| TemplateError::Exec(format!("{function} requires one argument, a quoted name")))
 }
 
 /// The error in one line.

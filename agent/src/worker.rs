@@ -109,7 +109,8 @@ impl Worker {
         if !expired.is_empty() {
             tracing::warn!(
                 versions = expired.len(),
-                "no manager could be reached before the leases expired; these secrets are erased until one answers"
+                "no manager could be reached before the leases expired; these secrets are erased until a manager \
+                 responds"
             );
             // Change the tasks first, so that a task that finds a value missing also finds that it must run without it.
             self.update_tasks_with(&expired);

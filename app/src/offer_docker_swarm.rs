@@ -26,11 +26,9 @@ pub fn offer(chosen: &ClusterEndpoint) -> Result<Option<ClusterEndpoint>, Report
     let mut out = io::stdout();
     let asked = write!(
         out,
-        "This machine manages a Docker Swarm. It has no wardroom cluster yet.\n\n\
-         \x20 1  look at the Docker Swarm\n\
-         \x20 2  start a cluster of wardroom's own\n\n\
-         `wardroom context create swarm --host docker://default` gives the first a name.\n\
-         Which one? [1] ",
+        "This machine manages a Docker Swarm. It has no wardroom cluster yet.\n\n\x20 1  open the Docker Swarm\n\x20 \
+         2  start a separate wardroom cluster\n\nTo save option 1 as a context: `wardroom context create swarm --host \
+         docker://default`\nWhich one? [1] ",
     );
     let mut answer = String::new();
     let read = asked.and_then(|()| out.flush()).and_then(|()| io::stdin().read_line(&mut answer));

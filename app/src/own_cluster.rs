@@ -97,8 +97,8 @@ fn demo_directory(
 
 fn busy(dir: &Path, pid: u32, socket: &Path) -> Report {
     let process = if pid == 0 { "another process".to_owned() } else { format!("process {pid}") };
-    Report::new(Exit::Conflict, format!("a cluster already runs in {} ({process})", dir.display()))
-        .hint(format!("reach it with: export WARDROOM_HOST={}", quoted(&format!("unix://{}", socket.display()))))
+    Report::new(Exit::Conflict, format!("a cluster is already running in {} ({process})", dir.display()))
+        .hint(format!("connect to it with: export WARDROOM_HOST={}", quoted(&format!("unix://{}", socket.display()))))
 }
 
 /// Returns the final message, with commands that can be pasted.
@@ -108,9 +108,8 @@ fn final_message(kept: Option<&Path>) -> String {
             "The cluster is still on disk. Open it again:\n  wardroom demo --dir {}\n",
             quoted(&dir.display().to_string())
         ),
-        None => "The demo and everything in it were removed.\n\
-                 For a cluster that stays:   wardroom\n\
-                 To use other terminals:     wardroom demo --headless --dir DIR\n"
+        None => "The demo and everything in it were removed.\nFor a persistent cluster:   wardroom\nTo use other \
+                 terminals:     wardroom demo --headless --dir DIR\n"
             .to_owned(),
     }
 }
@@ -118,7 +117,7 @@ fn final_message(kept: Option<&Path>) -> String {
 /// Two threads, so that the console can draw while managers write.
 fn runtime() -> Result<tokio::runtime::Runtime, Report> {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).thread_name("wardroom").enable_all().build().map_err(
-        |error| Report::failure(format!("cannot start: {error}")).hint("check the limits of threads and open files"),
+        |error| Report::failure(format!("cannot start: {error}")).hint("check the limits on threads and open files"),
     )
 }
 

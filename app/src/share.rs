@@ -23,8 +23,8 @@ impl SharedFolder {
             Ok(Self(folder))
         });
         created.map_err(|error| {
-            Report::failure(format!("cannot create a folder for other users: {error}"))
-                .hint("check TMPDIR and the disk's space")
+            Report::failure(format!("cannot create a directory for other users: {error}"))
+                .hint("check TMPDIR and the free disk space")
         })
     }
 
@@ -36,7 +36,7 @@ impl SharedFolder {
     pub fn lines(&self) -> Vec<String> {
         let bundle = bundle(self.path()).display().to_string();
         vec![
-            "Other users of this machine can watch, and change nothing:".to_owned(),
+            "Other users of this machine can watch with read-only access:".to_owned(),
             format!("install -m 600 {} ~/{WATCHER}.bundle", quoted(&bundle)),
             format!("wardroom context create {WATCHER} --bundle ~/{WATCHER}.bundle"),
             format!("wardroom --context {WATCHER}"),
@@ -63,7 +63,7 @@ pub async fn admit(address: String, folder: PathBuf) -> Result<(), Report> {
     // The operator of an earlier demo in this directory may have stayed, but nobody has its key any more.
     dismiss(&address, &folder).await;
     let add = words("operator add --role viewer");
-    let failed = |reason: String| Report::failure(format!("others cannot watch this demo: {reason}"));
+    let failed = |reason: String| Report::failure(format!("other users cannot watch this demo: {reason}"));
     run_command(&address, &folder, &add).await.map_err(|error| failed(error.to_string()))?;
     let readable = fs::set_permissions(bundle(&folder), Permissions::from_mode(0o644));
     readable.map_err(|error| failed(error.to_string()))

@@ -10,9 +10,9 @@ use crate::sandbox::{HiddenFolderHint, PrivateMountError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ExecutorError {
-    #[error("this worker does not know executor {0}; update it to the managers' version")]
+    #[error("this worker does not support executor {0}; update it to the managers' version")]
     UnknownExecutor(i32),
-    #[error("this worker runs no containers; use the process or the files executor")]
+    #[error("this worker does not run containers; use the process or the files executor")]
     NoContainers,
     #[error("the worker was restarted, and cannot take over tasks of this executor")]
     NotAdoptable,

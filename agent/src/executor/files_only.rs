@@ -104,7 +104,11 @@ async fn notify(job: &Job) -> Result<(), ReloadError> {
 async fn hand_over(job: &Job) {
     if let Err(error) = notify(job).await {
         let error = error.to_string();
-        tracing::warn!(service = job.service.name, error, "programs were not told of the service's remaining task");
+        tracing::warn!(
+            service = job.service.name,
+            error,
+            "could not notify programs about the service's remaining task"
+        );
     }
 }
 

@@ -15,7 +15,7 @@ use super::{Exit, WorkloadEvent};
 pub(super) enum CheckError {
     #[error("cannot start the check: {0}")]
     Start(#[from] SpawnError),
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
     #[error("{}", .0.error)]
     Failed(Exit),

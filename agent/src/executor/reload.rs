@@ -56,7 +56,7 @@ pub enum CommandError {
     Empty,
     #[error("{}: {source}", program.escape_default())]
     Start { program: String, source: io::Error },
-    #[error("not done within {} s", .0.as_secs())]
+    #[error("did not finish within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error(transparent)]
     Wait(io::Error),

@@ -56,7 +56,7 @@ enum ShimError {
     InvalidRequest,
     #[error("cannot request to be killed with the worker: {0}")]
     DeathSignal(#[source] Errno),
-    #[error("the worker has ended")]
+    #[error("the worker has exited")]
     WorkerEnded,
     #[error(transparent)]
     Step(FailedStep),

@@ -18,16 +18,17 @@ pub struct ProcessUser {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UserError {
-    #[error("user '{}' is unknown on this machine; create it, or give numbers as uid:gid", user.escape_default())]
+    #[error("user '{}' is unknown on this machine; create it, or specify a numeric uid:gid", user.escape_default())]
     UnknownUser { user: String },
-    #[error("group '{}' is unknown on this machine; create it, or give its number", group.escape_default())]
+    #[error("group '{}' is unknown on this machine; create it, or specify its numeric id", group.escape_default())]
     UnknownGroup { group: String },
     /// A user id without an account has no group of its own.
-    #[error("user {user} is unknown on this machine, and so is its group; give both, for example {user}:{user}")]
+    #[error(
+        "user {user} is unknown on this machine, so its group is unknown too; specify both, for example {user}:{user}"
+    )]
     NoPrimaryGroup { user: String },
     #[error(
-        "this worker does not run as root and cannot start a process as {}; start the worker as root, or leave the \
-         user away",
+        "this worker does not run as root and cannot start a process as {}; start the worker as root, or omit the user",
         user.escape_default()
     )]
     NotRoot { user: String },

@@ -94,7 +94,7 @@ impl ServicePaths {
     fn link(&self, service: &str, directory: &Path) -> io::Result<()> {
         let is_one_name = matches!(Path::new(service).components().collect::<Vec<_>>()[..], [Component::Normal(_)]);
         if !is_one_name || service.starts_with('.') {
-            return Err(io::Error::other("the name of the service is not a file name"));
+            return Err(io::Error::other("the service name is not a valid file name"));
         }
         let gate = self.folder.join(SERVICES).join(service);
         create_directory(&self.folder, 0o755)?;
@@ -164,7 +164,7 @@ impl Drop for ServicePath {
             return;
         };
         if let Err(error) = self.paths.link(&self.service, successor) {
-            tracing::warn!(service = self.service, %error, "the path of a service cannot be given to its other task");
+            tracing::warn!(service = self.service, %error, "cannot point the service's path at its remaining task");
         }
     }
 }

@@ -156,7 +156,7 @@ impl Shared {
     }
 
     fn give_up(&self, error: Errno) {
-        tracing::error!(%error, "cannot track any longer which programs read their secrets; restart this worker");
+        tracing::error!(%error, "can no longer track which programs read their secrets; restart this worker");
         self.files.lost();
     }
 }

@@ -44,9 +44,9 @@ impl Events {
                 Ok(fanotify) => return Ok(fanotify),
                 Err(error) => tracing::warn!(
                     %error,
-                    "the kernel does not allow fanotify, so everybody who reads a secret counts as the program \
-                     of its task, and after a rotation a program may keep the old value; allow what \
-                     wardroom.service allows: CAP_SYS_ADMIN, fanotify_init and fanotify_mark"
+                    "the kernel does not allow fanotify, so every process that reads a secret counts as the task's \
+                     program, and a program may keep the old value after a rotation; allow CAP_SYS_ADMIN, \
+                     fanotify_init and fanotify_mark, as wardroom.service does"
                 ),
             }
         }
@@ -177,7 +177,7 @@ pub(super) fn raise_thread_priority() {
     let priority = ThreadPriority::from_posix(thread_priority::ScheduleParams { sched_priority: 1 });
     let set = set_thread_priority_and_policy(thread_native_id(), priority, ThreadSchedulePolicy::Realtime(first));
     if let Err(error) = set {
-        tracing::debug!(?error, "short-lived readers in containers may end before they are identified");
+        tracing::debug!(?error, "short-lived readers in containers may exit before they are identified");
     }
 }
 

@@ -151,7 +151,7 @@ impl ProcessEnds {
                 // The handle belongs to this process only if the process still exists now.
                 Ok(handle) if Proc::find(process.pid) == Some(*process) => drop(self.0.insert(*process, handle)),
                 Ok(_) | Err(Errno::SRCH) => ended.push(*process),
-                Err(error) => tracing::debug!(%error, "cannot wait for the end of a program"),
+                Err(error) => tracing::debug!(%error, "cannot wait for a program to exit"),
             }
         }
         ended

@@ -91,15 +91,15 @@ enum SessionError {
     Connect(CallFailure),
     #[error(transparent)]
     Call(CallError),
-    #[error("no answer in time")]
+    #[error("no response in time")]
     Timeout,
-    #[error("the manager ended the session at once")]
+    #[error("the manager closed the session immediately")]
     EndedAtOnce,
-    #[error("the manager ended the session")]
+    #[error("the manager closed the session")]
     Ended,
-    #[error("the manager ended the assignments")]
+    #[error("the manager closed the assignment stream")]
     AssignmentsEnded,
-    #[error("a lease expired because the manager did not answer")]
+    #[error("a lease expired because the manager did not respond")]
     LeaseExpired,
     #[error(transparent)]
     Transit(TransitError),
@@ -211,7 +211,7 @@ impl SessionKeeper {
             };
             match end {
                 SessionEnd::NotLeader(leader) => {
-                    tracing::debug!(manager = address, ?leader, "this manager does not lead");
+                    tracing::debug!(manager = address, ?leader, "this manager is not the leader");
                     self.managers.lock().follows(&address, leader);
                 }
                 SessionEnd::Broken(error) => {
@@ -423,7 +423,7 @@ mod tests {
 
     #[test]
     fn only_the_managers_removal_message_removes_a_node() {
-        let message = "Permission denied: node n1 was removed from swarm. To come back it has to join again";
+        let message = "Permission denied: node n1 was removed from swarm. It must join the cluster again";
         assert_eq!(removal(&tonic::Status::permission_denied(message)).as_deref(), Some(message));
         assert_eq!(removal(&tonic::Status::unavailable(message)), None);
         assert_eq!(removal(&tonic::Status::permission_denied("no rule allows it")), None);

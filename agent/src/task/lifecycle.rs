@@ -54,7 +54,7 @@ pub(super) async fn run(mut runner: TaskRunner, origin: Origin) {
         }
     };
     while panics::catch(runner.end(&end)).await.is_err() {
-        tracing::error!(task = %runner.task.id, "ending a task panicked and will be retried");
+        tracing::error!(task = %runner.task.id, "stopping a task panicked and will be retried");
         sleep(runner.shared.timings.erase_retry).await;
     }
 }
@@ -306,7 +306,7 @@ impl TaskRunner {
             if wanted.run != self.task.run {
                 tracing::error!(
                     task = %self.task.id,
-                    "a manager sent another run spec for a running task; the task keeps its own"
+                    "a manager sent a different run spec for a running task; the task keeps its current spec"
                 );
             }
             self.file_sets.withdraw(&wanted.withdrawn);

@@ -62,11 +62,11 @@ pub(super) struct SavedFile {
 /// Why a task with a record is not adopted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecordError {
-    #[error("the record of the task is damaged")]
+    #[error("the task record is damaged")]
     Damaged,
-    #[error("the record of the task has a format that this version does not know")]
+    #[error("the task record has a format that this version does not support")]
     UnknownFormat,
-    #[error("the files of the task do not match its record")]
+    #[error("the task's files do not match its record")]
     Mismatch,
 }
 
@@ -104,7 +104,7 @@ impl Leftovers {
     /// Erases the files of all other tasks.
     pub(crate) fn erase_others(&self, files: &dyn Files) -> Result<(), FilesError> {
         for (task, reason) in &self.refused {
-            tracing::warn!(%task, %reason, "a task is not adopted; its files are erased, and a new task replaces it");
+            tracing::warn!(%task, %reason, "a task was not adopted; its files are erased, and a new task replaces it");
         }
         files.wipe_except(&self.ids())
     }

@@ -286,7 +286,7 @@ async fn a_container_task_is_refused_with_a_clear_error() {
     let task = AssignedTask { run: Arc::new(run), ..wanted(Desired::Running, Vec::new()) };
     test.send(vec![Change::Task(task)]);
     test.until(|received| received.state("t1") == Some(TaskState::Rejected)).await;
-    assert!(test.received.tasks["t1"].error.contains("runs no containers"));
+    assert!(test.received.tasks["t1"].error.contains("does not run containers"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -321,11 +321,11 @@ async fn a_task_with_a_health_check_is_running_once_it_is_healthy() {
 #[tokio::test(start_paused = true)]
 async fn an_unhealthy_task_is_stopped_and_its_files_are_erased() {
     let mut test = test_worker();
-    let unhealthy = WorkloadEvent::Unhealthy("no answer".into());
+    let unhealthy = WorkloadEvent::Unhealthy("no response".into());
     test.workloads.behave(Behaviour::Checked(Duration::from_secs(5), unhealthy));
     test.bring(Desired::Running, vec![file("a", 1)]);
     test.until(|received| received.state("t1") == Some(TaskState::Failed)).await;
-    assert_eq!(test.received.tasks["t1"].error, "unhealthy: no answer");
+    assert_eq!(test.received.tasks["t1"].error, "unhealthy: no response");
     assert_eq!(test.workloads.running(), 0);
     assert!(!test.files.contains(&value(1)));
 }

@@ -16,10 +16,10 @@ pub const VALUE_BYTES: usize = 32;
 /// The bytes that each byte of a row adds to the budget: enough to pass the whole row through several functions.
 const BYTES_PER_ROW_BYTE: usize = 16;
 
-const TOO_MANY_STEPS: &str = "it takes more than 1,000,000 steps; use fewer loops and calls of templates";
-const TOO_MANY_BYTES: &str = "it handles more than 64 MiB of text in all; build shorter texts";
-const RESERVE_IS_EMPTY: &str = "it takes more than 10,000 steps or 4 MiB, and such templates have used up this \
-                                worker's reserve for the next seconds; make it simpler";
+const TOO_MANY_STEPS: &str = "it takes more than 1,000,000 steps; use fewer loops and template calls";
+const TOO_MANY_BYTES: &str = "it processes more than 64 MiB of text in total; build shorter strings";
+const RESERVE_IS_EMPTY: &str = "it needs more than 10,000 steps or 4 MiB, and this worker has temporarily used up its \
+                                budget for such templates; simplify the template";
 
 /// Clones share what is left, so that all templates of one task or command together stay within the limits.
 #[derive(Clone)]

@@ -44,7 +44,9 @@ pub(super) fn with_functions(template: Template, budget: &Budget) -> Template {
 }
 
 pub(super) fn not_text() -> TemplateError {
-    TemplateError::Exec("a function needs text, and the value is not UTF-8; write it as it is, or in base64".to_owned())
+    TemplateError::Exec(
+        "a function needs text, and the value is not UTF-8; insert the value unchanged, or as base64".to_owned(),
+    )
 }
 
 /// Also charges each list once now, which limits the size of the tree.

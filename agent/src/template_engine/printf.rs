@@ -22,7 +22,7 @@ pub(super) fn limit(template: Template, budget: &Budget) -> Template {
     let budget = budget.clone();
     template.func(PRINTF, move |args| {
         let Some((Value::String(format), values)) = args.split_first() else {
-            return Err(TemplateError::Exec("printf takes a format in quotes, and then its values".to_owned()));
+            return Err(TemplateError::Exec("printf requires a quoted format, followed by its values".to_owned()));
         };
         check(format, values, &budget)?;
         original(args).map(Value::from)

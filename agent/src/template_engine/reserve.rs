@@ -43,7 +43,7 @@ mod tests {
         let spend = |steps| reserve.spend(|budget| budget.charge_steps(steps)).map_err(|error| error.to_string());
         assert!((0..1_000).all(|_| spend(10_000).is_ok()));
         assert!((0..BUDGETS).all(|_| spend(usize::MAX).is_err_and(|why| why.contains("1,000,000 steps"))));
-        assert!(spend(10_001).is_err_and(|why| why.contains("reserve")));
+        assert!(spend(10_001).is_err_and(|why| why.contains("budget")));
         assert_eq!(spend(10_000), Ok(()));
         tokio::time::advance(REFILL).await;
         assert_eq!(spend(1_000_000), Ok(()));

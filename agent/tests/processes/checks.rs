@@ -63,7 +63,7 @@ pub(super) fn a_check_that_hangs_is_killed(runtime: &Runtime, test: &TestHost) {
         ..health("echo $$ > OUT/check.tmp; mv OUT/check.tmp OUT/check; sleep 1000 & wait", 1)
     };
     let mut running = start(runtime, test, hangs);
-    assert_eq!(next(runtime, &mut running), WorkloadEvent::Unhealthy("no answer within 300ms".into()));
+    assert_eq!(next(runtime, &mut running), WorkloadEvent::Unhealthy("no response within 300ms".into()));
     let check: u32 = test.written("check").trim().parse().unwrap();
     until("the check is gone", || is_gone(check));
     assert!(!is_gone(running.pid()), "the task itself goes on");

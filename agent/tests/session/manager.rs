@@ -23,7 +23,7 @@ const NOW_MS: i64 = 1_800_000_000_000;
 /// The digest key of every value in these tests.
 pub(crate) const RECEIPT_KEY: [u8; 32] = [7; 32];
 pub(crate) const REMOVED: &str =
-    "Permission denied: node worker1 was removed from swarm. To come back it has to join again";
+    "Permission denied: node worker1 was removed from swarm. It must join the cluster again";
 
 /// Issues the certificates of one cluster.
 pub(crate) struct Authority {

@@ -100,7 +100,8 @@ pub fn resume_swarm_rotations(output: &Output) -> LocalBoxFuture<'_, Result<(), 
     Box::pin(async move {
         if wardroom_docker::active_rotations::is_busy() {
             output.info(
-            "this program rotates secrets on the Docker Swarm, and exits when the rotation ends; Ctrl-C interrupts it",
+            "this process is rotating secrets on the Docker Swarm, and exits when the rotation finishes; press Ctrl-C \
+             to interrupt it",
         );
         }
         let undone = tokio::select! {

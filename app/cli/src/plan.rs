@@ -51,7 +51,7 @@ pub fn page(plan: &v1::Plan, text: &PlanText) -> String {
     for (words, hosts) in [
         ("New files on:", &plan.arrives),
         ("Old files erased on:", &plan.leaves),
-        ("Old files kept until connected:", &plan.stays),
+        ("Old files kept until reconnected:", &plan.stays),
     ] {
         if !hosts.is_empty() && !names_nodes {
             // Writing to a string cannot fail.

@@ -92,7 +92,7 @@ impl Frontend for Terminal {
             (None, false) if self.only_plans => {
                 output.text(&plan::page(&plan.effects, &text))?;
                 if !plan.is_checked && plan.effects.runnable {
-                    output.note("the managers check the change, and your permission for it, only when it runs");
+                    output.note("the managers check the change and your permissions only when the command runs");
                 }
             }
             (None, false) => {

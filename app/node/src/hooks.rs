@@ -152,7 +152,7 @@ impl FolderHooks {
         let found = fs::symlink_metadata(&program).map_err(|error| missing(&program, &error))?;
         if !found.is_file() {
             return Err(io::Error::other(format!(
-                "{} is not a regular file; put the program itself there",
+                "{} is not a regular file; replace it with the program itself",
                 program.display()
             )));
         }
@@ -240,13 +240,13 @@ fn trusted(path: &Path, found: &Metadata) -> io::Result<()> {
     let own = rustix::process::geteuid().as_raw();
     if found.uid() != 0 && found.uid() != own {
         return Err(io::Error::other(format!(
-            "{} belongs to another user; make it root's, or that of the user that wardroom runs as",
+            "{} belongs to another user; change its owner to root, or to the user that wardroom runs as",
             path.display()
         )));
     }
     if found.mode() & GROUP_AND_OTHERS_WRITE != 0 {
         return Err(io::Error::other(format!(
-            "{path} can be written by others; run `chmod go-w {path}`",
+            "{path} is writable by other users; run `chmod go-w {path}`",
             path = path.display()
         )));
     }
@@ -290,7 +290,7 @@ impl Running {
             let _ = input.write_all(bytes).await;
         }
         let status = self.child.wait().await?;
-        if status.success() { Ok(()) } else { Err(io::Error::other(format!("it ended with {status}"))) }
+        if status.success() { Ok(()) } else { Err(io::Error::other(format!("it failed with {status}"))) }
     }
 
     /// Ends the hook, and returns the end of its standard error: `: permission denied`.
@@ -326,11 +326,11 @@ impl Running {
             }
         }
         if length >= MOST {
-            return Err(io::Error::other(format!("it wrote more than the {} bytes that a value may have", MOST - 1)));
+            return Err(io::Error::other(format!("it wrote more than the maximum value size of {} bytes", MOST - 1)));
         }
         let status = self.child.wait().await.map_err(lost)?;
         if !status.success() {
-            return Err(io::Error::other(format!("it ended with {status}")));
+            return Err(io::Error::other(format!("it failed with {status}")));
         }
         if length == 0 {
             return Err(io::Error::other("it wrote nothing to file descriptor 3"));

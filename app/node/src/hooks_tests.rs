@@ -66,7 +66,7 @@ async fn a_hook_gets_only_the_name_of_its_secret() {
 #[tokio::test]
 async fn an_error_does_not_contain_the_output() {
     for (script, words) in [
-        ("echo c4n4ry >&3; exit 3", "it ended with exit status: 3"),
+        ("echo c4n4ry >&3; exit 3", "it failed with exit status: 3"),
         ("echo c4n4ry", "it wrote nothing to file descriptor 3"),
         ("head -c 600000 /dev/zero >&3", "it wrote more than the 511999 bytes"),
     ] {
@@ -78,11 +78,11 @@ async fn an_error_does_not_contain_the_output() {
 #[tokio::test]
 async fn the_error_of_a_hook_contains_the_end_of_its_standard_error_without_values() {
     for (script, expected) in [
-        ("echo 'login: permission denied' >&2; exit 3", "it ended with exit status: 3: login: permission denied"),
+        ("echo 'login: permission denied' >&2; exit 3", "it failed with exit status: 3: login: permission denied"),
         ("echo first >&2; printf canary >&3; echo 'made canary' >&2; exit 3", "exit status: 3: first made •••••"),
         ("echo \"+ psql -c 'PASSWORD Zq8vT2mBx4Kd'\" >&2; exit 3", "exit status: 3: + psql -c 'PASSWORD •••••'"),
         ("echo 'no such key' >&2", "it wrote nothing to file descriptor 3: no such key"),
-        ("(setsid sleep 3 3>&- &); exit 3", "it ended with exit status: 3"),
+        ("(setsid sleep 3 3>&- &); exit 3", "it failed with exit status: 3"),
     ] {
         let text = Folder::with(script).run("make").await.unwrap_err();
         assert!(text.ends_with(expected), "{text}");
@@ -154,8 +154,8 @@ async fn only_a_program_that_no_other_user_can_change_is_run() {
     symlink("make", folder.0.path().join("link")).unwrap();
     fs::create_dir(folder.0.path().join("dir")).unwrap();
     for (hook, words) in [
-        ("loose", "can be written by others; run `chmod go-w"),
-        ("still", "it ended with exit status: 126"),
+        ("loose", "is writable by other users; run `chmod go-w"),
+        ("still", "it failed with exit status: 126"),
         ("link", "is not a regular file"),
         ("dir", "is not a regular file"),
         ("nope", "cannot be used on this manager"),
@@ -167,5 +167,5 @@ async fn only_a_program_that_no_other_user_can_change_is_run() {
         assert!(text.contains(words), "{hook}: {text}");
     }
     fs::set_permissions(folder.0.path(), Permissions::from_mode(0o777)).unwrap();
-    assert!(folder.run("make").await.unwrap_err().contains("can be written by others"));
+    assert!(folder.run("make").await.unwrap_err().contains("is writable by other users"));
 }

@@ -7,13 +7,13 @@ use crate::refusal::Refusal;
 pub const ALREADY: &str = "This node is already part of a swarm. Use \"wardroom swarm leave\" to leave this swarm and \
                            join another one.";
 /// Leaving would delete what may be the only copy of the cluster.
-pub const RESTORE_ELSEWHERE: &str = "This node is already part of a swarm. Restore on a machine that is in none; \
-                                     `wardroom help recovery` says how to replace this one's data.";
+pub const RESTORE_ELSEWHERE: &str = "This node is already part of a swarm. Restore on a machine that is not in a \
+                                     swarm; `wardroom help recovery` explains how to replace this node's data.";
 pub const NOT_PART: &str = "This node is not part of a swarm";
 pub const NOT_INITIALISED: &str = "This node is not a swarm manager. Use \"wardroom swarm init\" or \"wardroom swarm \
                                    join\" to connect this node to swarm and try again.";
 pub const NOT_READY: &str = "This node is not a swarm manager. Manager is being prepared or has trouble connecting to \
-                             the cluster. If that lasts, the daemon's log says why.";
+                             the cluster. If this persists, see the daemon's log.";
 pub const WORKER: &str = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster \
     state. Please run this command on a manager node or promote the current node to a manager.";
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"wardroom \
@@ -23,8 +23,8 @@ pub const AUTOLOCK_OFF: &str = "this manager cannot be locked, because autolock 
                                 it on first with \"wardroom swarm update --autolock=true\", and save the unlock key.";
 pub const LOCKED_LEAVE: &str = "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this \
                                 message.";
-pub const BROKEN_LEAVE: &str = "This manager does not run, and leaving erases its data, which may be the last copy. \
-    Read \"wardroom help recovery\" first, or use `--force` to ignore this message.";
+pub const BROKEN_LEAVE: &str = "This manager is not running, and leaving erases its data, which may be the last copy. \
+                                Read \"wardroom help recovery\" first, or use `--force` to ignore this message.";
 /// Prefix of errors for requests that need an unlocked manager.
 pub const UNLOCK_FIRST: &str = "This manager is locked. Unlock it first with \"wardroom swarm unlock\"";
 pub const ONLY_MANAGERS_LOCK: &str = "only managers can be locked: a worker has no encrypted data on its disk";

@@ -48,7 +48,7 @@ impl Refusal {
 
     /// This process stops before it has answered.
     pub fn stopping() -> Self {
-        Self::unreachable("the daemon is stopping: retry when it runs again")
+        Self::unreachable("the daemon is stopping: try again after it has restarted")
     }
 }
 

@@ -26,8 +26,8 @@ impl From<CallError> for Report {
         match error.hint() {
             // Reading commands need a leader, too, unless `--stale` allows old answers.
             _ if error.kind() == CallKind::NoQuorum => report.hint(
-                "an election takes a moment: try again; if that does not help, start managers until more than half of \
-                 them answer; with --stale, `ls` and `inspect` show the state of the connected manager",
+                "an election may be in progress: try again. If the error persists, start managers until more than half \
+                 of them are reachable. With --stale, `ls` and `inspect` show the state of the connected manager",
             ),
             _ if error.kind() == CallKind::Locked => report.hint(
                 "run `wardroom swarm unlock` on the manager's machine, with the unlock key or enough of its shares",

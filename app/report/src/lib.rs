@@ -40,7 +40,7 @@ pub enum Exit {
 /// The text about [`Exit`] in `--help`.
 pub const EXIT_CODES: &str = "Exit codes: 0 ok, 1 failure, 2 usage, 3 not found, 4 permission, 5 locked, 6 no quorum, \
                               7 conflict or precondition, 8 source unavailable, 124 timeout or unknown outcome; `run` \
-                              ends with the status of its program, 126 or 127 when it cannot be run";
+                              exits with the status of its program, or with 126 or 127 if the program cannot be run";
 
 /// Why a command failed, and what to do next.
 #[derive(Debug)]

@@ -63,7 +63,7 @@ fn check_owner(path: &Path, metadata: &fs::Metadata, mode: &str) -> Result<(), R
     }
     if metadata.mode() & 0o022 != 0 {
         return Err(Report::failure(format!(
-            "{} can be written by others, but determines which clusters are trusted",
+            "{} is writable by other users, but determines which clusters are trusted",
             path.display()
         ))
         .hint(format!("check its contents, then run `chmod {mode} {}`", path.display())));
@@ -73,5 +73,5 @@ fn check_owner(path: &Path, metadata: &fs::Metadata, mode: &str) -> Result<(), R
 
 pub fn cannot_write(path: &Path, error: &io::Error) -> Report {
     Report::failure(format!("cannot write {}: {error}", path.display()))
-        .hint("check the permissions and free space of the folder, or choose another one with XDG_CONFIG_HOME")
+        .hint("check the permissions and free space of the directory, or choose another one with XDG_CONFIG_HOME")
 }

@@ -22,7 +22,7 @@ pub(crate) fn named_repository(file: &Path) -> Option<io::Result<PathBuf>> {
     let common = own.join(first_line(&own.join("commondir")).unwrap_or_default());
     Some(match fs::canonicalize(&common) {
         Ok(repository) if is_repository(&repository) => Ok(repository),
-        _ => Err(io::Error::other(format!("its history should be in {}, which is no repository", own.display()))),
+        _ => Err(io::Error::other(format!("its history should be in {}, which is not a repository", own.display()))),
     })
 }
 
@@ -35,11 +35,11 @@ fn first_line(path: &Path) -> Option<String> {
 /// Which part of its history a repository has not fetched.
 pub(crate) fn not_fetched(repository: &Path) -> Option<&'static str> {
     if repository.join("shallow").is_file() {
-        return Some("a shallow clone lacks the older commits; `git fetch --unshallow` fetches them");
+        return Some("a shallow clone does not contain the older commits; `git fetch --unshallow` fetches them");
     }
     let mut packs = fs::read_dir(repository.join("objects/pack")).ok()?.flatten();
     let is_partial = packs.any(|pack| pack.path().extension().is_some_and(|ending| ending == "promisor"));
-    is_partial.then_some("a partial clone lacks files of other commits; clone it without --filter")
+    is_partial.then_some("a partial clone does not contain the files of other commits; clone it without --filter")
 }
 
 /// Finds the commit and file of a git object: `commit 1a2b3c4, app.env`.
@@ -59,7 +59,7 @@ pub fn in_history(place: &str) -> Option<String> {
     Some(match (lines.next(), lines.next()) {
         (Some(commit), Some(file)) => format!("{path} {commit}, {file}{form}"),
         _ => format!(
-            "{path} blob {id}{form}, which is in no commit; `git gc --prune=now` removes it unless it is staged"
+            "{path} blob {id}{form}, which is not in any commit; `git gc --prune=now` removes it unless it is staged"
         ),
     })
 }

@@ -142,7 +142,7 @@ pub fn find_passages<'a>(
             path if path.try_exists().unwrap_or(true) => {
                 (if path.is_dir() { "folder " } else { "file " }, search.path(path))
             }
-            path if is_path(path) => ("", Err(io::Error::new(io::ErrorKind::NotFound, "no such file or folder"))),
+            path if is_path(path) => ("", Err(io::Error::new(io::ErrorKind::NotFound, "no such file or directory"))),
             _ => {
                 let bytes_before = search.bytes;
                 let found = search.image(&["docker".to_owned()], place).map_err(|error| {
@@ -151,7 +151,7 @@ pub fn find_passages<'a>(
                     }
                     io::Error::new(
                         io::ErrorKind::NotFound,
-                        format!("no such file or folder, and no such image ({error})"),
+                        format!("no such file or directory, and no such image ({error})"),
                     )
                 });
                 ("image ", found)

@@ -17,6 +17,6 @@ pub(crate) fn ended(program: Child, name: &str) -> io::Result<Vec<u8>> {
     match said.lines().next() {
         _ if output.status.success() => Ok(output.stdout),
         Some(line) => Err(io::Error::other(format!("{name}: {line}"))),
-        None => Err(io::Error::other(format!("{name} ended with {}", output.status))),
+        None => Err(io::Error::other(format!("{name} failed with {}", output.status))),
     }
 }

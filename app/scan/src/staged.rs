@@ -32,7 +32,7 @@ pub fn staged_files() -> io::Result<Vec<StagedFile>> {
             [_, SUBMODULE, ..] => continue,
             [_, _, _, _, "U"] => None,
             [_, _, _, blob, _] => Some(blob.to_owned()),
-            _ => return Err(io::Error::other("unexpected output of git")),
+            _ => return Err(io::Error::other("unexpected output from git")),
         };
         files.push(StagedFile { name: name.to_owned(), blob });
     }

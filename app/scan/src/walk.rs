@@ -67,7 +67,9 @@ impl<'a> Search<'a> {
         let links = self.links.iter().filter_map(|link| {
             let target = fs::canonicalize(link).ok().filter(|target| target.is_file() || target.is_dir())?;
             let is_outside = !searched.iter().any(|place| target.starts_with(place));
-            is_outside.then(|| format!("{}: it is a link; to search it, name {}", link.display(), target.display()))
+            is_outside.then(|| {
+                format!("{}: this is a symbolic link; to search it, specify {}", link.display(), target.display())
+            })
         });
         let lacking = |path: &PathBuf| Some(format!("{}: {}", path.display(), git::not_fetched(path)?));
         self.repositories.iter().filter_map(lacking).chain(links).collect()
@@ -86,7 +88,7 @@ impl<'a> Search<'a> {
         let is_kernels =
             |about: rustix::fs::StatFs| u64::try_from(about.f_type).is_ok_and(|kind| KERNEL.contains(&kind));
         if rustix::fs::statfs(path).is_ok_and(is_kernels) {
-            return Err(io::Error::other("this is a file system of the kernel, and some of its files are endless"));
+            return Err(io::Error::other("this is a kernel file system, and some of its files never end"));
         }
         let mut entries: Vec<_> = fs::read_dir(path)?.collect::<Result<_, _>>()?;
         entries.sort_by_key(fs::DirEntry::file_name);
@@ -247,7 +249,7 @@ impl<'a> Search<'a> {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => {
                 match self.missed.len() {
                     ..MISSED_MAX => self.missed.push(format!("{place}: {error}")),
-                    MISSED_MAX => self.missed.push("further places, which are too many to name".to_owned()),
+                    MISSED_MAX => self.missed.push("more locations, too many to list".to_owned()),
                     _ => {}
                 }
                 Ok(())
@@ -404,7 +406,7 @@ mod tests {
         }
         assert_eq!(places.map(|place| searched(&at(place))), [const { (true, Vec::new()) }; 3]);
         std::fs::remove_dir_all(at("lib")).unwrap();
-        assert!(searched(&at("tree")).1.concat().ends_with("which is no repository"));
+        assert!(searched(&at("tree")).1.concat().ends_with("which is not a repository"));
     }
 
     #[test]

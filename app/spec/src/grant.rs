@@ -69,7 +69,7 @@ pub fn check_target(grants: &[v1::Grant], grant: &v1::Grant) -> Result<(), Repor
     let one = &other.secret_name;
     let two = &grant.secret_name;
     let target = &grant.target;
-    let written = if other.target == *target { String::new() } else { format!(" (also spelled {})", other.target) };
+    let written = if other.target == *target { String::new() } else { format!(" (also written as {})", other.target) };
     Err(Report::usage(format!("secret references '{one}' and '{two}' have a conflicting target: '{target}'{written}"))
         .hint("give each grant its own target: source=NAME,target=FILE"))
 }
@@ -119,7 +119,7 @@ fn set_source(grant: &mut v1::Grant, value: &str) -> Result<(), Report> {
         grant.pinned = 0;
         return Ok(());
     };
-    let invalid = || refuse(format!("invalid version in source '{value}': expected a number from 1 after @"));
+    let invalid = || refuse(format!("invalid version in source '{value}': expected a positive number after @"));
     grant.pinned = number.parse().ok().filter(|number| *number > 0).ok_or_else(invalid)?;
     name.clone_into(&mut grant.secret_name);
     Ok(())
@@ -142,7 +142,9 @@ fn mode(value: &str) -> Result<u32, Report> {
         return Err(refuse(format!("invalid mode specified: {value} is not a number such as 0400")));
     };
     if mode > 0o777 {
-        return Err(refuse(format!("invalid mode specified: {value} has more than permission bits (at most 0777)")));
+        return Err(refuse(format!(
+            "invalid mode specified: {value} contains bits other than permission bits (at most 0777)"
+        )));
     }
     Ok(mode)
 }

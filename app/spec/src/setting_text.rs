@@ -29,7 +29,7 @@ pub enum SettingError {
          node.platform.arch, node.labels.NAME or engine.labels.NAME as key"
     )]
     Constraint,
-    #[error("a quote is not closed; close it, or write a list of words")]
+    #[error("a quote is not closed; close it, or write a list of arguments")]
     UnclosedQuote,
     #[error("write NAME=VALUE, not {0:?}")]
     Pair(String),

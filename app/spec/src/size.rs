@@ -5,7 +5,7 @@
 pub enum QuantityError {
     #[error("invalid size {0:?}: write a number with a unit, e.g. 512M or 2G")]
     Size(String),
-    #[error("invalid number of CPUs {0:?}: write for example 0.5 or 2")]
+    #[error("invalid number of CPUs {0:?}: use a value such as 0.5 or 2")]
     Cpus(String),
     #[error("invalid ratio {0:?}: write a number from 0 to 1, e.g. 0.2")]
     Ratio(String),

@@ -18,8 +18,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub enum LocalEngineError {
     #[error(
-        "DOCKER_HOST is {}, which is not a socket of this host; secrets are mounted from this host's memory, so use \
-         unix:// and a path",
+        "DOCKER_HOST is {}, which is not a local socket; secrets are mounted from this host's memory, so use unix:// \
+         and a path",
         host.escape_default()
     )]
     NotASocket { host: String },
@@ -27,9 +27,9 @@ pub enum LocalEngineError {
     NoSocket { path: String, source: EngineError },
     #[error("no container engine at {path}: {}; start it or set DOCKER_HOST", without_address(source))]
     Unreachable { path: String, source: EngineError },
-    #[error("this user may not use the container engine at {path}; add it to the group of that socket")]
+    #[error("this user may not use the container engine at {path}; add the user to the socket's group")]
     Denied { path: String, source: EngineError },
-    #[error("no container engine at {path}: it does not answer; start it or set DOCKER_HOST")]
+    #[error("no container engine at {path}: it is not responding; start it or set DOCKER_HOST")]
     Timeout { path: String },
     #[error(
         "the container engine at {path} supports API {}, but {}.{} is required; update it to Docker 20.10 or later",

@@ -13,7 +13,7 @@ use crate::sandbox::MOUNT_ON_HOST;
 pub enum ContainerError {
     #[error(transparent)]
     Engine(#[from] LocalEngineError),
-    #[error("this worker does not know mounts of kind {0}; update it")]
+    #[error("this worker does not support mounts of kind {0}; update it")]
     UnknownMount(i32),
     #[error(
         "image {} is not on this node and cannot be pulled: {source}{}",
@@ -29,7 +29,7 @@ pub enum ContainerError {
     Subnet(Overlap),
     #[error("cannot start '{}': {source}{}", image.escape_default(), start_hints(*lacks_files, *lacks_network))]
     Start { image: String, source: Box<Self>, lacks_files: bool, lacks_network: bool },
-    #[error("the engine does not see the secret files; {MOUNT_ON_HOST}")]
+    #[error("the engine cannot see the secret files; {MOUNT_ON_HOST}")]
     FilesNotVisible(#[source] LocalEngineError),
     #[error("cannot signal the process: {0}")]
     Signal(#[source] LocalEngineError),
@@ -37,7 +37,7 @@ pub enum ContainerError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum PullError {
-    #[error("the registry login is invalid")]
+    #[error("the registry credentials are invalid")]
     InvalidLogin,
     #[error(transparent)]
     Engine(LocalEngineError),
@@ -51,7 +51,7 @@ pub enum PullError {
 pub enum RegistryError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    #[error("the registry does not answer")]
+    #[error("the registry is not responding")]
     Timeout,
 }
 
@@ -94,20 +94,20 @@ fn login_hint(error: &PullError, has_login: bool) -> &'static str {
     if !["unauthorized", "denied", "no basic auth"].iter().any(|text| message.contains(text)) {
         ""
     } else if has_login {
-        "; the registry refuses the service's login; provide another one with --with-registry-auth"
+        "; the registry rejected the service's credentials; provide new credentials with --with-registry-auth"
     } else {
-        "; if the registry needs a login, run `docker login`, then update the service with --with-registry-auth"
+        "; if the registry requires credentials, run `docker login`, then update the service with --with-registry-auth"
     }
 }
 
 fn start_hints(lacks_files: bool, lacks_network: bool) -> String {
     let mut hints = String::new();
     if lacks_files {
-        hints.push_str("; the engine does not see the secret files; ");
+        hints.push_str("; the engine cannot see the secret files; ");
         hints.push_str(MOUNT_ON_HOST);
     }
     if lacks_network {
-        hints.push_str("; create it on this machine's engine, or at the docker.sock of the cluster");
+        hints.push_str("; create it on this machine's engine, or through the cluster's docker.sock");
     }
     hints
 }

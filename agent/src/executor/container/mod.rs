@@ -234,7 +234,7 @@ impl Executor for Containers {
         let docker = self.engine.client().ok_or(ExecutorError::NoContainers)?;
         // An engine that does not answer is asked again while the container is followed.
         let _ = self.connect().await;
-        job.log.note("the worker was restarted; what the task has printed until now is lost");
+        job.log.note("the worker was restarted; the task's earlier output is lost");
         let mut container = Container::new(docker, self.engine.clone(), job);
         container.networks_in_use = networks::adopt_networks(job).await;
         container.adopt(absolute).await;

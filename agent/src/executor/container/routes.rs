@@ -8,7 +8,8 @@ use wardroom_engine::is_bridge_of_engine;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the subnet {subnet} overlaps this node's route to {route} on {interface}; choose another subnet, or leave it out"
+    "the subnet {subnet} overlaps this node's route to {route} on {interface}; choose another subnet, or omit the \
+     subnet"
 )]
 pub struct Overlap {
     subnet: IpNet,

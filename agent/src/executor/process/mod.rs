@@ -49,7 +49,7 @@ pub enum SpawnError {
     Io(#[from] std::io::Error),
     #[error("this worker is shutting down")]
     ShuttingDown,
-    #[error("the process ended at once")]
+    #[error("the process exited immediately")]
     EndedAtOnce,
     /// `message` is what the shim has written.
     #[error("{message}")]

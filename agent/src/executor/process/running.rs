@@ -89,7 +89,7 @@ impl Group {
         }
         let exit = match self.child.wait().await {
             Ok(status) => exit(status),
-            Err(error) => Exit { code: -1, error: format!("cannot determine how the process ended: {error}") },
+            Err(error) => Exit { code: -1, error: format!("cannot determine how the process exited: {error}") },
         };
         self.exit.insert(exit).clone()
     }
@@ -173,7 +173,7 @@ fn exit(status: ExitStatus) -> Exit {
     match (status.code(), status.signal()) {
         (Some(code), _) => Exit::with_code(code),
         (None, Some(signal)) => Exit { code: 128 + signal, error: format!("killed by signal {signal}") },
-        (None, None) => Exit { code: -1, error: "ended in an unknown way".into() },
+        (None, None) => Exit { code: -1, error: "exited for an unknown reason".into() },
     }
 }
 

@@ -48,7 +48,7 @@ pub fn begin(
     let place = command.iter().position(|word| word == "build");
     let place = place.ok_or_else(|| Report::usage("the command does not build an image").hint(EXAMPLE))?;
     let failed =
-        |error: io::Error| Report::failure(format!("cannot create a temporary folder for the image's id: {error}"));
+        |error: io::Error| Report::failure(format!("cannot create a temporary directory for the image id: {error}"));
     let folder = tempfile::tempdir().map_err(failed)?;
     let given = id_file(command).map(PathBuf::from);
     let image_id = given.clone().unwrap_or_else(|| folder.path().join("id"));
@@ -58,7 +58,7 @@ pub fn begin(
         let size = std::fs::metadata(files.path(target)).map_or(0, |file| file.len());
         if size > SECRET_BYTES_MAX {
             return Err(Report::failure(format!(
-                "{target} has {size} bytes; a build accepts at most {SECRET_BYTES_MAX}"
+                "{target} is {size} bytes; a build accepts at most {SECRET_BYTES_MAX}"
             )));
         }
         let path = files.seen_by_program(target, false);
@@ -165,15 +165,16 @@ impl ImageBuild {
             let name = names[leaked];
             return Err(Report::failure(format!("the image {id} contains the value of {name}: do not push it")).hint(
                 "read the secret with RUN --mount=type=secret, do not copy it, and do not pass it as ARG or ENV; then \
-                 rotate it",
+                 rotate the secret",
             ));
         }
         if let Some(first) = searched.missed.first() {
-            let reason = format!("parts of the image were not searched, first {}", sanitize(first));
+            let reason = format!("parts of the image were not searched, starting with {}", sanitize(first));
             return unsearched(
                 reason,
                 allow_unsearched,
-                "the rest contains no value; `wardroom scan` lists these parts: check them",
+                "no secret value was found in the other parts; list the unsearched parts with `wardroom scan` and \
+                 check them",
             );
         }
         names.dedup();

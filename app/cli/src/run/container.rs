@@ -87,7 +87,7 @@ fn refuse_options(options: &ContainerOptions) -> Result<(), Report> {
     match given.into_iter().find(|(_, is_given)| *is_given) {
         None => Ok(()),
         Some((option, _)) => Err(Report::usage(format!("{option} applies only to containers"))
-            .hint("name the image with --image IMAGE; an option of a program goes after the program's name")),
+            .hint("specify the image with --image IMAGE; options for a program go after the program's name")),
     }
 }
 
@@ -98,7 +98,7 @@ fn attachment(options: &ContainerOptions) -> Result<Attachment, Report> {
         (false, false) => Ok(Attachment { stdin: true, tty: has_terminal && stdout().is_terminal() }),
         // A terminal would echo the input, and never see its end.
         (true, true) if !has_terminal => {
-            Err(Report::usage("the input device is not a TTY").hint("leave out -t when the input is a pipe or a file"))
+            Err(Report::usage("the input device is not a TTY").hint("omit -t when the input is a pipe or a file"))
         }
         (stdin, tty) => Ok(Attachment { stdin, tty }),
     }
@@ -121,7 +121,7 @@ fn mount(text: &str) -> Result<v1::Mount, Report> {
     }
     // An unset variable in `-v "$DATA:/data"` must not send the data to a volume that is removed with the container.
     if text.starts_with(':') {
-        return Err(invalid("the source is empty").hint("name a directory or a volume before the colon"));
+        return Err(invalid("the source is empty").hint("specify a directory or a volume before the colon"));
     }
     if !mount.target.starts_with('/') {
         return Err(invalid("the path in the container must be absolute").hint("for example: -v ./data:/data"));
@@ -133,7 +133,7 @@ fn mount(text: &str) -> Result<v1::Mount, Report> {
         return Err(invalid("the shell has not expanded ~").hint("write $HOME instead"));
     }
     if mount.kind() == MountKind::Volume && mount.source.contains('/') {
-        return Err(invalid("the name of a volume has no slash").hint("begin a relative path with ./"));
+        return Err(invalid("a volume name cannot contain a slash").hint("start a relative path with ./"));
     }
     if mount.source.starts_with('.') {
         let here = std::env::current_dir();
@@ -153,7 +153,8 @@ fn container_failed(error: &dyn Display) -> Report {
     let message = error.to_string();
     let report = |exit| Report::new(exit, clean_lines(&message));
     if message.contains("address already in use") || message.contains("port is already allocated") {
-        return report(Exit::CannotRun).hint("publish another port with -p, or stop what listens there (`ss -ltnp`)");
+        return report(Exit::CannotRun)
+            .hint("publish another port with -p, or stop the process that is listening on this port (`ss -ltnp`)");
     }
     if ["invalid volume", "volume name", "mount point"].iter().any(|cause| message.contains(cause)) {
         return report(Exit::CannotRun).hint("check the names and paths after -v");

@@ -54,8 +54,9 @@ pub fn wanted(arguments: &Run, user: &User, existing: &[String]) -> Result<Requi
         let before = requested.len();
         requested.extend(named.map(|(name, rest)| (format!("{}={name}", capitals(rest)), false)));
         if requested.len() == before {
-            return Err(Report::new(Exit::NotFound, format!("no secret name begins with {prefix}"))
-                .hint("`wardroom secret ls` lists all secrets; a runner gets only those that its token names"));
+            return Err(Report::new(Exit::NotFound, format!("no secret name starts with {prefix}")).hint(
+                "`wardroom secret ls` lists all secrets; a runner can access only the secrets that its token allows",
+            ));
         }
     }
     for (text, is_path) in requested {
@@ -105,7 +106,7 @@ fn owned(text: &str, user: &User) -> Result<v1::Grant, Report> {
     }
     if grant.target.starts_with('/') {
         return Err(Report::usage(format!("target '{}' is outside /run/secrets", grant.target))
-            .hint("choose a file below /run/secrets: target=FILE"));
+            .hint("choose a file inside /run/secrets: target=FILE"));
     }
     Ok(grant)
 }
@@ -174,14 +175,14 @@ fn fill(variable: &Variable, files: &SecretFiles, is_container: bool) -> Result<
         return Err(Report::failure(format!(
             "the value for {name} contains a zero byte, which variables cannot contain"
         ))
-        .hint("use a file instead: --secret in place of --env"));
+        .hint("use a file instead: --secret instead of --env"));
     }
     if name.len() + bytes.len() + 2 > VARIABLE_BYTES_MAX {
         return Err(Report::failure(format!(
-            "the value for {name} has {} bytes; a variable can have at most 128 KiB",
+            "the value for {name} is {} bytes; a variable is limited to 128 KiB",
             bytes.len()
         ))
-        .hint("use a file instead: --env-path in place of --env"));
+        .hint("use a file instead: --env-path instead of --env"));
     }
     Ok(EnvVariable { name: name.clone(), value: OsString::from_vec(std::mem::take(&mut bytes)) })
 }

@@ -35,7 +35,7 @@ const TOKEN_BYTES_MAX: usize = 64 * 1024;
 /// How long the managers may take to provide the files, an election included.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const NEW_TOKEN: &str =
-    "an administrator creates a token with `wardroom operator add NAME --role runner --secret NAME`";
+    "an administrator can create a token with `wardroom operator add NAME --role runner --secret NAME`";
 
 pub enum Lender<'a> {
     /// The worker of this machine.
@@ -81,7 +81,9 @@ pub fn token(
         },
     };
     let token = RunnerToken::parse(text.expose());
-    token.map(Some).map_err(|error| Report::usage(format!("{source} has no runner's token: {error}")).hint(NEW_TOKEN))
+    token
+        .map(Some)
+        .map_err(|error| Report::usage(format!("{source} does not contain a runner token: {error}")).hint(NEW_TOKEN))
 }
 
 impl<'a> Lender<'a> {
@@ -107,8 +109,8 @@ impl<'a> Lender<'a> {
                 if !arguments.renders.is_empty() && !session.target.is_swarm() {
                     if session.view(&[Kind::Cluster]).await?.cluster.is_some_and(|it| it.format < MONITORING_FORMAT) {
                         session.output.warn(
-                            "until all managers are upgraded, the cluster keeps no record of rendered files, \
-                             and a revoke will not name them",
+                            "until all managers are upgraded, the cluster keeps no record of rendered files, and a \
+                             revoke will not list them",
                         );
                     }
                     spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), rendered_copies::paths(&arguments.renders));
@@ -147,7 +149,7 @@ async fn job_identity() -> Result<SecretBytes, Report> {
     let own =
         own.map_err(|error| Report::failure(format!("GitHub did not give this job an identity token: {error}")))?;
     own.ok_or_else(|| {
-        Report::new(Exit::Permission, "this job has no identity token, which its runner's token needs").hint(
+        Report::new(Exit::Permission, "this job has no identity token, which the runner token requires").hint(
             "in GitHub, give the job `permissions: {contents: read, id-token: write}`; in GitLab, add `id_tokens: \
              {WARDROOM_ID_TOKEN: {aud: wardroom}}`; for Jenkins and CircleCI, see `wardroom help recipes`",
         )
@@ -194,16 +196,17 @@ impl Lent<'_> {
                     dir = runner.secrets_dir() => dir.map_err(|reason| {
                         Report::failure(format!("cannot provide the secrets: {}", clean_lines(&reason.to_string())))
                     })?,
-                    () = removed => return Err(Report::failure("the cluster has ended this runner").hint(NEW_TOKEN)),
+                    () = removed => return Err(Report::failure("the cluster has stopped this runner").hint(NEW_TOKEN)),
                     () = tokio::time::sleep(DELIVERY_TIMEOUT) => {
                         return Err(Report::new(Exit::Timeout, "the secrets were not provided in time")
-                            .hint("check that the managers have a leader, and that /dev/shm here has space"));
+                            .hint("check that the managers have a leader, and that /dev/shm on this machine has free \
+                                   space"));
                     }
                 };
                 let removed = runner.removed();
                 tokio::spawn(async move {
                     removed.await;
-                    note("the cluster has ended this runner, so its secrets are erased; the program continues");
+                    note("the cluster has stopped this runner, so its secrets were erased; the program keeps running");
                 });
                 Ok(SecretFiles { dir, is_mounted: false })
             }
@@ -249,8 +252,8 @@ fn refused(failure: CallFailure) -> Report {
         CallFailure::Refused(status) => refused_by_manager(status.into()),
         CallFailure::Unanswered(Obstacle::OtherRoot, _) => Report::new(
             Exit::Permission,
-            "the managers do not have the root that the token names: it is for another cluster, or the root was \
-             rotated",
+            "the managers do not have the root certificate that the token specifies: the token is for another cluster, \
+             or the root was rotated",
         )
         .hint(format!("nothing was sent; {NEW_TOKEN}")),
         CallFailure::Unanswered(Obstacle::Unproven, reason) => Report::new(Exit::Permission, reason),
@@ -265,7 +268,8 @@ fn refused_by_manager(error: CallError) -> Report {
     match error.cause() {
         Some(Cause::UnknownJoinToken) => Report::new(
             Exit::Permission,
-            "the cluster does not know this runner's token: it is mistyped, or its runner was removed or renewed",
+            "the cluster does not recognize this runner token: the token is mistyped, or its runner was removed or \
+             renewed",
         )
         .hint(NEW_TOKEN),
         // The message says how to get a new one.

@@ -124,7 +124,7 @@ async fn with_secrets(
                 }
                 return Ok(status);
             }
-            ChildExit::ToRestart => note("a secret has a new version, so the program is restarted"),
+            ChildExit::ToRestart => note("a secret has a new version, so the program is being restarted"),
         }
     }
 }
@@ -157,8 +157,8 @@ fn warn(wanted: &RequiredSecrets) {
     // Errors are ignored, as for a note.
     let _ = writeln!(
         std::io::stderr(),
-        "warning: environments leak: {} can be read by every child process, in /proc, and in logs of the program; \
-         a file is safer",
+        "warning: environment variables can leak: {} can be read by every child process, in /proc, and in the \
+         program's logs; a file is safer",
         names.join(", ")
     );
 }

@@ -118,7 +118,7 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
         let text = text(&job.template)?;
         for name in names(&text).into_iter().filter(|name| !is_given(name)) {
             if name.contains('/') {
-                return Err(Report::usage(format!("the template uses {name}, which is not a valid name of a secret"))
+                return Err(Report::usage(format!("the template uses {name}, which is not a valid secret name"))
                     .hint(format!("choose the secret with --secret source=NAME,target={name}")));
             }
             secrets.push(name);
@@ -127,9 +127,10 @@ pub async fn lent(render: &Render, lender: Lender<'_>) -> Result<u8, Report> {
     secrets.sort_unstable();
     secrets.dedup();
     if secrets.is_empty() {
-        return Err(Report::usage("the templates use no secret").hint("write {{ secret \"NAME\" }}"));
+        return Err(Report::usage("the templates do not use any secret").hint("write {{ secret \"NAME\" }}"));
     }
-    let own = std::env::current_exe().map_err(|error| Report::failure(format!("cannot find this program: {error}")))?;
+    let own = std::env::current_exe()
+        .map_err(|error| Report::failure(format!("cannot find the wardroom binary: {error}")))?;
     let mut command = vec![own.display().to_string(), "render".to_owned()];
     command.extend(["--mode".to_owned(), render.mode.clone()]);
     command.extend(render.owner.iter().flat_map(|owner| ["--owner".to_owned(), owner.clone()]));
@@ -182,7 +183,7 @@ async fn watch_files(jobs: &[Job], access: &Access, dir: &Path, mut changes: Sec
         let pause = backoff.pause();
         for report in &failed {
             // Ignore errors: a warning must not end the watch.
-            let _ = writeln!(std::io::stderr(), "warning: {}; next try in {} s", report.message, pause.as_secs());
+            let _ = writeln!(std::io::stderr(), "warning: {}; retrying in {} s", report.message, pause.as_secs());
         }
         tokio::select! {
             _ = changes.next() => backoff.reset(),
@@ -200,7 +201,7 @@ fn remove_if_revoked(job: &Job, used: &[PathBuf], dir: &Path) {
     }
     let file = job.file.display();
     match std::fs::remove_file(&job.file) {
-        Ok(()) => super::note(&format!("{file} is removed, because one of its secrets was withdrawn")),
+        Ok(()) => super::note(&format!("{file} was removed, because one of its secrets was withdrawn")),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => super::note(&format!("{file} contains a withdrawn secret, and cannot be removed: {error}")),
     }
@@ -247,8 +248,10 @@ fn write(job: &Job, access: &Access, dir: &Path) -> Result<(), Report> {
     replace().map_err(|error: std::io::Error| {
         let report = Report::failure(format!("cannot write {file}: {error}"));
         match error.kind() {
-            std::io::ErrorKind::ResourceBusy => report.hint("the file itself is a mount; mount its folder instead"),
-            _ => report.hint("check that the folder exists and belongs to this user"),
+            std::io::ErrorKind::ResourceBusy => {
+                report.hint("the file itself is a mount point; mount its directory instead")
+            }
+            _ => report.hint("check that the directory exists and belongs to this user"),
         }
     })
 }
@@ -280,7 +283,7 @@ async fn run_commands(jobs: &[Job]) -> Vec<Report> {
                 Ok(()) => continue,
                 Err(error) => format!("was written, but its modification time cannot be set: {error}"),
             },
-            Ok(status) => format!("was written, but `{}` ended with {status}", sanitize(command)),
+            Ok(status) => format!("was written, but `{}` failed with {status}", sanitize(command)),
             Err(error) => format!("was written, but its command cannot be run: {error}"),
         };
         failed.push(Report::failure(format!("{} {reason}", job.file.display())));
@@ -306,7 +309,7 @@ fn folder(file: &Path) -> &Path {
 fn check_kind(file: &Path) -> Result<(), Report> {
     let kind = match std::fs::symlink_metadata(file).map(|found| found.file_type()) {
         Ok(kind) if kind.is_symlink() => "a link",
-        Ok(kind) if kind.is_dir() => "a folder",
+        Ok(kind) if kind.is_dir() => "a directory",
         Ok(kind) if kind.is_fifo() => "a pipe",
         Ok(kind) if kind.is_socket() => "a socket",
         Ok(kind) if !kind.is_file() => "a device",
@@ -315,9 +318,9 @@ fn check_kind(file: &Path) -> Result<(), Report> {
     let report = Report::usage(format!("{} is {kind}, and render writes only regular files", file.display()));
     match std::fs::canonicalize(file) {
         Ok(target) if target.is_file() && !file.starts_with("/dev/stdout") => {
-            Err(report.hint(format!("name the file that it points to: {}", target.display())))
+            Err(report.hint(format!("specify the file that it points to: {}", target.display())))
         }
-        _ => Err(report.hint("name a file in memory, e.g. /dev/shm/app.conf")),
+        _ => Err(report.hint("specify a file in memory, e.g. /dev/shm/app.conf")),
     }
 }
 
@@ -325,7 +328,7 @@ fn check_kind(file: &Path) -> Result<(), Report> {
 fn check_place(file: &Path, on_disk: bool) -> Result<(), Report> {
     let found = rustix::fs::statfs(folder(file));
     let found = found.map_err(|error| {
-        Report::failure(format!("cannot write {}: {error}", file.display())).hint("create its folder first")
+        Report::failure(format!("cannot write {}: {error}", file.display())).hint("create its directory first")
     })?;
     if on_disk || u64::try_from(found.f_type).is_ok_and(|kind| IN_MEMORY.contains(&kind)) {
         return Ok(());

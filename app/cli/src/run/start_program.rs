@@ -97,16 +97,18 @@ fn not_started(program: &str, dir: Option<&str>, reason: &str) -> Report {
         return report(Exit::CannotRun, reason).hint("check the path of the program, and that it is executable");
     }
     if reason.starts_with("cannot enter") {
-        return report(Exit::NoProgram, reason).hint("check the folder after --workdir");
+        return report(Exit::NoProgram, reason).hint("check the directory after --workdir");
     }
     // The kernel gives the same error if the program exists and its interpreter does not.
     match interpreter(program, dir) {
         Some(line) if line.ends_with('\r') => {
-            report(Exit::NoProgram, "its first line ends with CR, as Windows writes it")
-                .hint("save the script with LF line ends")
+            report(Exit::NoProgram, "its first line has a Windows line ending (CRLF)")
+                .hint("save the script with LF line endings")
         }
-        Some(line) => report(Exit::NoProgram, &format!("its first line names {}, which does not exist", line.trim()))
-            .hint("install that interpreter, or correct the line"),
+        Some(line) => {
+            report(Exit::NoProgram, &format!("its first line specifies {}, which does not exist", line.trim()))
+                .hint("install that interpreter, or correct the line")
+        }
         None => report(Exit::NoProgram, reason).hint(format!(
             "check the path of the program, or its name in PATH; if it is an image, write --image {shown}"
         )),

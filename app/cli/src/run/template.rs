@@ -213,7 +213,7 @@ fn with_text_functions(template: Template, budget: &Budget) -> Template {
                 .parse()
                 .ok()
                 .filter(|spaces| *spaces <= 1_000)
-                .ok_or_else(|| TemplateError::Exec("indent takes a number of spaces and a text".to_owned()))?;
+                .ok_or_else(|| TemplateError::Exec("indent requires a number of spaces and a string".to_owned()))?;
             for_indent.check_room(text.lines().count(), spaces)?;
             let indented = text.split_inclusive('\n').map(|line| match line {
                 "\n" => line.to_owned(),
@@ -233,7 +233,7 @@ fn with_text_functions(template: Template, budget: &Budget) -> Template {
 fn one<'a>(function: &str, args: &'a [Value]) -> Result<&'a Value, TemplateError> {
     match args {
         [value] => Ok(value),
-        _ => Err(TemplateError::Exec(format!("{function} takes one argument"))),
+        _ => Err(TemplateError::Exec(format!("{function} requires one argument"))),
     }
 }
 
@@ -245,7 +245,7 @@ fn texts<const COUNT: usize>(function: &str, args: &[Value]) -> Result<[String; 
     let texts: Vec<String> = args.iter().map(ToString::to_string).collect();
     texts
         .try_into()
-        .map_err(|_| TemplateError::Exec(format!("wrong number of arguments of {function}: {COUNT} expected")))
+        .map_err(|_| TemplateError::Exec(format!("wrong number of arguments for {function}: expected {COUNT}")))
 }
 
 /// Reads the secrets of one template.
@@ -261,7 +261,7 @@ impl SecretReader {
         let failed =
             |reason: &str| TemplateError::Exec(format!("secret {} {reason}", name_in_error(&self.source, &name)));
         if name.split('/').any(|part| part.is_empty() || part == "..") {
-            return Err(failed("is not a valid name of a secret file"));
+            return Err(failed("is not a valid secret file name"));
         }
         let bytes = limited_read::read(&self.dir.join(&name), SOURCE_BYTES_MAX);
         let bytes = bytes.map_err(|error| failed(&format!("cannot be read: {error}")))?;

@@ -90,7 +90,7 @@ impl TemporaryService {
         match ended {
             Ok(task) => task.map_err(|reason| {
                 Report::failure(format!("cannot provide the secrets: {reason}"))
-                    .hint("check with `wardroom node ls` that a worker runs on this machine")
+                    .hint("check with `wardroom node ls` that a worker is running on this machine")
             }),
             Err(view) => {
                 let word = match observe(&view) {
@@ -98,7 +98,7 @@ impl TemporaryService {
                     Observation::Done(_) => "the files arrived too late".to_owned(),
                 };
                 Err(Report::new(Exit::Timeout, format!("the secrets were not provided in time: {word}"))
-                    .hint("check with `wardroom node ls` that the worker of this machine is ready and active"))
+                    .hint("check with `wardroom node ls` that the worker on this machine is ready and active"))
             }
         }
     }
@@ -114,8 +114,8 @@ impl TemporaryService {
             Err(error) if error.kind() == CallKind::NotFound => self.index,
             Err(error) => {
                 session.output.note(&format!(
-                    "the secrets are not erased yet: {error}; the worker erases them after this command, or \
-                     remove service {}",
+                    "the secrets are not erased yet: {error}; the worker erases them after this command exits, or you \
+                     can remove service {}",
                     self.name
                 ));
                 return;
@@ -207,7 +207,7 @@ fn chosen(answer: Result<v1::InfoResponse, CallError>, is_remote: bool) -> Resul
         // Only embedded clusters have a socket without a daemon. The nodes of another cluster are on other machines.
         Err(CallError::UnknownCall(_)) if !is_remote => Ok(None),
         Err(error) => Err(Report::from(error).hint(
-            "the worker of this machine provides the secrets: start `wardroom daemon` here, and join the cluster",
+            "a worker on this machine must provide the secrets: start `wardroom daemon` here, and join the cluster",
         )),
     }
 }
@@ -216,7 +216,7 @@ fn of_daemon(info: &v1::InfoResponse) -> Result<String, Report> {
     match info.state() {
         LocalState::Active if !info.node_id.is_empty() => Ok(info.node_id.clone()),
         state => Err(Report::failure(format!("this machine is not an active node of a cluster ({})", state.word()))
-            .hint("the worker of this machine provides the secrets: see `wardroom swarm info`")),
+            .hint("a worker on this machine must provide the secrets: see `wardroom swarm info`")),
     }
 }
 

@@ -26,11 +26,11 @@ pub fn find(text: Option<&str>) -> Result<User, Report> {
     };
     // A variable without a value must not make the program run as root.
     if text.is_empty() || text.starts_with(':') {
-        return Err(Report::usage("the name of the user is empty").hint("give a name, or numbers as uid:gid"));
+        return Err(Report::usage("the user name is empty").hint("specify a name, or a numeric uid:gid"));
     }
     let found = look_up(text, &[]).map_err(|error| {
         let reason = error.to_string();
-        let (what, next) = reason.rsplit_once("; ").unwrap_or((&reason, "give numbers as uid:gid"));
+        let (what, next) = reason.rsplit_once("; ").unwrap_or((&reason, "specify a numeric uid:gid"));
         Report::usage(what).hint(next)
     })?;
     if uid != 0 && (found.uid, found.gid) != (uid, gid) {

@@ -63,18 +63,18 @@ pub enum AddressError {
     #[error("port {0} cannot be used: choose one from 1 to 65535")]
     Port(String),
     #[error(
-        "interface {interface} has more than one {family} address ({first} and {second}): name the address instead"
+        "interface {interface} has more than one {family} address ({first} and {second}): specify the address instead"
     )]
     Several { interface: String, family: &'static str, first: IpAddr, second: IpAddr },
-    #[error("interface {0} has no usable IPv4 or IPv6 address: name an address instead")]
+    #[error("interface {0} has no usable IPv4 or IPv6 address: specify an address instead")]
     None(String),
     #[error("could not choose an IP address to advertise since this system has multiple addresses on {0} - {SPECIFY}")]
     Choice(String),
     #[error("could not find the system's IP address - {SPECIFY}")]
     NoAddress,
     #[error(
-        "port {0} is in use by another program{swarm}: leave out the port to have a free one chosen, or give \
-         another one in --listen-addr and --advertise-addr",
+        "port {0} is in use by another program{swarm}: omit the port so that wardroom chooses a free one, or specify \
+         another port in --listen-addr and --advertise-addr",
         swarm = if *.0 == PORT { ", such as a Docker Swarm" } else { "" }
     )]
     Taken(u16),

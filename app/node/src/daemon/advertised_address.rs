@@ -103,7 +103,7 @@ async fn answers(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
 fn gone(hostname: &str, advertised: &str) -> String {
     format!(
         "other nodes expect manager {hostname} at {advertised}, but its machine no longer has this address: restore \
-         the address, or start the daemon there with --advertise-addr and the new one"
+         the address, or start that daemon with the new address in --advertise-addr"
     )
 }
 

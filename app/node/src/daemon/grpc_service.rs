@@ -98,7 +98,7 @@ fn caller<T>(request: &Request<T>) -> Actor {
 
 async fn collect(mut pieces: Streaming<v1::RestoreRequest>) -> Result<Restore, Status> {
     let headless =
-        || Status::invalid_argument("the first message must contain the head: use `wardroom backup restore`");
+        || Status::invalid_argument("the first message must contain the header: use `wardroom backup restore`");
     let mut first = pieces.message().await?.ok_or_else(headless)?;
     let head = first.head.take().ok_or_else(headless)?;
     let mut file = std::mem::take(&mut first.data);

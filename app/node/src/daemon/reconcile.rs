@@ -165,7 +165,7 @@ impl Supervisor {
         };
         match shown {
             Ok(()) => {
-                tracing::warn!("the certificate of this manager was not valid; it has issued a new one for itself");
+                tracing::warn!("this manager's certificate was not valid; the manager has issued a new one for itself");
                 // The new certificate is not recorded in the cluster yet.
                 member.stop_timer();
             }
@@ -196,9 +196,9 @@ impl Supervisor {
     /// Restarts the agent, which has stopped because it trusted a manager of another cluster.
     async fn restart_agent(&mut self) {
         tracing::error!(
-            "a manager reports that this node was removed, but its own cluster still has it: a cluster was split off \
-             with --force-new-cluster while this one was running. Remove that manager's address, or run \
-             `wardroom swarm leave` here"
+            "a manager reports that this node was removed, but the node's own cluster still lists it: another cluster \
+             was split off with --force-new-cluster while this cluster was running. Remove that manager's address, or \
+             run `wardroom swarm leave` here"
         );
         let Node::Member(member) = &mut self.node else { return };
         stop_agent(member).await;
@@ -307,7 +307,7 @@ pub fn ask_for_keys(
     let seams = seams?;
     let manifest = member.manifest.clone();
     let addresses = addresses(member);
-    tracing::info!(node = manifest.node_id, "asking for the cluster's keys");
+    tracing::info!(node = manifest.node_id, "requesting the cluster's keys");
     member.ask(async move {
         let answer = fetch_keys(&seams, &tls, &manifest.cluster_id, &manifest.node_id, &addresses).await;
         NodeEvent::Keys(files, answer)

@@ -49,7 +49,7 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
     }
     let runtime =
         tokio::runtime::Builder::new_multi_thread().thread_name("wardroom").enable_all().build().map_err(|error| {
-            Report::failure(format!("cannot start: {error}")).hint("check the limits of threads and open files")
+            Report::failure(format!("cannot start: {error}")).hint("check the limits on threads and open files")
         })?;
     runtime.block_on(serve(options))
 }
@@ -58,8 +58,8 @@ pub fn run(options: DaemonOptions) -> Result<u8, Report> {
 pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     logging::to_journal();
     if !state_dir.exists() {
-        return Err(Report::failure(format!("no task was ended, because {} does not exist", state_dir.display()))
-            .hint("give the --state-dir with which the daemon was started"));
+        return Err(Report::failure(format!("no task was stopped, because {} does not exist", state_dir.display()))
+            .hint("specify the --state-dir that the daemon was started with"));
     }
     let home = StateDir::open(state_dir)?;
     let Some(manifest) = Manifest::read(home.dir())? else { return Ok(()) };
@@ -110,7 +110,7 @@ async fn serve(options: DaemonOptions) -> Result<u8, Report> {
         signal = asked => {
             notify_systemd(NotifyState::Stopping);
             if is_restart(signal) {
-                tracing::info!("received a signal, stopping the daemon for a restart; its tasks go on");
+                tracing::info!("received a signal, stopping the daemon for a restart; its tasks keep running");
                 node.stop_for_restart().await.map(|()| EXIT_RESTART)
             } else {
                 tracing::info!("received a signal, stopping the daemon");
@@ -148,7 +148,7 @@ fn notify_systemd(state: NotifyState<'_>) {
 
 fn absolute(path: &Path) -> Result<PathBuf, Report> {
     std::path::absolute(path).map_err(|error| {
-        Report::usage(format!("{} is not a valid path: {error}", path.display())).hint("name another path")
+        Report::usage(format!("{} is not a valid path: {error}", path.display())).hint("specify another path")
     })
 }
 

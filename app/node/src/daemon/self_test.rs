@@ -70,7 +70,7 @@ async fn contact(net: &dyn Net, tls: &NodeTls, address: String) -> v1::ManagerCo
     };
     let problem = match timeout(CONNECT_TIMEOUT, connect).await {
         Ok(connected) => connected.err().unwrap_or_default(),
-        Err(_elapsed) => format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
+        Err(_elapsed) => format!("no response within {} s", CONNECT_TIMEOUT.as_secs()),
     };
     v1::ManagerContact { address, problem }
 }

@@ -131,12 +131,13 @@ impl DaemonEnvironment {
         keys: &OpenManagerKeys,
         tls: &NodeTls,
     ) -> Result<Manager, Report> {
-        let about = |error: &dyn Error| explain_with("the manager does not start", error);
+        let about = |error: &dyn Error| explain_with("the manager failed to start", error);
         let started = Manager::start(self.manager_config(manifest), keys.ring(), tls.clone(), self.seams(home)?).await;
         started.map_err(|error| match &error {
-            StartError::Bind { .. } => {
-                about(&error).hint("see what listens there with `ss -ltnp`, and whether this machine has the address")
-            }
+            StartError::Bind { .. } => about(&error).hint(
+                "check which process is listening on the address with `ss -ltnp`, and that this machine has the \
+                 address",
+            ),
             _ => about(&error),
         })
     }
@@ -161,7 +162,7 @@ impl DaemonEnvironment {
 
     /// Starts the agent, which adopts or ends the tasks that an earlier process has left, and connects to a manager.
     pub fn start_agent(&self, manifest: &Manifest, tls: &NodeTls) -> Result<Agent, Report> {
-        let about = |error: &dyn Error| explain_with("the agent does not start", error);
+        let about = |error: &dyn Error| explain_with("the agent failed to start", error);
         let config = AgentConfig {
             cluster_id: manifest.cluster_id.clone(),
             node_id: manifest.node_id.clone(),

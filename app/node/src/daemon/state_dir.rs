@@ -114,7 +114,7 @@ impl StateDir {
         let staged = NodeFiles::staged_key(&identity).map_err(|error| explain(&error))?;
         if let Some(key) = staged {
             return KeyRequest::with_key(key).map_err(|error| {
-                explain_with("the key of an earlier attempt to join cannot be used", &error)
+                explain_with("the key from an earlier join attempt cannot be used", &error)
                     .hint(format!("delete the files in {}; this machine then joins as a new node", identity.display()))
             });
         }
@@ -153,7 +153,10 @@ impl StateDir {
         }
         Err(Report::new(
             Exit::Conflict,
-            format!("{} contains the data of another node, but no manifest that names it", self.dir.display()),
+            format!(
+                "{} contains the data of another node, but no manifest that identifies the node",
+                self.dir.display()
+            ),
         )
         .hint("start the daemon with an empty --state-dir, or move this data away first"))
     }
@@ -183,10 +186,11 @@ fn check_contents(dir: &Path) -> Result<(), Report> {
     let known = [LOCK, IDENTITY, STORE, hooks::FOLDER, LOST_AND_FOUND, &replacement];
     match dir_lock::unknown_file(dir, &known).map_err(|error| cannot_use(dir, &error))? {
         None => Ok(()),
-        Some(name) => {
-            Err(Report::new(Exit::Conflict, format!("{} contains no node, but other files ({name})", dir.display()))
-                .hint("choose an empty directory, or one that does not exist yet, with --state-dir"))
-        }
+        Some(name) => Err(Report::new(
+            Exit::Conflict,
+            format!("{} does not contain a node, and is not empty ({name})", dir.display()),
+        )
+        .hint("choose an empty directory, or one that does not exist yet, with --state-dir")),
     }
 }
 
@@ -208,7 +212,7 @@ fn check_private(dir: &Path) -> Result<(), Report> {
 
 fn busy(dir: &Path, pid: u32) -> Report {
     let process = if pid == 0 { "another process".to_owned() } else { format!("process {pid}") };
-    Report::new(Exit::Conflict, format!("a daemon already runs in {} ({process})", dir.display()))
+    Report::new(Exit::Conflict, format!("a daemon is already running in {} ({process})", dir.display()))
         .hint("stop it first, or choose another directory with --state-dir")
 }
 

@@ -200,7 +200,7 @@ impl Supervisor {
             }
             DaemonRequest::Join(request, reply) => self.join(request, reply).await,
             DaemonRequest::Leave(request, actor, reply) => {
-                tracing::info!(by = actor.name, force = request.force, "this node leaves its cluster");
+                tracing::info!(by = actor.name, force = request.force, "this node is leaving its cluster");
                 let outcome = self.leave(request.force).await;
                 self.answer(reply, outcome);
             }
@@ -246,8 +246,8 @@ impl Supervisor {
             }
             NodeEvent::Failed(reason) => {
                 return Err(Report::failure(format!("the manager has stopped: {reason}")).hint(format!(
-                    "keep {}, and follow `wardroom help recovery`; after a full disk, it is enough to make room and \
-                     start the daemon again",
+                    "keep {}, and follow `wardroom help recovery`; if the disk was full, just free up space and start \
+                     the daemon again",
                     self.home.dir().display()
                 )));
             }

@@ -30,13 +30,13 @@ const STATUS_DELIVERY: Duration = Duration::from_millis(50);
 /// What happens to the node. Completes a sentence that begins with its name.
 const EFFECTS: [(Fault, &str); 8] = [
     (Fault::Stop, "has stopped"),
-    (Fault::Start, "runs again"),
-    (Fault::Freeze, "does not answer any more, while its connections stay open"),
-    (Fault::Thaw, "answers again"),
-    (Fault::Cut, "is cut off from all other nodes"),
+    (Fault::Start, "is running again"),
+    (Fault::Freeze, "is no longer responding, but its connections stay open"),
+    (Fault::Thaw, "is responding again"),
+    (Fault::Cut, "is disconnected from all other nodes"),
     (Fault::Join, "can reach the other nodes again"),
-    (Fault::FillDisk, "has no room on its disk"),
-    (Fault::FreeDisk, "has room on its disk again"),
+    (Fault::FillDisk, "has a full disk"),
+    (Fault::FreeDisk, "has free disk space again"),
 ];
 
 pub fn service(requests: mpsc::Sender<ClusterRequest>) -> DemoServer<impl Demo> {
@@ -56,7 +56,7 @@ impl Cluster {
     pub(super) async fn cause_fault(&mut self, request: &FaultRequest) -> Result<FaultResponse, Refusal> {
         let fault = request.fault();
         let effect = EFFECTS.iter().find(|(known, _)| *known == fault).map(|(_, effect)| *effect);
-        let effect = effect.ok_or_else(|| Refusal::invalid("this version of wardroom does not know that fault"))?;
+        let effect = effect.ok_or_else(|| Refusal::invalid("this version of wardroom does not support that fault"))?;
         let Some(place) = self.nodes.iter().position(|node| node.hostname() == request.node) else {
             let names: Vec<&str> = self.nodes.iter().map(ClusterNode::hostname).collect();
             let text = format!("node {} not found; the nodes are {}", sanitize(&request.node), names.join(", "));
@@ -75,7 +75,7 @@ impl Cluster {
         };
         if !ends_writes || !self.is_most_of_managers(can_write) {
             self.apply(place, fault).await?;
-            let why = "; it was the leader, and the other managers are too few to accept writes";
+            let why = "; it was the leader, and too few managers remain to accept writes";
             return Ok(FaultResponse { text: text + if ends_writes { why } else { "" }, gap_ms: 0 });
         }
         let router = self.router.clone();
@@ -87,8 +87,9 @@ impl Cluster {
         };
         let successor = router.leader().await.status().borrow().hostname.clone();
         let seconds = gap.as_secs_f64();
-        let text =
-            format!("{text}; it was the leader, {successor} leads now, and no write was accepted for {seconds:.2} s");
+        let text = format!(
+            "{text}; it was the leader, {successor} is the new leader, and no write was accepted for {seconds:.2} s"
+        );
         Ok(FaultResponse { text, gap_ms: u64::try_from(gap.as_millis()).unwrap_or(u64::MAX) })
     }
 
@@ -150,22 +151,22 @@ fn check(node: &ClusterNode, fault: Fault) -> Result<(), Refusal> {
     let is_full = is_disk_full(node);
     let is_manager = node.router.manager().is_some();
     let (state, possible): (&str, &[Fault]) = match (&node.running, node.environment.faults.link()) {
-        (None, _) => ("does not run", &[Fault::Start]),
+        (None, _) => ("is not running", &[Fault::Start]),
         (Some(_), Link::Frozen) => ("is frozen", &[Fault::Stop, Fault::Thaw]),
-        (Some(_), Link::Cut) => ("is cut off", &[Fault::Stop, Fault::Join]),
+        (Some(_), Link::Cut) => ("is disconnected", &[Fault::Stop, Fault::Join]),
         (Some(_), Link::Up) if is_full => {
             ("has a full disk", &[Fault::Stop, Fault::Freeze, Fault::Cut, Fault::FreeDisk])
         }
         (Some(_), Link::Up) if is_manager => {
-            ("runs without a fault", &[Fault::Stop, Fault::Freeze, Fault::Cut, Fault::FillDisk])
+            ("is running normally", &[Fault::Stop, Fault::Freeze, Fault::Cut, Fault::FillDisk])
         }
-        (Some(_), Link::Up) => ("runs without a fault, and has no manager", &[Fault::Stop, Fault::Freeze, Fault::Cut]),
+        (Some(_), Link::Up) => ("is running normally, and is not a manager", &[Fault::Stop, Fault::Freeze, Fault::Cut]),
     };
     if possible.contains(&fault) {
         return Ok(());
     }
     let words: Vec<String> = possible.iter().map(|fault| word(*fault)).collect();
-    Err(Refusal::state(format!("{} {state}; possible now: {}", node.hostname(), words.join(", "))))
+    Err(Refusal::state(format!("{} {state}; available actions: {}", node.hostname(), words.join(", "))))
 }
 
 /// The name of a fault on the command line.

@@ -34,9 +34,12 @@ async fn another_manager_replaces_a_leader_with_a_fault() {
         let node = leader(&cluster).await;
         let caused = cause(&client, fault, &node).await.unwrap();
         assert!(caused.gap_ms > 100 && caused.text.contains("no write was accepted for"), "{caused:?}");
-        assert!(caused.text.starts_with(&node) && !caused.text.contains(&format!("{node} leads now")), "{caused:?}");
+        assert!(
+            caused.text.starts_with(&node) && !caused.text.contains(&format!("{node} is the new leader")),
+            "{caused:?}"
+        );
         let refused = cause(&client, fault, &node).await.unwrap_err().to_string();
-        assert!(refused.contains("possible now: "), "{refused}");
+        assert!(refused.contains("available actions: "), "{refused}");
         assert_eq!(cause(&client, end, &node).await.unwrap().gap_ms, 0);
     }
     let unknown = cause(&client, Fault::Stop, "worker-9").await.unwrap_err().to_string();
@@ -48,7 +51,7 @@ async fn another_manager_replaces_a_leader_with_a_fault() {
     let other = if leader == "manager-1" { "manager-2" } else { "manager-1" };
     cause(&client, Fault::Cut, other).await.unwrap();
     let caused = cause(&client, Fault::Cut, &leader).await.unwrap();
-    assert!(caused.text.ends_with("the other managers are too few to accept writes"), "{caused:?}");
+    assert!(caused.text.ends_with("too few managers remain to accept writes"), "{caused:?}");
     cluster.shutdown().await;
 }
 
@@ -61,7 +64,7 @@ async fn a_leader_can_have_a_fault_while_all_disks_are_full() {
     }
     let leader = leader(&cluster).await;
     let caused = cause(&client, Fault::Cut, &leader).await.unwrap();
-    assert!(caused.text.ends_with("the other managers are too few to accept writes"), "{caused:?}");
+    assert!(caused.text.ends_with("too few managers remain to accept writes"), "{caused:?}");
     cluster.shutdown().await;
 }
 

@@ -76,8 +76,8 @@ fn open_existing(dir: &Path, wanted: &NewCluster, random: &dyn Random) -> Result
     let dir = dir.canonicalize().map_err(|error| cannot_write(dir, &error))?;
     let socket = dir.join(SOCKET);
     if socket.as_os_str().len() > SOCKET_PATH_BYTES {
-        return Err(Report::failure(format!("{} is too long a path for a socket", socket.display())).hint(format!(
-            "choose a directory with at most {} bytes in its path",
+        return Err(Report::failure(format!("the path {} is too long for a socket", socket.display())).hint(format!(
+            "choose a directory whose path is at most {} bytes long",
             SOCKET_PATH_BYTES - SOCKET.len() - 1
         )));
     }
@@ -154,8 +154,10 @@ fn check_free(dir: &Path) -> Result<(), Report> {
     let known = [LOCK, EPHEMERAL, LOST_AND_FOUND, &format!("{CLUSTER_MANIFEST}.new")];
     match dir_lock::unknown_file(dir, &known).map_err(|error| cannot_write(dir, &error))? {
         None => Ok(()),
-        Some(name) => Err(Report::failure(format!("{} contains no cluster, but other files ({name})", dir.display()))
-            .hint("choose an empty directory, or one that does not exist yet, with --dir")),
+        Some(name) => {
+            Err(Report::failure(format!("{} does not contain a cluster, and is not empty ({name})", dir.display()))
+                .hint("choose an empty directory, or one that does not exist yet, with --dir"))
+        }
     }
 }
 
@@ -281,7 +283,9 @@ mod tests {
         if !harness::skip::root_or_skip(NAME) {
             return;
         }
-        for (options, hint) in [("size=16k", "make room"), ("size=4k", "make room"), ("ro", "mount it writable")] {
+        for (options, hint) in
+            [("size=16k", "free up space"), ("size=4k", "free up space"), ("ro", "mount it read-write")]
+        {
             let scratch = tempfile::tempdir().unwrap();
             let Some(mounted) = Mounted::with(scratch.path(), options) else {
                 return harness::skip::skipped(NAME, "mount", "a root that may mount");

@@ -95,7 +95,7 @@ impl ClusterNode {
         }
         let MembershipState::Error(why) = running.status.borrow().membership.clone() else { return Ok(()) };
         self.stop().await;
-        Err(Report::failure(format!("{} does not start: {why}", self.hostname())))
+        Err(Report::failure(format!("{} failed to start: {why}", self.hostname())))
     }
 
     pub async fn stop(&mut self) {

@@ -109,7 +109,7 @@ pub(super) fn free_address(random: &dyn Random, nodes: &[&NodeEntry]) -> Result<
         }
     }
     Err(Report::failure(format!("no free port on loopback between {} and {}", PORTS.start, PORTS.end))
-        .hint("see what listens there with `ss -ltn`"))
+        .hint("check which ports are in use with `ss -ltn`"))
 }
 
 /// Deletes what an interrupted creation has left, the manifest last.

@@ -107,7 +107,7 @@ async fn start_at(
             if locked.is_locked() {
                 return Refusal::state(messages::LOCKED);
             }
-            Refusal::unreachable("no manager of this cluster answers: try again in a moment")
+            Refusal::unreachable("no manager of this cluster is responding: try again in a moment")
         },
     );
     let (order, orders) = mpsc::channel(ORDERS);
@@ -308,7 +308,7 @@ impl Cluster {
             return Ok(());
         }
         Err(Report::failure(format!("too many managers have stopped: {}", report.message))
-            .hint(format!("make room in {} or repair its disk, then start wardroom again", self.dir.dir.display())))
+            .hint(format!("free up space in {} or repair its disk, then start wardroom again", self.dir.dir.display())))
     }
 }
 

@@ -15,7 +15,7 @@ const FILE: JsonFile = JsonFile {
     name: CLUSTER_MANIFEST,
     format: 3,
     if_unreadable: "run this as the user who created the cluster",
-    if_newer: "use the wardroom that wrote it or a newer one, or choose another directory with --dir",
+    if_newer: "use the wardroom version that wrote it or a newer one, or choose another directory with --dir",
     if_damaged: "restore it from a backup, or choose another directory with --dir",
 };
 

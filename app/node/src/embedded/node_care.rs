@@ -36,7 +36,7 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> I
             epochs.retain(|other| *other != epoch);
             let how = "with the key that the other managers store";
             if let Err(refusal) = locks.open(key, system(), how, 0).await {
-                tracing::error!(%refusal, epoch, "a manager under an earlier unlock key could not be started");
+                tracing::error!(%refusal, epoch, "a manager that uses an earlier unlock key could not be started");
             }
         }
         if indices.changed().await.is_err() {
@@ -79,7 +79,7 @@ pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
                 continue;
             };
             if let Err(error) = leader.proposer().propose(system(), command).await {
-                tracing::warn!(%error, "a demoted manager runs no tasks yet; retrying");
+                tracing::warn!(%error, "a demoted manager cannot run tasks yet; retrying");
                 sleep(AGAIN).await;
             }
         }

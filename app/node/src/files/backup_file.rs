@@ -10,13 +10,13 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     // Its name is new, and not every network share has the links that `durable_file::create` needs.
     durable_file::replace(path, bytes, 0o600).map_err(|error| {
         let advice = match error.kind() {
-            ErrorKind::NotFound => "the folder does not exist; create it on every manager",
+            ErrorKind::NotFound => "the directory does not exist; create it on every manager",
             ErrorKind::ReadOnlyFilesystem => {
-                "the folder is read-only; under systemd, use /var/backups/wardroom or add ReadWritePaths= to the unit, \
-                 and restart the daemon if the folder was created after its start"
+                "the directory is read-only; under systemd, use /var/backups/wardroom or add ReadWritePaths= to the \
+                 unit, and restart the daemon if the directory was created after its start"
             }
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                "the folder is full; free space, or keep fewer backups"
+                "the directory is full; free up space, or keep fewer backups"
             }
             _ => return error,
         };

@@ -88,8 +88,8 @@ pub fn unknown_file(dir: &Path, known: &[&str]) -> io::Result<Option<String>> {
 /// Reports why a directory cannot be used, and suggests what to do. `option` names another one.
 pub fn cannot_use(dir: &Path, error: &io::Error, option: &str) -> Report {
     let hint = match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room there",
-        io::ErrorKind::ReadOnlyFilesystem => "mount it writable",
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free up space on that disk",
+        io::ErrorKind::ReadOnlyFilesystem => "mount it read-write",
         io::ErrorKind::PermissionDenied => "run this as the directory's owner",
         _ => "check the path and the disk",
     };

@@ -30,7 +30,7 @@ struct FormatOnly {
 pub enum ContentError {
     #[error("it does not describe a cluster")]
     NotACluster,
-    #[error("it does not name a node")]
+    #[error("it does not identify a node")]
     NotANode,
     #[error("a manager without a Raft id")]
     NoRaftId,
@@ -59,7 +59,7 @@ impl JsonFile {
         let FormatOnly { format } = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
         if format > self.format {
             return Err(Report::failure(format!(
-                "{} has format {format}, which this wardroom does not support (its newest is {})",
+                "{} has format {format}, which this wardroom does not support (the newest supported format is {})",
                 path.display(),
                 self.format
             ))

@@ -40,7 +40,7 @@ impl OpenManagerKeys {
             exposed: watch::Sender::new(false),
         });
         if let Err(error) = store.keyring.sweep() {
-            tracing::warn!(%error, "temporary files beside the keyring could not be removed; the next start retries");
+            tracing::warn!(%error, "temporary files next to the keyring could not be removed; the next start retries");
         }
         let ring = SharedKeyring::new(keyring, Arc::<Store>::clone(&store));
         Self { ring: Arc::new(ring), store }
@@ -141,7 +141,7 @@ impl Store {
     fn warn_of_exposed_key(&self) {
         match NodeFiles::was_exposed(&self.identity) {
             Ok(was) => publish(&self.exposed, was),
-            Err(error) => tracing::warn!(%error, "cannot check whether this node's key was on the disk in clear"),
+            Err(error) => tracing::warn!(%error, "cannot check whether this node's key was stored on disk unencrypted"),
         }
     }
 }

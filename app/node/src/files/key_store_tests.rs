@@ -185,7 +185,7 @@ fn a_node_key_that_does_not_match_the_keyring_is_reported() {
     }
     let again = fixture.reopen(&ring.unlock_key());
     let text = chain(&again.load_node().err().unwrap());
-    assert!(text.contains("restore both files from the same time"), "{text}");
+    assert!(text.contains("restore both files from the same backup"), "{text}");
 }
 
 fn saved(dir: &Path, autolock: bool) -> PathBuf {

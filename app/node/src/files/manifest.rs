@@ -19,7 +19,7 @@ const FILE: JsonFile = JsonFile {
     name: MANIFEST,
     format: 1,
     if_unreadable: "run the daemon as the user who owns its state directory",
-    if_newer: "start the wardroom that wrote it, or a newer one",
+    if_newer: "start the wardroom version that wrote it, or a newer one",
     if_damaged: "restore it from a backup of the directory; or move the directory away, start the daemon, and join \
         again",
 };

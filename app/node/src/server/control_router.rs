@@ -182,7 +182,7 @@ async fn call(
             AxumBody::new(StreamBody::new(BodyStream::new(body).take_until(lost.cancelled_owned())))
         })),
         () = lost.cancelled() => {
-            let message = "this manager does not reach the others any more: repeat the command";
+            let message = "this manager can no longer reach the other managers: repeat the command";
             Ok(tonic::Status::unavailable(message).into_http())
         }
     }

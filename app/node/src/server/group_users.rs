@@ -40,7 +40,8 @@ fn admit(request: &mut Request, router: &ControlRouter, marker: &Path) -> Result
     match router.manager() {
         Some(manager) => manager.admit(request),
         None if marker.exists() => Err(Status::permission_denied(
-            "Permission denied: only root may do this while the manager does not run, because it knows your role",
+            "Permission denied: only root may do this while the manager is not running, because your role cannot be \
+             checked",
         )),
         None => Ok(()),
     }

@@ -97,7 +97,7 @@ pub fn check_engine(socket: &Path) -> Result<(), Report> {
         return Ok(());
     };
     Err(Report::usage(format!(
-        "DOCKER_HOST names {}, which is this cluster's own socket for Docker's clients and not a container engine",
+        "DOCKER_HOST is set to {}, which is this cluster's own Docker API socket, not a container engine",
         own.display()
     ))
     .hint("start wardroom with `env -u DOCKER_HOST`, or set DOCKER_HOST to the socket of the engine"))

@@ -32,7 +32,7 @@ pub fn guests(named: Option<&str>) -> Result<Option<SocketGroup>, Report> {
     let Some(name) = named else { return Ok(SocketGroup::of(GROUP)) };
     let found = SocketGroup::of(name).ok_or_else(|| {
         Report::usage(format!("there is no group `{}` on this machine", wardroom_report::sanitize::sanitize(name)))
-            .hint("create it with `groupadd --system`, or name one that exists with --group")
+            .hint("create it with `groupadd --system`, or specify an existing group with --group")
     });
     found.map(Some)
 }
@@ -71,12 +71,12 @@ impl Drop for SocketFile {
 /// Binds a daemon's socket. Replaces a file that a crash has left, but fails if another process listens there.
 pub async fn bind_unused(path: &Path, guests: Option<SocketGroup>) -> Result<Socket, Report> {
     if UnixStream::connect(path).await.is_ok() {
-        return Err(Report::failure(format!("another process listens at {}", path.display()))
-            .hint("stop it, or name another path with --socket"));
+        return Err(Report::failure(format!("another process is listening on {}", path.display()))
+            .hint("stop it, or specify another path with --socket"));
     }
     bind(path, guests).map_err(|error| {
-        Report::failure(format!("cannot listen at {}: {error}", path.display()))
-            .hint("make its folder writable to the daemon's user, or name another path with --socket")
+        Report::failure(format!("cannot listen on {}: {error}", path.display()))
+            .hint("make its directory writable by the daemon's user, or specify another path with --socket")
     })
 }
 
@@ -168,7 +168,7 @@ mod tests {
             let _client = UnixStream::connect(&path).await.unwrap();
             assert!(connections.recv().await.is_some());
             let report = bind_unused(&path, None).await.err().unwrap();
-            assert!(report.message.contains("another process listens"), "{}", report.message);
+            assert!(report.message.contains("another process is listening"), "{}", report.message);
             drop(file);
             assert!(!path.exists());
         }

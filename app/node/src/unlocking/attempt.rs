@@ -71,7 +71,7 @@ impl UnlockAttempts {
         self.pace.follow(now_ms);
         let left_ms = self.pace.left_ms(now_ms);
         if left_ms > 0 {
-            let text = format!("too many wrong keys were given: try again in {} s", left_ms.div_ceil(1000));
+            let text = format!("too many wrong keys were entered: try again in {} s", left_ms.div_ceil(1000));
             return Err(Refusal::new(Code::ResourceExhausted, text));
         }
         let malformed = || Refusal::invalid(wardroom_keys::UnlockKeyError.to_string());
@@ -89,7 +89,7 @@ impl UnlockAttempts {
             |keyring: &LockedKeyring| (keyring.file.kek_epoch, keyring.file.kek_check) == (share.epoch, share.check);
         if !self.keyrings.iter().any(fits) {
             // This is no attempt to guess a key: epoch and check value are readable in both the share and the keyring.
-            let text = format!("{WRONG_KEY}: the share is of unlock key epoch {}, {}", share.epoch, self.needed());
+            let text = format!("{WRONG_KEY}: the share belongs to unlock key epoch {}, {}", share.epoch, self.needed());
             return Err(Refusal::new(Code::Unauthenticated, text));
         }
         match self.shares.add(share, now_ms)? {
@@ -98,7 +98,8 @@ impl UnlockAttempts {
             Collected::Forged => {
                 self.pace.failed(now_ms);
                 let text = format!(
-                    "{WRONG_KEY}: one of the shares is forged; enter all shares again, and use other ones if you can"
+                    "{WRONG_KEY}: one of the shares is forged; enter all shares again, and use different shares if you \
+                     can"
                 );
                 Err(Refusal::new(Code::Unauthenticated, text))
             }

@@ -136,7 +136,8 @@ impl Locks {
                 Ok(()) if self.is_locked() => {}
                 Ok(()) => tracing::info!("unlocked with the systemd credential"),
                 Err(refusal) => {
-                    tracing::error!(%refusal, "the systemd credential does not unlock: the lock stays closed");
+                    tracing::error!(%refusal, "the systemd credential is not a valid unlock key: the manager stays \
+                                               locked");
                     return;
                 }
             }

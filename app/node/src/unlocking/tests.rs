@@ -110,7 +110,7 @@ fn shares_of_another_key_are_refused_and_the_error_names_the_needed_epoch() {
     let mut unlocking = locked();
     let refusal = refused(&mut unlocking, shares(3, 5)[0].expose(), 0);
     assert_eq!(refusal.code, Code::Unauthenticated);
-    let words = "the share is of unlock key epoch 5, the key of epoch 2 opens manager-1";
+    let words = "the share belongs to unlock key epoch 5, the key of epoch 2 opens manager-1";
     assert!(refusal.text.contains(words), "{}", refusal.text);
     assert_eq!(unlocking.facts(0).wrong, 0, "a share of another key does not count as a wrong key");
 }

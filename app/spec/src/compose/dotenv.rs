@@ -16,7 +16,7 @@ use super::problem::Problems;
 use super::yaml_tree::SourceLocation;
 
 /// The note about a line of an `env_file` that sets nothing.
-pub const NO_VALUE: &str = "this line has no =, and your environment has no variable of its name";
+pub const NO_VALUE: &str = "this line has no =, and your environment has no variable with this name";
 
 /// The meaning of a dollar sign in a value.
 #[derive(Clone, Copy)]
@@ -65,13 +65,13 @@ pub fn parse(file: &str, bytes: &[u8], dollar: Dollar<'_>, problems: &mut Proble
             continue;
         }
         if value.as_ref().is_some_and(Value::has_surprising_escape) {
-            let cause = r"\n, \r or \t in double quotes, which is read as a line end or tab";
-            problems.warn(&place, format!("{name} has {cause}; single quotes keep a backslash"));
+            let cause = r"\n, \r or \t in double quotes, which is read as a newline or tab";
+            problems.warn(&place, format!("{name} has {cause}; use single quotes to keep the backslash"));
         }
         let value = value.map(|value| with_dollars(&name, value, dollar, &variables, &inserted, &place, problems));
         if let Some(first) = variables.get(&name) {
             let first = first.place.line;
-            problems.warn(&place, format!("{name} is set in line {first} too; this one counts"));
+            problems.warn(&place, format!("{name} is also set in line {first}; the later value is used"));
         }
         variables.insert(name, At { place, value });
     }
@@ -165,11 +165,11 @@ fn with_dollars(
 /// Why a line sets no variable. Never contains a part of the line.
 #[derive(Debug, thiserror::Error)]
 enum LineError {
-    #[error("NAME=value is expected, with a name of letters, digits and _")]
+    #[error("expected NAME=value, where NAME contains only letters, digits and _")]
     InvalidName,
-    #[error("the quote of its value is not closed")]
+    #[error("the value has no closing quote")]
     UnclosedQuote,
-    #[error("something follows the closing quote; write \\ before a quote that belongs to the value")]
+    #[error("unexpected text after the closing quote; write \\ before a quote that is part of the value")]
     TextAfterQuote,
 }
 
@@ -275,13 +275,13 @@ pub fn parse_env_file(file: &Arc<str>, bytes: &[u8], problems: &mut Problems) ->
             None => (line, None),
         };
         if name.is_empty() || name.contains(char::is_whitespace) || line.contains('\0') {
-            problems.refuse(&place, "NAME=value is expected, with a name that has no spaces");
+            problems.refuse(&place, "expected NAME=value, where NAME contains no spaces");
             continue;
         }
         if let Some(more) = value.as_deref().and_then(|value| lines_until_quote(value, &lines[number..])) {
             problems.refuse(
                 &place,
-                "a value in quotes goes over several lines, which env_file cannot have; store the value in a secret",
+                "a quoted value spans several lines, which env_file does not support; store the value in a secret",
             );
             number += more;
             continue;
@@ -290,7 +290,7 @@ pub fn parse_env_file(file: &Arc<str>, bytes: &[u8], problems: &mut Problems) ->
             continue;
         }
         if let Some(odd) = value.as_deref().and_then(kept_as_it_is) {
-            problems.warn_each(&place, format!("{odd}, as `docker stack` does it"));
+            problems.warn_each(&place, format!("{odd}, as in `docker stack`"));
         }
         variables.push((name.to_owned(), At { place, value }));
     }
@@ -318,9 +318,9 @@ fn kept_as_it_is(value: &str) -> Option<&'static str> {
     if is_quoted {
         Some("the quotes are part of the value")
     } else if value.contains(" #") {
-        Some("what follows the # is part of the value")
+        Some("the text after # is part of the value")
     } else if value.ends_with([' ', '\t']) {
-        Some("the blanks at the end are part of the value")
+        Some("trailing spaces are part of the value")
     } else {
         None
     }
@@ -388,21 +388,24 @@ mod tests {
     fn a_backslash_that_becomes_a_control_character_is_noted() {
         let (variables, notes) = read(r#"A="C:\new\tools""#, Dollar::Literal);
         assert_eq!(variables[0].1.as_deref(), Some("C:\new\tools"));
-        assert!(notes.len() == 1 && notes[0].ends_with("single quotes keep a backslash"), "{notes:?}");
+        assert!(notes.len() == 1 && notes[0].ends_with("use single quotes to keep the backslash"), "{notes:?}");
     }
 
     #[test]
     fn surprising_lines_are_reported_with_their_number() {
         let (variables, messages) = read("A=1\nB=\"x\ny\"\nA=2\nC=p$B\n", Dollar::Expand(&|_| None));
         assert_eq!(variables[2], ("C".to_owned(), Some("px\ny".to_owned())));
-        assert_eq!(messages, [".env:4:1: A is set in line 1 too; this one counts"]);
+        assert_eq!(messages, [".env:4:1: A is also set in line 1; the later value is used"]);
         let text = "A=1\nB=\"pa\\$word $A\"\nC='$A'\n";
         let (variables, _) = read(text, Dollar::Expand(&|name| (name == "A").then(|| "shell".to_owned())));
         assert_eq!(variables[1].1.as_deref(), Some("pa$word shell"));
         assert_eq!(variables[2].1.as_deref(), Some("$A"));
         let (_, messages) = read("A=s3cret$x\n=b\nC='s3cret\n", Dollar::Unclear);
         assert_eq!(messages.len(), 3);
-        assert!(messages[0].contains("A has a dollar sign") && messages[2].contains("not closed"), "{messages:?}");
+        assert!(
+            messages[0].contains("A has a dollar sign") && messages[2].contains("no closing quote"),
+            "{messages:?}"
+        );
         assert!(!messages.concat().contains("s3cret"));
     }
 }
@@ -421,8 +424,8 @@ mod env_file_tests {
         assert_eq!(
             problems.lines(),
             [
-                "a.env:7:1: NAME=value is expected, with a name that has no spaces",
-                "a.env:8:1: NAME=value is expected, with a name that has no spaces",
+                "a.env:7:1: expected NAME=value, where NAME contains no spaces",
+                "a.env:8:1: expected NAME=value, where NAME contains no spaces",
                 "a.env:9:1: this is not UTF-8 text; save the file as UTF-8",
             ]
         );
@@ -446,7 +449,7 @@ mod env_file_tests {
             let variables = parse_env_file(&"a.env".into(), text.as_bytes(), &mut problems);
             let names: Vec<&str> = variables.iter().map(|(name, _)| name.as_str()).collect();
             assert_eq!(names, ["A", "B"]);
-            let refused = "a.env:2:1: a value in quotes goes over several lines, which env_file cannot have; store the \
+            let refused = "a.env:2:1: a quoted value spans several lines, which env_file does not support; store the \
                            value in a secret";
             assert_eq!(problems.lines(), [refused]);
             assert_eq!(problems.warnings().count(), 0);
@@ -462,7 +465,7 @@ mod env_file_tests {
         assert_eq!(problems.lines(), [""; 0]);
         assert_eq!(
             problems.warnings().collect::<Vec<_>>(),
-            ["a.env:3:1: the quotes are part of the value, as `docker stack` does it"]
+            ["a.env:3:1: the quotes are part of the value, as in `docker stack`"]
         );
     }
 }

@@ -36,8 +36,7 @@ impl WrappedValues {
     ) -> bool {
         let continues = self.is_continued_by(name, value);
         if continues && self.0 != Previous::Continuation {
-            problems
-                .refuse(place, "this line looks like a part of the base64 value above; join the lines of that value");
+            problems.refuse(place, "this line looks like part of the base64 value above; join the lines of that value");
         }
         let end = value.unwrap_or(name);
         // A key in hex has 64 characters, too, and is followed by ordinary variables.
@@ -91,7 +90,7 @@ mod tests {
 
     #[test]
     fn both_formats_refuse_broken_and_encrypted_values_without_their_text() {
-        const BROKEN: &str = "f:2:1: this line looks like a part of the base64 value above";
+        const BROKEN: &str = "f:2:1: this line looks like part of the base64 value above";
         let line = "MDAw".repeat(16);
         for (text, refused) in [
             (format!("KEY={line}\nMDAwMDAwMDAwMDAwMDAwNw==\n"), BROKEN),

@@ -130,8 +130,8 @@ impl<'a, 'p> Fields<'a, 'p> {
             let text = match each(known).find(|row| row.keys == key) {
                 Some(KeyReason { reason: advice, .. }) => format!("{what}: `{key}` is not supported; {advice}"),
                 None => match did_you_mean::suggest(key, self.taken.iter().copied()) {
-                    Some(near) => format!("{what}: `{key}` is not a key; did you mean {near}?"),
-                    None => format!("{what}: `{key}` is not a key that wardroom knows; remove it"),
+                    Some(near) => format!("{what}: `{key}` is not a valid key; did you mean {near}?"),
+                    None => format!("{what}: `{key}` is not a known key; remove it"),
                 },
             };
             self.problems.refuse(&entry.place, text);
@@ -140,7 +140,7 @@ impl<'a, 'p> Fields<'a, 'p> {
 }
 
 fn expected(node: &Node, what: &str, wanted: &str, problems: &mut Problems) {
-    problems.refuse(&node.place, format!("{what} has to be {wanted}, and this is {}", node.noun()));
+    problems.refuse(&node.place, format!("{what} must be {wanted}, but it is {}", node.noun()));
 }
 
 fn scalar<'a>(node: &'a Node, what: &str, wanted: &str, problems: &mut Problems) -> Option<&'a Scalar> {
@@ -170,7 +170,7 @@ pub fn at(node: &Node, what: &str, problems: &mut Problems) -> Option<At<String>
 pub fn is_true(node: &Node, what: &str, problems: &mut Problems) -> bool {
     let Some(scalar) = scalar(node, what, "true or false", problems) else { return false };
     switch(&scalar.text).unwrap_or_else(|_| {
-        problems.refuse(&node.place, format!("{what} has to be true or false"));
+        problems.refuse(&node.place, format!("{what} must be true or false"));
         false
     })
 }
@@ -180,7 +180,7 @@ pub fn choice(node: &Node, what: &str, words: Words, problems: &mut Problems) ->
     let scalar = scalar(node, what, &wanted, problems)?;
     let found = value_of(words, &scalar.text);
     if found.is_none() {
-        problems.refuse(&node.place, format!("{what} has to be {wanted}"));
+        problems.refuse(&node.place, format!("{what} must be {wanted}"));
     }
     found
 }
@@ -213,7 +213,8 @@ pub fn pairs(node: &Node, what: &str, problems: &mut Problems) -> BTreeMap<Strin
     let mut pairs = BTreeMap::new();
     let mut put = |key: String, place: &SourceLocation, value: Option<String>, problems: &mut Problems| {
         if key.trim().is_empty() || key.contains(['\0', '=']) {
-            problems.refuse(place, format!("{what}: a name without = is expected, as NAME: value or - NAME=value"));
+            problems
+                .refuse(place, format!("{what}: a variable name cannot contain =; write NAME: value or - NAME=value"));
         } else {
             let place = place.clone();
             pairs.insert(key, At { place, value });

@@ -24,7 +24,8 @@ pub fn in_octal(node: &Node, what: &str, max: u32, problems: &mut Problems) -> O
             // Earlier releases read the number as octal.
             if decimal & !octal & READ_BY_GROUP_OR_OTHERS != 0 {
                 let remark = format!(
-                    "{what} {text} is decimal, as in Docker: 0{decimal:o}, which others than the owner may read"
+                    "{what} {text} is read as decimal, as in Docker, which gives 0{decimal:o} and lets users other \
+                     than the owner read the file"
                 );
                 problems.warn(&written.place, remark);
             }

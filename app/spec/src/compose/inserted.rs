@@ -9,7 +9,7 @@ const BYTES_MAX: usize = 16 * 1024 * 1024;
 pub struct Inserted(Cell<usize>);
 
 impl Inserted {
-    pub const TOO_MUCH: &str = "variables and env_file insert more than 16 MiB in all; use long values less often";
+    pub const TOO_MUCH: &str = "variables and env_file insert more than 16 MiB in total; use long values less often";
 
     pub fn add(&self, bytes: usize) {
         self.0.set(self.0.get().saturating_add(bytes));

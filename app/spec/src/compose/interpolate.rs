@@ -73,7 +73,8 @@ fn scalar_value(
             return scalar;
         }
         Ok(text) if text.len() > LONGEST => {
-            problems.refuse(place, "with its variables, this is longer than 256 KiB; use a file instead");
+            problems
+                .refuse(place, "after variable substitution, this value is longer than 256 KiB; use a file instead");
             String::new()
         }
         Ok(text) => text,
@@ -100,14 +101,14 @@ enum InterpolationError {
     LoneDollar,
     #[error("no name follows `${{`; {FORMS}")]
     NoName,
-    #[error("`${{{name}` does not end; {FORMS}")]
+    #[error("`${{{name}` is not closed; {FORMS}")]
     NoOperator { name: String },
-    #[error("variables are nested deeper than 16; name the inner ones first")]
+    #[error("variables are nested more than 16 levels deep; define the inner values as separate variables")]
     TooDeep,
-    #[error("the variable {name} has to be set; export it")]
+    #[error("the variable {name} must be set; export it")]
     Unset { name: String },
     /// `message` is the text after `?` in the file.
-    #[error("the variable {name} has to be set: {message}")]
+    #[error("the variable {name} must be set: {message}")]
     UnsetWithMessage { name: String, message: String },
 }
 
@@ -234,8 +235,9 @@ impl<'t> Reader<'t, '_> {
     /// A variable without a default. If it is not set, it is empty, with a warning.
     fn plain(&mut self, name: &str) -> String {
         (self.lookup)(name).unwrap_or_else(|| {
-            let text =
-                format!("the variable {name} is not set and counts as empty; export it, or write ${{{name}:-default}}");
+            let text = format!(
+                "the variable {name} is not set and is treated as empty; export it, or write ${{{name}:-default}}"
+            );
             self.problems.warn(self.place, text);
             String::new()
         })

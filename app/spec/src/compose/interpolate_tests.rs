@@ -57,12 +57,12 @@ fn unset_variables_are_reported() {
     assert!(problems.is_empty());
     assert_eq!(
         problems.warnings().collect::<Vec<_>>(),
-        ["c.yml:3:7: the variable UNSET is not set and counts as empty; export it, or write ${UNSET:-default}"]
+        ["c.yml:3:7: the variable UNSET is not set and is treated as empty; export it, or write ${UNSET:-default}"]
     );
     for (text, expected) in [
-        ("${UNSET:?give it}", "c.yml:3:7: the variable UNSET has to be set: give it"),
-        ("${EMPTY:?}", "c.yml:3:7: the variable EMPTY has to be set; export it"),
-        ("${UNSET?say $A}", "c.yml:3:7: the variable UNSET has to be set: say alpha"),
+        ("${UNSET:?give it}", "c.yml:3:7: the variable UNSET must be set: give it"),
+        ("${EMPTY:?}", "c.yml:3:7: the variable EMPTY must be set; export it"),
+        ("${UNSET?say $A}", "c.yml:3:7: the variable UNSET must be set: say alpha"),
         ("$1", "c.yml:3:7: a variable is expected after $, as $NAME or ${NAME}; write $$ for a dollar sign"),
         ("a$", "c.yml:3:7: a variable is expected after $, as $NAME or ${NAME}; write $$ for a dollar sign"),
         ("${A:-b", "c.yml:3:7: `${` is not closed; write } after the variable, or $$ for a dollar sign"),
@@ -77,9 +77,9 @@ fn unset_variables_are_reported() {
 #[test]
 fn depth_and_length_are_limited() {
     let deep = format!("{}x{}", "${U:-".repeat(40), "}".repeat(40));
-    assert!(expand(&deep).1.lines()[0].contains("nested deeper than 16"));
+    assert!(expand(&deep).1.lines()[0].contains("nested more than 16 levels deep"));
     let used = format!("{}x{}", "${A:-".repeat(40), "}".repeat(40));
-    assert!(expand(&used).1.lines()[0].contains("nested deeper than 16"));
+    assert!(expand(&used).1.lines()[0].contains("nested more than 16 levels deep"));
 }
 
 #[test]

@@ -82,7 +82,8 @@ fn combine(base: Node, over: Node, path: &[&str], problems: &mut Problems) -> No
             let before = Node::new(base.place.clone(), base_value);
             let now = Node::new(place.clone(), value);
             let text = format!(
-                "this is {}, and at {} it is {}; write both the same way, or put !override before this one",
+                "this value is {}, but the value at {} is {}; use the same form in both places, or put !override \
+                 before this value",
                 now.noun(),
                 before.place,
                 before.noun()

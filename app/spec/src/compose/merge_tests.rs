@@ -111,8 +111,7 @@ fn a_key_with_two_types_is_refused_with_both_locations() {
     let (_, problems) = merged(&["services: {a: {deploy: {replicas: 1}}}", "services: {a: {deploy: [x]}}"]);
     assert_eq!(
         problems,
-        ["2.yml:1:24: this is a list, and at 1.yml:1:24 it is a map; write both the same way, or put !override \
-             before \
-             this one"]
+        ["2.yml:1:24: this value is a list, but the value at 1.yml:1:24 is a map; use the same form in both places, \
+             or put !override before this value"]
     );
 }

@@ -111,7 +111,7 @@ impl<'t> Reader<'t, '_> {
             return self.stop(&SourceLocation { line, column: 1, ..place }, &format!("this line has {found}"));
         }
         let reason = error.info();
-        self.stop(&place, &format!("this is not YAML: {reason}; check indentation, colons and quotes here and above"))
+        self.stop(&place, &format!("invalid YAML: {reason}; check indentation, colons and quotes here and above"))
     }
 
     fn document(mut self) -> Result<Node, Stopped> {
@@ -120,7 +120,8 @@ impl<'t> Reader<'t, '_> {
             match self.event()? {
                 (Event::StreamEnd, _) => break,
                 (Event::DocumentStart(_), place) if root.is_some() => {
-                    let text = "a second document begins here; put each one into its own file, with its own -c";
+                    let text = "a second YAML document starts here; put each document in its own file, and pass each \
+                                file with -c";
                     return self.stop(&place, text);
                 }
                 (Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd, _) => {}
@@ -128,12 +129,12 @@ impl<'t> Reader<'t, '_> {
             }
         }
         let start = SourceLocation::start_of(&self.file);
-        root.map_or_else(|| self.stop(&start, "the file is empty; a compose file has at least `services:`"), Ok)
+        root.map_or_else(|| self.stop(&start, "the file is empty; a compose file needs at least `services:`"), Ok)
     }
 
     /// Reads the node that begins with this event. `level` is the number of lists and maps around it.
     fn node(&mut self, event: Event<'t>, place: SourceLocation, level: usize) -> Result<(Node, Size), Stopped> {
-        const TOO_DEEP: &str = "this is nested too deeply; use fewer levels";
+        const TOO_DEEP: &str = "this value is nested too deeply; use fewer levels";
         let mut size = Size { nodes: 1, levels: 1, bytes: NODE_BYTES };
         let (anchor, node) = match event {
             Event::Scalar(text, style, anchor, tag) => {
@@ -166,7 +167,10 @@ impl<'t> Reader<'t, '_> {
             }
             Event::Alias(anchor) => {
                 let Some((node, known)) = self.anchors.get(&anchor).cloned() else {
-                    return self.stop(&place, "this alias refers to a value that contains it; write the value out");
+                    return self.stop(
+                        &place,
+                        "this alias refers to a value that contains it; replace the alias with the value",
+                    );
                 };
                 self.nodes += known.nodes - 1;
                 self.bytes += known.bytes - NODE_BYTES;
@@ -212,7 +216,7 @@ impl<'t> Reader<'t, '_> {
         while let Some(Node { place, value, .. }) = self.child(level, size)? {
             let Some(node) = self.child(level, size)? else { break };
             let Value::Scalar(key) = value else {
-                self.problems.refuse(&place, "a key has to be one word; this is a list or a map");
+                self.problems.refuse(&place, "a key must be a string, not a list or a map");
                 continue;
             };
             if key.plain && key.text == "<<" {
@@ -231,7 +235,7 @@ impl<'t> Reader<'t, '_> {
         });
         for source in sources {
             let Value::Map(taken) = source.value else {
-                self.problems.refuse(&source.place, format!("`<<` needs a map, and this is {}", source.noun()));
+                self.problems.refuse(&source.place, format!("`<<` requires a map, but this is {}", source.noun()));
                 continue;
             };
             for entry in taken {

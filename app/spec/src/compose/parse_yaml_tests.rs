@@ -74,16 +74,17 @@ fn duplicate_keys_are_reported_with_both_locations() {
 
 #[test]
 fn files_that_are_not_compose_files_are_refused_with_a_reason() {
-    refused(b"", &["c.yml:1:1: the file is empty; a compose file has at least `services:`"]);
-    refused(b"# only a remark\n", &["c.yml:1:1: the file is empty; a compose file has at least `services:`"]);
+    refused(b"", &["c.yml:1:1: the file is empty; a compose file needs at least `services:`"]);
+    refused(b"# only a remark\n", &["c.yml:1:1: the file is empty; a compose file needs at least `services:`"]);
     refused(
         b"a: 1\n---\nb: 2\n",
-        &["c.yml:2:1: a second document begins here; put each one into its own file, with its own -c"],
+        &["c.yml:2:1: a second YAML document starts here; put each document in its own file, and pass each file with \
+           -c"],
     );
     refused(b"ab: \xc3\xa4\n  \xff", &["c.yml:2:3: this is not UTF-8 text; save the file as UTF-8"]);
-    refused(b"{a: [b]}: c\n", &["c.yml:1:1: a key has to be one word; this is a list or a map"]);
+    refused(b"{a: [b]}: c\n", &["c.yml:1:1: a key must be a string, not a list or a map"]);
     refused(b"a: !go x\n", &["c.yml:1:4: this tag is not supported; only !reset and !override are"]);
-    refused(b"<<: 5\na: 1\n", &["c.yml:1:5: `<<` needs a map, and this is text"]);
+    refused(b"<<: 5\na: 1\n", &["c.yml:1:5: `<<` requires a map, but this is text"]);
 }
 
 #[test]
@@ -95,7 +96,7 @@ fn a_tab_in_the_indentation_is_reported() {
     assert!(line.ends_with("the indentation contains a tab; YAML only allows spaces"), "{line}");
     let mut problems = Problems::default();
     assert!(read("c.yml", b"a: \"open\nb: 1\n", &mut problems).is_none());
-    assert!(problems.lines()[0].contains("this is not YAML: "), "{:?}", problems.lines());
+    assert!(problems.lines()[0].contains("invalid YAML: "), "{:?}", problems.lines());
 }
 
 #[test]
@@ -118,7 +119,10 @@ fn aliases_cannot_make_a_file_grow_without_limit() {
     assert!(read("c.yml", chain.as_bytes(), &mut problems).is_none());
     assert!(problems.lines()[0].contains("nested too deeply"), "{:?}", problems.lines());
 
-    refused(b"a: &a [*a]\n", &["c.yml:1:8: this alias refers to a value that contains it; write the value out"]);
+    refused(
+        b"a: &a [*a]\n",
+        &["c.yml:1:8: this alias refers to a value that contains it; replace the alias with the value"],
+    );
     for open in ["[", "{a: ", "- "] {
         let deep = open.repeat(5_000);
         let mut problems = Problems::default();

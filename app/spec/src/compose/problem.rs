@@ -77,7 +77,7 @@ impl Problems {
             count => format!("{what}, for {count} reasons"),
         };
         Err(Report::new(Exit::Usage, format!("{head}:\n{}", self.errors().join("\n")))
-            .hint("nothing was changed; correct the lines above, then run it again"))
+            .hint("nothing was changed; correct the lines above, then run the command again"))
     }
 
     /// A line for each error, without a limit.

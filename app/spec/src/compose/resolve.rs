@@ -83,15 +83,15 @@ pub fn mounts(
                     let reason = if written.starts_with('~') {
                         "~ stands for HOME, which is not set"
                     } else {
-                        "this file has no folder for relative paths"
+                        "this file has no directory to resolve relative paths against"
                     };
-                    problems.refuse(place, format!("service {key}: volume: {reason}; write the path out"));
+                    problems.refuse(place, format!("service {key}: volume: {reason}; use an absolute path"));
                     continue;
                 };
                 if ENGINE_SOCKETS.contains(&path.as_str()) {
                     let text = format!(
-                        "service {key}: {path} belongs to the engine of one machine, which is not a Swarm and knows no \
-                         services; to reach this cluster, mount {SOCKETS} on a manager and use \
+                        "service {key}: {path} is the socket of a single machine's engine, which is not a Swarm and \
+                         has no services; to access this cluster, mount {SOCKETS} on a manager and use \
                          unix://{SOCKETS}/docker.sock"
                     );
                     problems.warn(place, text);

@@ -108,7 +108,7 @@ fn test(node: &Node, what: &str, problems: &mut Problems) -> Vec<String> {
         _ => false,
     };
     if !fits {
-        let text = format!("{what} has to be [CMD, program, ...], [CMD-SHELL, line], [NONE] or one line of text");
+        let text = format!("{what} must be [CMD, program, ...], [CMD-SHELL, line], [NONE] or one line of text");
         problems.refuse(&node.place, text);
     }
     words

@@ -76,7 +76,8 @@ pub struct StackSecret {
 
 pub fn convert(compose: &Compose, context: &DeployContext<'_>, problems: &mut Problems) -> Stack {
     if let Some(name) = compose.name.as_ref().filter(|name| name.value != context.stack) {
-        let text = format!("the file names the stack {}, which is ignored: the command gives the name", name.value);
+        let text =
+            format!("the stack name {} in the file is ignored; the name from the command line is used", name.value);
         problems.warn(&name.place, text);
     }
     let mut stack =
@@ -113,9 +114,8 @@ fn secrets(declared: &BTreeMap<String, Secret>, kind: Kind, stack: &str, problem
         let name = secret_name(key, secret, stack);
         if !is_name(&name, 64, "-_.") {
             let text = format!(
-                "{noun} {key}: {name} is not a valid name; use letters, digits, -, _ and ., with a letter or digit \
-                 at both ends, \
-                 at most 64. A `name:` in the file is used without the stack's name before it"
+                "{noun} {key}: {name} is not a valid name; use at most 64 letters, digits, -, _ and ., starting and \
+                 ending with a letter or digit. A `name:` in the file is not prefixed with the stack name"
             );
             problems.refuse(&secret.place, text);
         }
@@ -158,8 +158,8 @@ fn spec(service: &Service, compose: &Compose, context: &DeployContext<'_>, probl
     let name = full_name(key, None, false, context.stack);
     if !is_name(&name, 63, "-_") {
         let text = format!(
-            "service {key}: {name} is not a valid name; use letters, digits, - and _, with a letter or digit at both \
-             ends, at most 63"
+            "service {key}: {name} is not a valid name; use at most 63 letters, digits, - and _, starting and ending \
+             with a letter or digit"
         );
         problems.refuse(&service.place, text);
     }
@@ -213,7 +213,7 @@ fn environment(service: &Service, context: &DeployContext<'_>, problems: &mut Pr
             let text = format!("service {key}: {}", dotenv::NO_VALUE);
             problems.warn_each(&at.place, text);
         } else {
-            let text = format!("service {key}: {name} has no value here and none in your environment; it stays unset");
+            let text = format!("service {key}: {name} has no value in the file or in your environment; it stays unset");
             problems.warn(&at.place, text);
         }
     }
@@ -262,9 +262,8 @@ fn warn_about_separation(stack: &Stack, problems: &mut Problems) {
             let others = services.iter().filter(|other| other.value.name != spread.value.name);
             let others: Vec<&str> = others.map(|other| other.value.name.as_str()).collect();
             let text = format!(
-                "network {network}: service names resolve only on the same machine, and {} may run on others than \
-                 {}; if so, \
-                 they cannot find each other by name",
+                "network {network}: service names resolve only on the same machine, and {} may run on a different \
+                 machine than {}; in that case, they cannot find each other by name",
                 spread.value.name,
                 others.join(", ")
             );

@@ -90,11 +90,11 @@ fn references_outside_of_the_file_are_resolved() {
 #[test]
 fn no_text_of_an_env_file_is_in_a_message() {
     let (_, problems) = converted("services: {a: {image: x, env_file: key.env, environment: [NOBODY]}}");
-    let text = "service a: this line has no =, and your environment has no variable of its name";
+    let text = "service a: this line has no =, and your environment has no variable with this name";
     assert_eq!(
         problems.warnings().collect::<Vec<_>>(),
         [
-            "c.yml:1:59: service a: NOBODY has no value here and none in your environment; it stays unset".to_owned(),
+            "c.yml:1:59: service a: NOBODY has no value in the file or in your environment; it stays unset".to_owned(),
             format!("key.env:2:1: {text}"),
             format!("key.env:3:1: {text}"),
         ]
@@ -144,7 +144,10 @@ fn invalid_and_duplicate_names_are_refused() {
     assert!(lines[2].contains("secret a: x y is not a valid name"), "{lines:?}");
     assert!(lines[3].contains("duplicate secret") && lines[3].contains("the first is at c.yml:3:"), "{lines:?}");
     let warnings: Vec<String> = problems.warnings().collect();
-    assert!(warnings.iter().any(|remark| remark.contains("names the stack other, which is ignored")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|remark| remark.contains("the stack name other in the file is ignored")),
+        "{warnings:?}"
+    );
 }
 
 #[test]
@@ -171,7 +174,10 @@ fn a_mounted_socket_of_the_engine_is_reported() {
 fn services_that_may_not_find_each_other_are_reported() {
     let (_, problems) = converted("services: {a: {image: x, deploy: {mode: global}}, b: {image: y}}");
     let warnings: Vec<String> = problems.warnings().collect();
-    assert!(warnings.iter().any(|remark| remark.contains("shop_a may run on others than shop_b")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|remark| remark.contains("shop_a may run on a different machine than shop_b")),
+        "{warnings:?}"
+    );
 }
 
 #[test]

@@ -150,7 +150,7 @@ impl Supervisor {
     fn worker_token(&self) -> Result<JoinToken, Refusal> {
         let manager = self.joined()?.manager.as_ref().ok_or_else(|| Refusal::state(messages::NOT_READY))?;
         let cluster = manager.replica().read(|state| state.cluster().cloned());
-        let cluster = cluster.ok_or_else(|| Report::failure("this manager has no state of a cluster"))?;
+        let cluster = cluster.ok_or_else(|| Report::failure("this manager has no cluster state"))?;
         let root = manager.root(&cluster).map_err(|error| explain(&error))?;
         let role = Role::Worker.as_str();
         let sealed = &cluster.token(Role::Worker).sealed_secret;
@@ -199,7 +199,7 @@ impl Supervisor {
             }
         };
         let manifest = addresses.only_manager(opened.cluster_id.clone(), id(random), raft_id);
-        let broken = |what: &str| Report::failure(format!("{what}: take another backup"));
+        let broken = |what: &str| Report::failure(format!("{what}: use another backup"));
         let cluster = opened.state.cluster().cloned().ok_or_else(|| broken("the backup contains no cluster"))?;
         let sealing_root = SealingRoot::from_bytes(&opened.sealing_root);
         let sealing_root = sealing_root.ok_or_else(|| broken("the backup has no sealing root"))?;
@@ -239,6 +239,6 @@ fn key(mut head: v1::RestoreHead) -> Result<BackupKey, Refusal> {
     match (secret(head.passphrase.take()), secret(head.identity.take())) {
         (Some(passphrase), None) => Ok(BackupKey::Passphrase(passphrase)),
         (None, Some(identity)) => Ok(BackupKey::Identity(identity)),
-        _ => Err(Refusal::invalid("give either the passphrase of the backup or the identity that decrypts it")),
+        _ => Err(Refusal::invalid("specify either the backup's passphrase or the identity that decrypts it")),
     }
 }

@@ -43,7 +43,7 @@ impl Supervisor {
         let text = SecretBytes::new(request.token.take().map(|mut token| token.take()).unwrap_or_default());
         let token = JoinToken::parse(text.expose()).map_err(|error| Refusal::invalid(error.to_string()))?;
         if request.remotes.is_empty() {
-            return Err(Refusal::invalid("no manager was named: add the HOST:PORT of a manager"));
+            return Err(Refusal::invalid("no manager was specified: add the HOST:PORT of a manager"));
         }
         let (listen, address, key) = if let Some(manifest) = &before {
             let key = KeyRequest::with_key(self.own_files()?.key).map_err(|error| explain(&error))?;

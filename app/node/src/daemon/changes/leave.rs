@@ -63,9 +63,9 @@ impl Supervisor {
             match tokio::time::timeout(ANNOUNCEMENT, call).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(failure)) => {
-                    tracing::warn!(%failure, "the managers could not be informed that this node leaves");
+                    tracing::warn!(%failure, "could not notify the managers that this node is leaving");
                 }
-                Err(_elapsed) => tracing::warn!("no manager has confirmed in time that this node leaves"),
+                Err(_elapsed) => tracing::warn!("no manager confirmed in time that this node is leaving"),
             }
         }
         self.stop_node().await;

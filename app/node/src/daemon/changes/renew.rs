@@ -112,7 +112,7 @@ impl Supervisor {
         });
         match shown {
             Ok(()) => {
-                tracing::info!("this node becomes a manager");
+                tracing::info!("this node is becoming a manager");
                 self.note_renewal();
             }
             Err(report) => {

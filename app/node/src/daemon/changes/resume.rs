@@ -43,7 +43,7 @@ impl Supervisor {
     fn move_address(&self, manifest: &mut Manifest) -> Result<(), Report> {
         let Some(given) = &self.advertise else { return Ok(()) };
         let moved = Addresses::resolve(&manifest.listen, given, ListenPort::of(manifest)).map_err(|refusal| {
-            Report::usage(refusal.text).hint("name an address of this machine with --advertise-addr")
+            Report::usage(refusal.text).hint("specify an address of this machine with --advertise-addr")
         })?;
         manifest.advertise = moved.advertise.to_string();
         Ok(())

@@ -56,7 +56,7 @@ pub fn shape(root: &Node, problems: &mut Problems) -> Compose {
     };
     fields.refuse_rest(unsupported::TOP);
     if compose.services.is_empty() && problems.is_empty() {
-        problems.refuse(&root.place, "the file has no services; write at least one under `services:`");
+        problems.refuse(&root.place, "the file has no services; define at least one under `services:`");
     }
     compose
 }
@@ -73,7 +73,7 @@ fn named<T>(
             entries.iter().map(|entry| (entry.key.clone(), read(entry, fields.problems))).collect()
         }
         Some(node) => {
-            let text = format!("{key} has to be a map of names, and this is {}", node.noun());
+            let text = format!("{key} must be a map of names, but it is {}", node.noun());
             fields.problems.refuse(&node.place, text);
             BTreeMap::new()
         }
@@ -91,7 +91,7 @@ fn standing(fields: &mut Fields<'_, '_>) -> (Option<String>, bool) {
     let Some(mut external) = fields.below("external") else { return (name, true) };
     let inner = external.text("name");
     if name.is_some() && inner.is_some() {
-        let text = format!("{what}: external.name and name have the same meaning; keep name");
+        let text = format!("{what}: external.name and name mean the same; use only name");
         external.problems.refuse(&node.place, text);
     }
     external.refuse_rest(&[]);

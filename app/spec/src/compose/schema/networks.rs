@@ -12,7 +12,7 @@ use crate::compose::yaml_tree::{Entry, Node, SourceLocation, Value};
 
 const IGNORED_USE: Reasons<'static> = &[KeyReason {
     keys: "priority gw_priority mac_address link_local_ips interface_name",
-    reason: "the engine chooses",
+    reason: "the engine chooses this setting",
 }];
 
 /// A service on a network.

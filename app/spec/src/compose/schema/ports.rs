@@ -28,7 +28,7 @@ pub fn used(nodes: &[Node], service: &str, problems: &mut Problems) -> Vec<v1::P
             };
             if let Some(other) = ports.iter().find(same) {
                 let text = format!(
-                    "service {service}: port {} is published twice; the other is at {}",
+                    "service {service}: port {} is published twice; the other entry is at {}",
                     port.published, other.place
                 );
                 problems.refuse(&node.place, text);
@@ -75,7 +75,7 @@ fn long(node: &Node, service: &str, problems: &mut Problems) -> Vec<v1::Port> {
     let published = published.map_or(Some(None), |text| PortRange::parse(&text).map(Some));
     let target = target.and_then(|text| PortRange::parse(&text)).filter(|range| range.count() == 1);
     let (Some(target), Some(published)) = (target, published) else {
-        let text = format!("{what}: a target from 1 to 65535 is needed; published has the same limits");
+        let text = format!("{what}: target is required; target and published must be between 1 and 65535");
         problems.refuse(&node.place, text);
         return Vec::new();
     };

@@ -47,11 +47,11 @@ fn a_container_with_everything() {
     assert_eq!(run.stop_signal, "SIGUSR1");
     assert_eq!(run.stop_grace_ms, Some(90_000));
     assert_eq!(run.container_labels["b"], "");
-    refused("ulimits: {nofile: {soft: 1, hrad: 2}}", "ulimits.nofile: `hrad` is not a key; did you mean hard?");
+    refused("ulimits: {nofile: {soft: 1, hrad: 2}}", "ulimits.nofile: `hrad` is not a valid key; did you mean hard?");
     refused("command: a 'b", "command: a quote is not closed");
     refused("init: maybe", "init: expected true or false");
     refused("stop_grace_period: 5", "invalid duration");
-    refused("user: [a]", "user has to be text, and this is a list");
+    refused("user: [a]", "user must be text, but it is a list");
 }
 
 #[test]
@@ -63,8 +63,8 @@ fn environment_keeps_variables_of_the_caller() {
     let service = web("environment: {A: 1.0, B: 0x10, C: '1.0', D: x}");
     let values: Vec<_> = service.environment.values().map(|at| at.value.as_deref().unwrap_or_default()).collect();
     assert_eq!(values, ["1", "16", "1.0", "x"], "numbers without quotes become those of Docker");
-    refused("environment: ['=x']", "a name without = is expected");
-    refused("environment: text", "has to be a map or a list of KEY=value");
+    refused("environment: ['=x']", "a variable name cannot contain =");
+    refused("environment: text", "must be a map or a list of KEY=value");
 }
 
 #[test]
@@ -91,8 +91,8 @@ fn ports_in_both_syntaxes() {
     refused("ports: ['80-82:80-81']", "both ranges must have the same length");
     refused("ports: ['1-60000']", "more than 1000 ports");
     refused("ports: ['0:80']", "expected for example 8080:80, 8080-8081:80-81 or 53:53/udp");
-    refused("ports: ['80:80', '80:81']", "port 80 is published twice; the other is at c.yml:1:");
-    refused("ports: [{target: 70000}]", "a target from 1 to 65535 is needed");
+    refused("ports: ['80:80', '80:81']", "port 80 is published twice; the other entry is at c.yml:1:");
+    refused("ports: [{target: 70000}]", "target is required; target and published must be between 1 and 65535");
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn mounts_in_both_syntaxes() {
     assert_eq!((mounts[0].value.relabel.as_str(), mounts[0].value.propagation.as_str()), ("z", "rslave"));
     assert_eq!((mounts[1].value.kind(), mounts[1].value.source.as_str()), (MountKind::Volume, ""));
     assert_eq!(mounts[2].value.tmpfs_bytes, 1 << 20);
-    refused("volumes: ['a:b']", "has to be an absolute path");
-    refused("volumes: ['a:/b', 'c:/b/']", "/b is mounted twice; the other is at c.yml:1:");
+    refused("volumes: ['a:b']", "must be an absolute path");
+    refused("volumes: ['a:/b', 'c:/b/']", "/b is mounted twice; the other entry is at c.yml:1:");
 }
 
 #[test]
@@ -131,8 +131,8 @@ fn health_checks() {
     assert_eq!((check.interval_ms, check.timeout_ms, check.start_period_ms, check.retries), (5_000, 1_000, 2_000, 4));
     assert_eq!(health("{disable: true}").unwrap().test, ["NONE"]);
     assert_eq!(health("{test: [NONE]}").unwrap().test, ["NONE"]);
-    refused("healthcheck: {test: [curl]}", "has to be [CMD, program, ...]");
-    refused("healthcheck: {test: a, disable: true}", "exclude each other");
+    refused("healthcheck: {test: [curl]}", "must be [CMD, program, ...]");
+    refused("healthcheck: {test: a, disable: true}", "cannot be combined");
     let inherited = health("{interval: 10s, start_interval: 1s}").unwrap();
     assert_eq!((inherited.test.len(), inherited.start_interval_ms), (0, 1_000), "the image's own check");
 }
@@ -161,7 +161,7 @@ fn deployment_settings() {
     let rollback = web("deploy: {rollback_config: {failure_action: rollback}}").spec.rollback;
     assert_eq!(rollback.unwrap().on_failure(), FailureAction::Pause);
     refused("deploy: {update_config: {max_failure_ratio: 1.5}}", "write a number from 0 to 1");
-    refused("deploy: {mode: global, replicas: 2}", "mode global has no replicas");
+    refused("deploy: {mode: global, replicas: 2}", "mode global cannot be combined with replicas");
     assert!(web("deploy: {mode: replicated-job}").spec.is_job());
     let limits = run(&web("cpus: 2, deploy: {resources: {limits: {cpus: '0.5', memory: 64M}}}")).options.unwrap();
     assert_eq!((limits.nano_cpus, limits.memory_bytes), (500_000_000, 64 << 20));
@@ -176,7 +176,7 @@ fn restart_words_of_compose() {
     assert_eq!(restart("unless-stopped").condition(), RestartCondition::Any);
     assert_eq!(restart("\"no\"").condition(), RestartCondition::None);
     assert_eq!(restart("on-failure:3").max_attempts, 3);
-    refused("restart: sometimes", "has to be no, always, unless-stopped or on-failure[:N]");
+    refused("restart: sometimes", "must be no, always, unless-stopped or on-failure[:N]");
     let both = web("restart: always, deploy: {restart_policy: {condition: none}}").spec.restart;
     assert_eq!(both.unwrap().condition(), RestartCondition::None, "deploy counts");
 }
@@ -197,19 +197,19 @@ fn secrets_of_a_service() {
     assert_eq!(grants[2].target, "/etc/a");
     for target in ["/run/secrets/a", "./a", "a/"] {
         let body = format!("secrets: [a, {{source: b, target: {target}}}]");
-        refused(&body, "secrets a and b have the same target, a; the other is at c.yml:1:38");
+        refused(&body, "secrets a and b have the same target, a; the other entry is at c.yml:1:38");
     }
-    refused("secrets: [{source: a, target: ../x}]", "must not leave its folder");
+    refused("secrets: [{source: a, target: ../x}]", "must stay inside its directory");
     refused("secrets: [{target: x}]", "source is missing");
-    refused("secrets: [{source: a, uid: postgres}]", "uid has to be a number; names are not resolved");
+    refused("secrets: [{source: a, uid: postgres}]", "uid must be a number; names are not resolved");
     assert_eq!(web("secrets: [{source: a, mode: 440}]").secrets[0].grant.mode, 0o440);
     assert_eq!(web("secrets: [{source: a, mode: 256}]").secrets[0].grant.mode, 0o400);
     assert_eq!(web("volumes: [{type: tmpfs, target: /t, tmpfs: {mode: 1023}}]").mounts[0].value.tmpfs_mode, 0o1777);
-    refused("tmpfs: /t:mode=rw", "mode has to be octal");
+    refused("tmpfs: /t:mode=rw", "mode must be octal");
     refused("secrets: [{source: a, mode: 01777}]", "permission bits like 0440");
     refused("secrets: [{source: a, mode: 0}]", "permission bits like 0440");
-    refused("secrets: [{source: a, x-on-change: reboot}]", "x-on-change has to be auto, swap, restart or signal:NAME");
-    refused("secrets: [{source: a, colour: red}]", "`colour` is not a key that wardroom knows");
+    refused("secrets: [{source: a, x-on-change: reboot}]", "x-on-change must be auto, swap, restart or signal:NAME");
+    refused("secrets: [{source: a, colour: red}]", "`colour` is not a known key");
 }
 
 #[test]
@@ -230,17 +230,16 @@ fn declared_secrets_have_one_origin() {
          {x: y}}\n  \
          d: {file: x, driver: vault}\n  e: {content: hunter2}\n",
     );
-    let one = "exactly one of `file`, `environment` and `external: true` is needed";
+    let one = "exactly one of `file`, `environment` and `external: true` is required";
     assert_eq!(
         problems,
         [
             format!("c.yml:3:3: secret a: {one}"),
             format!("c.yml:4:3: secret b: {one}"),
-            "c.yml:5:31: secret c: an external secret is not changed here; leave labels and template_driver out".into(),
-            "c.yml:6:16: secret d: `driver` is not supported; the value has to come from a file or a variable".into(),
+            "c.yml:5:31: secret c: an external secret cannot be changed here; omit labels and template_driver".into(),
+            "c.yml:6:16: secret d: `driver` is not supported; the value must come from a file or a variable".into(),
             format!("c.yml:7:3: secret e: {one}"),
-            "c.yml:7:7: secret e: `content` is not supported; a value in a compose file is not secret; put it into a \
-             file"
+            "c.yml:7:7: secret e: `content` is not supported; a value in a compose file is not secret; put it in a file"
                 .into(),
         ]
     );
@@ -267,15 +266,16 @@ fn keys_that_the_executor_does_not_support_are_refused() {
         problems,
         [
             "c.yml:2:3: service p: `command` is missing; a process needs one",
-            "c.yml:3:5: service p: `image` needs a container; leave out this key or `executor`",
-            "c.yml:4:5: service p: `ports` needs a container; leave out this key or `executor`",
-            "c.yml:5:35: service p: a process has its secrets below /run/secrets; write a target without a folder",
-            "c.yml:6:45: service p: x-wardroom: reload is for `executor: files`; use x-on-change for programs that \
-             wardroom starts",
-            "c.yml:8:5: service f: `command` needs a program; `executor: files` starts none",
+            "c.yml:3:5: service p: `image` requires a container; remove either this key or `executor`",
+            "c.yml:4:5: service p: `ports` requires a container; remove either this key or `executor`",
+            "c.yml:5:35: service p: the secrets of a process are always in /run/secrets; use a target without a \
+             directory",
+            "c.yml:6:45: service p: x-wardroom: reload applies only to `executor: files`; use x-on-change for programs \
+             that wardroom starts",
+            "c.yml:8:5: service f: `command` requires a program, but `executor: files` does not start one",
             "c.yml:9:43: service f: x-wardroom.reload: exactly one of pidfile, unit, restart_unit and command is \
-             needed",
-            "c.yml:10:3: service c: `image` is missing; name one, or write x-wardroom: {executor: process}",
+             required",
+            "c.yml:10:3: service c: `image` is missing; specify an image, or write x-wardroom: {executor: process}",
         ]
     );
 }
@@ -292,19 +292,19 @@ fn unknown_keys_are_refused() {
     assert_eq!(
         problems,
         [
-            "c.yml:4:1: the compose file: `service` is not a key; did you mean services?",
-            "c.yml:11:5: service web: `imagge` is not a key; did you mean image?",
-            "c.yml:13:3: service db: `image` is missing; name one, or write x-wardroom: {executor: process}",
-            "c.yml:13:7: service db has to be a map, and this is text",
-            "c.yml:16:1: the compose file: `x-wardroom` is not a key that wardroom knows; remove it",
+            "c.yml:4:1: the compose file: `service` is not a valid key; did you mean services?",
+            "c.yml:11:5: service web: `imagge` is not a valid key; did you mean image?",
+            "c.yml:13:3: service db: `image` is missing; specify an image, or write x-wardroom: {executor: process}",
+            "c.yml:13:7: service db must be a map, but it is text",
+            "c.yml:16:1: the compose file: `x-wardroom` is not a known key; remove it",
         ]
     );
 }
 
 #[test]
 fn a_file_without_services_is_refused_and_errors_are_limited() {
-    assert_eq!(shaped("name: x\n").1, ["c.yml:1:1: the file has no services; write at least one under `services:`"]);
-    assert_eq!(shaped("[a]").1[0], "c.yml:1:1: the compose file has to be a map, and this is a list");
+    assert_eq!(shaped("name: x\n").1, ["c.yml:1:1: the file has no services; define at least one under `services:`"]);
+    assert_eq!(shaped("[a]").1[0], "c.yml:1:1: the compose file must be a map, but it is a list");
     let keys: Vec<String> = (0..1000).map(|number| format!("    nonsense{number}: 1")).collect();
     let (_, problems) = shaped(&format!("services:\n  web:\n    image: x\n{}", keys.join("\n")));
     assert_eq!(problems.len(), 1000);

@@ -82,13 +82,13 @@ pub fn declared(entry: &Entry, kind: Kind, problems: &mut Problems) -> Secret {
         origins.extend(fields.at("content").map(Origin::Written));
     }
     if origins.len() != 1 {
-        let text = format!("{what}: exactly one of `file`, `environment` and `external: true` is needed");
+        let text = format!("{what}: exactly one of `file`, `environment` and `external: true` is required");
         fields.problems.refuse(&entry.place, text);
     }
     let own = fields.take("labels").or_else(|| fields.take("template_driver"));
     if let Some(node) = own.filter(|_| external) {
         let noun = kind.noun();
-        let text = format!("{what}: an external {noun} is not changed here; leave labels and template_driver out");
+        let text = format!("{what}: an external {noun} cannot be changed here; omit labels and template_driver");
         fields.problems.refuse(&node.place, text);
     }
     let driver = fields.read("template_driver", |node, what, problems| choice(node, what, &[("golang", 1)], problems));
@@ -100,8 +100,8 @@ pub fn declared(entry: &Entry, kind: Kind, problems: &mut Problems) -> Secret {
         template_driver: if driver.flatten().is_some() { "golang".to_owned() } else { String::new() },
     };
     fields.refuse_rest(&[
-        KeyReason { keys: "driver driver_opts", reason: "the value has to come from a file or a variable" },
-        KeyReason { keys: "content", reason: "a value in a compose file is not secret; put it into a file" },
+        KeyReason { keys: "driver driver_opts", reason: "the value must come from a file or a variable" },
+        KeyReason { keys: "content", reason: "a value in a compose file is not secret; put it in a file" },
     ]);
     secret
 }
@@ -115,7 +115,8 @@ pub fn used(nodes: &[Node], kind: Kind, service: &str, problems: &mut Problems) 
         };
         if let Some(other) = uses.iter().find(|other| other.grant.target == found.grant.target) {
             let text = format!(
-                "service {service}: {}s {} and {} have the same target, {}; the other is at {}; change one of them",
+                "service {service}: {}s {} and {} have the same target, {}; the other entry is at {}; change one of \
+                 them",
                 kind.noun(),
                 other.source.value,
                 found.source.value,
@@ -159,13 +160,13 @@ fn one(node: &Node, kind: Kind, service: &str, problems: &mut Problems) -> Optio
         if let Some(at) = given
             && (grant::set(&mut grant, field, &at.value).is_err() || grant.mode == 0)
         {
-            let text = format!("{} has to be {expected}", fields.name(key));
+            let text = format!("{} must be {expected}", fields.name(key));
             fields.problems.refuse(&at.place, text);
         }
     }
     fields.refuse_rest(&[]);
     let Some(source) = source else {
-        let text = format!("{what}: source is missing; name one of the top-level `{}s:`", kind.noun());
+        let text = format!("{what}: source is missing; specify one of the top-level `{}s:`", kind.noun());
         problems.refuse(&node.place, text);
         return None;
     };
@@ -183,9 +184,9 @@ fn fresh() -> v1::Grant {
 fn target(written: &At<String>, what: &str, problems: &mut Problems) -> Option<String> {
     let mut parts = written.value.split('/').filter(|part| !part.is_empty() && *part != ".").peekable();
     let invalid = if parts.peek().is_none() {
-        Some("names no file; write a name like db_password")
+        Some("is not a file name; use a name such as db_password")
     } else if parts.any(|part| part.starts_with("..")) {
-        Some("must not leave its folder, and no part of it may begin with two dots; write the path itself")
+        Some("must stay inside its directory, and no path component may start with two dots; use a direct path")
     } else if written.value.chars().any(char::is_control) {
         Some("contains a control character; remove it")
     } else {

@@ -117,7 +117,7 @@ fn network_mode(fields: &mut Fields<'_, '_>) -> String {
 fn restart(fields: &mut Fields<'_, '_>, spec: &mut v1::ServiceSpec) {
     let Some(written) = fields.at("restart") else { return };
     if spec.restart.is_some() {
-        let text = format!("{}: `restart` has no effect here: deploy.restart_policy counts", fields.what);
+        let text = format!("{}: `restart` has no effect here: deploy.restart_policy is used instead", fields.what);
         return fields.problems.warn(&written.place, text);
     }
     let (word, attempts) = written.value.split_once(':').unwrap_or((&written.value, "0"));
@@ -129,7 +129,7 @@ fn restart(fields: &mut Fields<'_, '_>, spec: &mut v1::ServiceSpec) {
     };
     let attempts = attempts.parse().ok().filter(|attempts| *attempts == 0 || word == "on-failure");
     let (Some(condition), Some(max_attempts)) = (condition, attempts) else {
-        let text = format!("{}: restart has to be no, always, unless-stopped or on-failure[:N]", fields.what);
+        let text = format!("{}: restart must be no, always, unless-stopped or on-failure[:N]", fields.what);
         return fields.problems.refuse(&written.place, text);
     };
     let policy = RestartPolicy { condition: condition.into(), max_attempts, ..RestartPolicy::docker_default() };
@@ -146,7 +146,7 @@ fn extension(fields: &mut Fields<'_, '_>, run: &mut v1::RunSpec) {
     run.reload = fields.below("reload").and_then(|reload| self::reload(reload, node?));
     if let Some(node) = node.filter(|_| run.reload.is_some() && run.executor() != Executor::Files) {
         let text = format!(
-            "{}: reload is for `executor: files`; use x-on-change for programs that wardroom starts",
+            "{}: reload applies only to `executor: files`; use x-on-change for programs that wardroom starts",
             fields.what
         );
         fields.problems.refuse(&node.place, text);
@@ -159,7 +159,7 @@ fn reload(mut fields: Fields<'_, '_>, node: &Node) -> Option<v1::Reload> {
     let pidfile = fields.text("pidfile");
     let signal_name = fields.at("signal");
     if let Some(at) = signal_name.as_ref().filter(|_| pidfile.is_none()) {
-        fields.problems.refuse(&at.place, format!("{}: signal belongs to pidfile; leave it out", fields.what));
+        fields.problems.refuse(&at.place, format!("{}: signal applies only to pidfile; omit signal", fields.what));
     }
     let signal = signal_name.map_or_else(|| "SIGHUP".to_owned(), |at| signal(&at.value));
     let mut words: Vec<String> = Vec::new();
@@ -170,7 +170,7 @@ fn reload(mut fields: Fields<'_, '_>, node: &Node) -> Option<v1::Reload> {
     let restart = fields.at("restart_unit").and_then(|unit| {
         let how = reload::How::restart_unit(&unit.value);
         if how.is_none() {
-            fields.problems.refuse(&unit.place, format!("{}: restart_unit is not the name of a unit", fields.what));
+            fields.problems.refuse(&unit.place, format!("{}: restart_unit is not a valid unit name", fields.what));
         }
         how
     });
@@ -182,7 +182,7 @@ fn reload(mut fields: Fields<'_, '_>, node: &Node) -> Option<v1::Reload> {
     ];
     let mut ways: Vec<reload::How> = ways.into_iter().flatten().collect();
     if ways.len() != 1 {
-        let text = format!("{}: exactly one of pidfile, unit, restart_unit and command is needed", fields.what);
+        let text = format!("{}: exactly one of pidfile, unit, restart_unit and command is required", fields.what);
         fields.problems.refuse(&node.place, text);
     }
     fields.refuse_rest(&[]);
@@ -198,35 +198,44 @@ fn check(service: &Service, executor: Executor, entry: &Entry, problems: &mut Pr
             problems.refuse(&entry.place, format!("{what}: `command` is missing; a process needs one"));
         }
         Executor::Container if run.image.is_empty() => {
-            let text = format!("{what}: `image` is missing; name one, or write x-wardroom: {{executor: process}}");
+            let text =
+                format!("{what}: `image` is missing; specify an image, or write x-wardroom: {{executor: process}}");
             problems.refuse(&entry.place, text);
         }
         _ => {}
     }
     let deploy = entry.node.get("deploy");
     if let Some(node) = deploy.and_then(|deploy| deploy.get("replicas")).filter(|_| service.spec.global) {
-        problems.refuse(&node.place, format!("{what}: deploy: mode global has no replicas; leave one of them out"));
+        problems.refuse(
+            &node.place,
+            format!("{what}: deploy: mode global cannot be combined with replicas; remove one of them"),
+        );
     }
     let health = entry.node.get("healthcheck");
     let is_off = |node: &Node| matches!(&node.value, Value::Scalar(scalar) if switch(&scalar.text) == Ok(true));
     if let Some(node) = health.filter(|node| node.get("test").is_some() && node.get("disable").is_some_and(is_off)) {
-        let text = format!("{what}: healthcheck: test and disable: true exclude each other; keep one");
+        let text = format!("{what}: healthcheck: test and disable: true cannot be combined; remove one of them");
         problems.refuse(&node.place, text);
     }
     for field in entry.node.entries().iter().filter(|field| executor != Executor::Container && !field.node.is_null()) {
         let key = field.key.as_str();
         let mut settings = SETTINGS.iter().filter(|setting| setting.key.split('.').next() == Some(key));
         if OF_CONTAINERS.contains(&key) || settings.any(is_of_containers) {
-            problems
-                .refuse(&field.place, format!("{what}: `{key}` needs a container; leave out this key or `executor`"));
+            problems.refuse(
+                &field.place,
+                format!("{what}: `{key}` requires a container; remove either this key or `executor`"),
+            );
         } else if matches!(executor, Executor::Files | Executor::Swarm) && OF_PROGRAMS.contains(&key) {
-            let text = format!("{what}: `{key}` needs a program; `executor: {}` starts none", executor.word());
+            let text =
+                format!("{what}: `{key}` requires a program, but `executor: {}` does not start one", executor.word());
             problems.refuse(&field.place, text);
         }
     }
     if executor == Executor::Process {
         for used in service.secrets.iter().filter(|used| used.grant.target.starts_with('/')) {
-            let text = format!("{what}: a process has its secrets below /run/secrets; write a target without a folder");
+            let text = format!(
+                "{what}: the secrets of a process are always in /run/secrets; use a target without a directory"
+            );
             problems.refuse(&used.target, text);
         }
     }

@@ -9,37 +9,37 @@ pub const TOP: Reasons<'static> = &[
 ];
 
 pub const SERVICE: Reasons<'static> = &[
-    KeyReason { keys: "extends", reason: "write the keys out, or share them with a YAML anchor" },
-    KeyReason { keys: "gpus", reason: "name the devices under `devices:`" },
-    KeyReason { keys: "label_file", reason: "write the labels under `labels:`" },
-    KeyReason { keys: "volumes_from", reason: "name the volumes under `volumes:` of both services" },
+    KeyReason { keys: "extends", reason: "repeat the keys, or share them with a YAML anchor" },
+    KeyReason { keys: "gpus", reason: "list the devices under `devices:`" },
+    KeyReason { keys: "label_file", reason: "list the labels under `labels:`" },
+    KeyReason { keys: "volumes_from", reason: "list the volumes under `volumes:` of both services" },
 ];
 
 /// Ignored with a note, as in `docker stack`.
 pub const WITHOUT_EFFECT: Reasons<'static> = &[
     // Names always resolve to the tasks themselves, as with the endpoint mode dnsrr.
     KeyReason { keys: "annotations attach cgroup deploy.endpoint_mode develop expose uts", reason: "" },
-    KeyReason { keys: "build", reason: "images are not built here" },
+    KeyReason { keys: "build", reason: "wardroom does not build images" },
     KeyReason { keys: "container_name", reason: "tasks are named by service and slot" },
-    KeyReason { keys: "credential_spec isolation", reason: "it is for Windows" },
+    KeyReason { keys: "credential_spec isolation", reason: "it applies only to Windows" },
     KeyReason { keys: "depends_on", reason: "all services start at once; let the program wait for what it needs" },
-    KeyReason { keys: "deploy.placement.preferences", reason: "tasks are spread over the nodes by their number" },
+    KeyReason { keys: "deploy.placement.preferences", reason: "tasks are spread by the number of tasks on each node" },
     KeyReason {
         keys: "deploy.resources.reservations.cpus deploy.resources.reservations.devices \
          deploy.resources.reservations.generic_resources",
-        reason: "tasks are placed by their number, not by free resources",
+        reason: "tasks are placed by the number of tasks on each node, not by free resources",
     },
-    KeyReason { keys: "device_cgroup_rules", reason: "name the devices under `devices:`" },
+    KeyReason { keys: "device_cgroup_rules", reason: "list the devices under `devices:`" },
     KeyReason { keys: "external_links links", reason: "services on one network find each other by name" },
-    KeyReason { keys: "mac_address", reason: "the engine chooses one" },
+    KeyReason { keys: "mac_address", reason: "the engine chooses this setting" },
     KeyReason { keys: "post_start pre_stop", reason: "only the program itself is run" },
-    KeyReason { keys: "profiles", reason: "every service of the file is deployed" },
+    KeyReason { keys: "profiles", reason: "every service in the file is deployed" },
     KeyReason { keys: "pull_policy", reason: "an image is pulled if it is missing" },
-    KeyReason { keys: "scale", reason: "deploy.replicas counts" },
+    KeyReason { keys: "scale", reason: "deploy.replicas is used instead" },
     KeyReason {
         keys: "blkio_config cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpuset \
          mem_swappiness memswap_limit oom_kill_disable storage_opt",
         reason: "only cpus, memory and pids can be limited",
     },
-    KeyReason { keys: "volume_driver", reason: "name the driver under the top-level `volumes:`" },
+    KeyReason { keys: "volume_driver", reason: "specify the driver under the top-level `volumes:`" },
 ];

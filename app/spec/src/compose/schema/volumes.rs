@@ -13,10 +13,10 @@ use crate::size;
 
 const IGNORED: Reasons<'static> = &[
     KeyReason { keys: "consistency bind.recursive", reason: "" },
-    KeyReason { keys: "bind.create_host_path", reason: "the folder has to exist" },
+    KeyReason { keys: "bind.create_host_path", reason: "the directory must already exist" },
 ];
 const REFUSED: Reasons<'static> = &[
-    KeyReason { keys: "image", reason: "mount a volume or a folder" },
+    KeyReason { keys: "image", reason: "mount a volume or a directory" },
     KeyReason { keys: "volume.subpath", reason: "mount the whole volume" },
 ];
 
@@ -64,7 +64,7 @@ pub fn tmpfs(node: &Node, service: &str, mounts: &mut Vec<At<v1::Mount>>, proble
                 },
                 Some(("mode", mode)) => match u32::from_str_radix(mode, 8) {
                     Ok(mode) => mount.tmpfs_mode = mode,
-                    Err(_) => problems.refuse(&written.place, format!("{what}: mode has to be octal, like 1777")),
+                    Err(_) => problems.refuse(&written.place, format!("{what}: mode must be octal, such as 1777")),
                 },
                 _ if option == "ro" => mount.read_only = true,
                 _ => {}
@@ -78,9 +78,9 @@ fn put(mount: At<v1::Mount>, mounts: &mut Vec<At<v1::Mount>>, service: &str, pro
     let what = format!("service {service}: volume");
     let target = &mount.value.target;
     if !target.starts_with('/') {
-        problems.refuse(&mount.place, format!("{what}: the target has to be an absolute path"));
+        problems.refuse(&mount.place, format!("{what}: the target must be an absolute path"));
     } else if let Some(other) = mounts.iter().find(|other| other.value.target == *target) {
-        let text = format!("{what}: {target} is mounted twice; the other is at {}", other.place);
+        let text = format!("{what}: {target} is mounted twice; the other entry is at {}", other.place);
         problems.refuse(&mount.place, text);
     } else {
         mounts.push(mount);
@@ -111,10 +111,10 @@ fn long(node: &Node, service: &str, problems: &mut Problems) -> Option<At<v1::Mo
     mount.target = normal(&mount.target);
     let invalid = match (mount.kind(), mount.source.is_empty()) {
         (kind, _) if kind == MountKind::Unspecified || mount.target.is_empty() => {
-            "type (bind, volume or tmpfs) and target are needed"
+            "type (bind, volume or tmpfs) and target are required"
         }
-        (MountKind::Bind, true) => "a bind mount needs a source, the folder on the host",
-        (MountKind::Tmpfs, false) => "a tmpfs has no source; leave it out",
+        (MountKind::Bind, true) => "a bind mount requires a source, which is the directory on the host",
+        (MountKind::Tmpfs, false) => "a tmpfs cannot have a source; omit the source",
         _ => return Some(At { place: node.place.clone(), value: mount }),
     };
     problems.refuse(&node.place, format!("{what}: {invalid}"));
